@@ -104,6 +104,8 @@ export const SERVICE_KINDS = {
   publishedRows: ['published/', 'none'],
   /** Number that the database must have reached. One read covers it and `ends`. */
   pulse: ['copies/pulse', 'none'],
+  /** Instances whose runs have gone on without copies. One read covers them and `pulse`. */
+  backlogs: ['copies/pulse/', 'none'],
   /** Exists if this cluster takes no work from processes that use it as their only cluster. */
   movedToCells: ['moved-to-cells', 'none'],
   /** Copies of the settings that the service reads, in each cell except the home cell. */

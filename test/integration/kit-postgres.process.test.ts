@@ -1,10 +1,11 @@
 /** Transactions of `kvorum/kit` on a real PostgreSQL, also while the server is killed. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
-import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
+import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 
 import type { Client } from '../../src/client/index.ts';
 import { REAL_ENVIRONMENT } from '../../src/client/environment.ts';
+import { DatabaseLosses } from '../../src/kit/flow/copies/database-losses.ts';
 import { describeFinishedRun } from '../../src/kit/flow/record/describe-run.ts';
 import {
   deleteRuns,
@@ -21,6 +22,7 @@ import type { Database, Sql } from '../../src/kit/index.ts';
 import { ServiceKeys } from '../../src/kit/keys.ts';
 import { noteDeletion, Outbox, unpublishedMessages } from '../../src/kit/tx/outbox.ts';
 import { Transactions } from '../../src/kit/tx/transactions.ts';
+import type { KitContext } from '../../src/kit/types.ts';
 import { simCluster } from '../../src/testing/index.ts';
 import { runWithPools, tenantSuite } from '../kit/database/tenants.ts';
 import { kitEnvironment, runWithSockets, simService } from '../kit/sim.ts';
@@ -186,6 +188,35 @@ describe('PostgreSQL', needs('postgres'), () => {
       'PostgreSQL stores no \0',
     ]);
     cluster.close();
+  });
+
+  test('a dump that is restored into the same server is noticed, although it has the last pulse', async () => {
+    const database = open();
+    await database.createTables();
+    const cluster = await simCluster({ seed: 42, nodes: 1 });
+    onTestFinished(() => cluster.close());
+    const errors: unknown[] = [];
+    const keys = new ServiceKeys('dumped');
+    const context = { service: 'dumped', keys, client: cluster.client(), environment: kitEnvironment(cluster) };
+    /** Resolves with true if the check of a new instance leads to a comparison. */
+    const findsLoss = async (): Promise<boolean> => {
+      const end = new AbortController();
+      // The pause after the check ends the watch.
+      const after = (ms: number, task: () => void): (() => void) => {
+        if (ms === 5000) queueMicrotask(() => end.abort());
+        return ms === 30_000 ? () => undefined : context.environment.after(ms, task);
+      };
+      const own = { ...context, environment: { ...context.environment, after } } as KitContext;
+      const options = { stop: AbortSignal.abort(), hasBacklog: () => false, report: errors.push.bind(errors) };
+      let isFound = false;
+      const copyAgain = async (): Promise<void> => void (isFound = true);
+      await runWithSockets(cluster, new DatabaseLosses(own, database, options).watch(copyAgain, end.signal));
+      return isFound;
+    };
+    const before = [await findsLoss(), await findsLoss()];
+    await database.query(`create table dump as select * from kit_done;
+      truncate kit_done; insert into kit_done select * from dump`);
+    expect([before, await findsLoss(), await findsLoss(), errors]).toEqual([[false, false], true, false, []]);
   });
 
   test('kit_runs takes many rows at once, keeps that of the newest owner, and is cleaned', async () => {

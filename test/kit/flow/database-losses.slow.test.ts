@@ -1,11 +1,15 @@
 /** A missing row proves nothing: the database may go back, and `keepRuns` may be short. */
 import { expect, test } from 'vitest';
 
+import type { Shard } from '../../../src/client/index.ts';
+import { copyAgain } from '../../../src/kit/flow/copies/copy-again.ts';
+import type { Tables } from '../../../src/kit/flow/copies/copy-again.ts';
 import { repairRun } from '../../../src/kit/flow/repair/repair-calls.ts';
 import { oneAtATime } from '../../../src/kit/index.ts';
 import type { Flow } from '../../../src/kit/index.ts';
 import { ServiceKeys, shardOf, SHARDS } from '../../../src/kit/keys.ts';
 import { CLEANING_MS } from '../../../src/kit/tx/cleaner.ts';
+import type { KitContext } from '../../../src/kit/types.ts';
 import { kitEnvironment } from '../sim.ts';
 import { ID, LedgerWorld } from './ledger-world.ts';
 import type { Code } from './ledger-world.ts';
@@ -33,6 +37,16 @@ async function send(world: LedgerWorld, ...messages: string[]): Promise<void> {
   }
 }
 
+/** Needs no database. */
+async function sendDirectly(world: LedgerWorld, message: string, flow = 'checkout', id = ID): Promise<void> {
+  await world.call(({ orders }) => orders.send({ name: flow }, id, message));
+  await world.cluster.advance('100ms');
+}
+
+async function uncopied(world: LedgerWorld): Promise<string | undefined> {
+  return /^kvorum_kit_uncopied_runs\S* (\d+)/mu.exec(await world.call(({ orders }) => orders.registry.metrics()))?.[1];
+}
+
 async function started(keepRuns?: string) {
   const world = await LedgerWorld.create();
   const code = checkout(world);
@@ -41,20 +55,24 @@ async function started(keepRuns?: string) {
   return { world, code, snapshot: await world.snapshot() };
 }
 
-test.each(['goes back', 'is switched off'])('an ended run stays ended if the database %s', async (fault) => {
-  const { world, code } = await started();
-  await send(world, 'ordered', 'picked');
-  const goBack = world.backUp();
-  if (fault === 'is switched off') await world.down().then(() => world.up(code, { keepRuns: 0 }));
-  await send(world, 'packed');
-  // Days without an instance end all leases, and with them the result.
-  await world.restore(await world.snapshot());
-  if (fault === 'goes back') goBack();
-  await world.cluster.skip('3d');
-  await world.up(code);
-  await world.cluster.advance('2s');
-  expect([world.effects, world.rows('kit_journals')]).toEqual([['paid', 'shipped'], []]);
-});
+test.each(['goes back', 'is switched off', 'is removed'])(
+  'an ended run stays ended if the database %s',
+  async (fault) => {
+    const { world, code } = await started();
+    await send(world, 'ordered', 'picked');
+    const goBack = world.backUp();
+    if (fault === 'is switched off') await world.down().then(() => world.up(code, { keepRuns: 0 }));
+    if (fault === 'is removed') await world.down().then(() => world.up(code, { db: undefined }));
+    await sendDirectly(world, 'packed');
+    // Days without an instance end all leases, and with them the result.
+    await world.restore(await world.snapshot());
+    if (fault === 'goes back') goBack();
+    await world.cluster.skip('3d');
+    await world.up(code);
+    await world.cluster.advance('2s');
+    expect([world.effects, world.rows('kit_journals')]).toEqual([['paid', 'shipped'], []]);
+  },
+);
 
 test.each([
   ['a waiting run', ['ordered'], false],
@@ -251,18 +269,16 @@ test('a restart of the database brings back no data that keepRuns has deleted', 
 
 test('no run counts as uncopied after a comparison whose last answer was lost', async () => {
   const { world } = await started();
-  const gauge = async (): Promise<string | undefined> =>
-    /^kvorum_kit_uncopied_runs\S* (\d+)/mu.exec(await world.call(({ orders }) => orders.registry.metrics()))?.[1];
   await restartDatabase(world);
   world.intercept = (statement) =>
     String(statement).startsWith('update kit_done set result') ? Promise.reject(world.outage) : null;
   await world.cluster.advance('6s');
-  expect(await gauge()).toBe('1');
+  expect(await uncopied(world)).toBe('1');
   await world.call(({ orders }) =>
     orders.tx((tx) => tx.query(`update kit_done set result = 'sqlite' where key like 'pulse:%'`)),
   );
   await world.cluster.advance('6s');
-  expect(await gauge()).toBe('0');
+  expect(await uncopied(world)).toBe('0');
 });
 
 test('a copy that an ended run has left without a row does not outlast keepRuns', async () => {
@@ -311,36 +327,44 @@ async function withoutNumbers(world: LedgerWorld): Promise<void> {
     await world.cluster.run(client.put(key, JSON.stringify({ ...(JSON.parse(value) as object), row: undefined })));
 }
 
-test('a database that gets its final state after the start is reported, and keeps its lost runs', async () => {
-  const world = await LedgerWorld.create();
-  const code = checkout(world);
-  const [neighbour, other] = [true, false].map((isSame) =>
-    Array.from({ length: 4096 }, (_, i) => `o${i}`).find((id) => (shardOf(id) === shardOf(ID)) === isSame)!,
-  ) as [string, string];
-  const withQuick: Code = (orders) => (orders.flow('quick', (run) => run.step('work', () => null)), code(orders));
-  await world.up(withQuick);
-  const snapshot = await world.snapshot();
-  const tables = ['kit_journals', 'kit_runs', 'kit_done', 'kit_outbox'];
-  const goBack = world.backUp(tables);
-  await world.start([ID, other]);
-  await send(world, 'ordered');
-  await world.cluster.advance('2s');
-  const rollForward = world.backUp(tables);
-  await world.restore(snapshot);
-  goBack();
-  await world.up(withQuick);
-  // From now on, the shard takes the lost run for an ended one.
-  await world.call(({ orders }) => orders.execute({ name: 'quick' }, neighbour, null));
-  await world.cluster.advance('2s');
-  rollForward();
-  await world.cluster.advance('8s');
-  expect(world.reports).toEqual([expect.stringContaining('restore the snapshot again')]);
-  expect(new Set(world.rows('kit_journals').map(({ id }) => id))).toEqual(new Set([ID, other]));
-  await world.restore(snapshot);
-  await world.up(withQuick);
-  await send(world, 'picked', 'packed');
-  expect([(await world.order()).state, world.effects]).toEqual(['finished', ['paid', 'shipped']]);
-});
+test.each([0, 1])(
+  'a database that is final only after the start keeps its lost runs: %i failures',
+  async (failures) => {
+    const world = await LedgerWorld.create();
+    const code = checkout(world);
+    const [neighbour, other] = [true, false].map((isSame) =>
+      Array.from({ length: 4096 }, (_, i) => `o${i}`).find((id) => (shardOf(id) === shardOf(ID)) === isSame)!,
+    ) as [string, string];
+    const withQuick: Code = (orders) => (orders.flow('quick', (run) => run.step('work', () => null)), code(orders));
+    await world.up(withQuick);
+    const snapshot = await world.snapshot();
+    const tables = ['kit_journals', 'kit_runs', 'kit_done', 'kit_outbox'];
+    const goBack = world.backUp(tables);
+    await world.start();
+    // No outbox repeats this start.
+    await world.call(({ orders, flow }) => orders.startRun(flow, other, 1));
+    await send(world, 'ordered');
+    await world.cluster.advance('2s');
+    const rollForward = world.backUp(tables);
+    await world.restore(snapshot);
+    goBack();
+    await world.up(withQuick);
+    // From now on, the shard takes the lost run for an ended one.
+    await world.call(({ orders }) => orders.execute({ name: 'quick' }, neighbour, null));
+    await world.cluster.advance('2s');
+    rollForward();
+    // A repeated comparison is not the first one, which deletes the copies that no number explains.
+    world.intercept = (statement) =>
+      String(statement).includes('as newest') && failures-- > 0 ? Promise.reject(world.outage) : null;
+    await world.cluster.advance('13s');
+    expect(world.reports).toEqual([expect.stringContaining('restore the snapshot again')]);
+    expect(new Set(world.rows('kit_journals').map(({ id }) => id))).toEqual(new Set([ID, other]));
+    await world.restore(snapshot);
+    await world.up(withQuick);
+    await send(world, 'picked', 'packed');
+    expect([(await world.order()).state, world.effects]).toEqual(['finished', ['paid', 'shipped']]);
+  },
+);
 
 test('a backup is noticed also if the instance has crashed right after its last copy', async () => {
   const { world, code, snapshot } = await started();
@@ -448,6 +472,138 @@ test('a copy that may be stale or lost stays out and is reported, if the last en
   await world.cluster.advance('2s');
   expect([world.effects, world.reports]).toEqual([['paid', 'shipped'], [expect.stringContaining('stays out')]]);
   expect(world.rows('kit_journals')).not.toEqual([]);
+});
+
+test('a backup from the last second of an instance that has closed is noticed', async () => {
+  const { world, code, snapshot } = await started();
+  await world.cluster.advance('10s');
+  await world.call(({ orders, flow }) => orders.startRun(flow, 'other', 1));
+  await world.cluster.advance('100ms');
+  const goBack = world.backUp();
+  await sendDirectly(world, 'ordered');
+  await world.down();
+  goBack();
+  await world.up(code);
+  await world.cluster.advance('3s');
+  await world.restore(snapshot);
+  await world.up(code);
+  await send(world, 'ordered');
+  expect(world.effects).toEqual(['paid']);
+});
+
+test.each(['closes', 'crashes'])('if an instance %s while the database is away, its runs are copied', async (end) => {
+  const { world, code, snapshot } = await started();
+  await world.cluster.advance('2s');
+  world.intercept = () => Promise.reject(world.outage);
+  await sendDirectly(world, 'ordered');
+  if (end === 'closes') await world.down();
+  else world.crash();
+  world.intercept = () => null;
+  await world.up(code);
+  await world.cluster.advance('9s');
+  expect(await uncopied(world)).toBe('1');
+  await world.cluster.advance('25s');
+  expect(await uncopied(world)).toBe('0');
+  await world.restore(snapshot);
+  await world.up(code);
+  await send(world, 'ordered');
+  expect(world.effects).toEqual(['paid']);
+});
+
+test('an instance that catches up with its copies by itself causes no comparison', async () => {
+  const { world } = await started();
+  world.intercept = () => Promise.reject(world.outage);
+  await sendDirectly(world, 'ordered');
+  await world.cluster.advance('25s');
+  const statements: string[] = [];
+  world.intercept = (statement) => (statements.push(String(statement)), null);
+  await world.cluster.advance('25s');
+  const notes = (await world.snapshot()).filter(({ key }) => key.startsWith(new ServiceKeys('orders').backlogs));
+  expect([statements.filter((text) => text.includes('as newest')), notes]).toEqual([[], []]);
+});
+
+test.each([true, false])(
+  'a run keeps its copy while its row waits in the cluster (restore: %s)',
+  async (isRestored) => {
+    const { world, code, snapshot } = await started();
+    await send(world, 'ordered', 'picked');
+    // As if only kit_runs were locked.
+    world.intercept = (work) => (String(work).includes('INSERT_ONE') ? Promise.reject(world.outage) : null);
+    await send(world, 'packed');
+    await world.cluster.advance('3s');
+    expect([world.rows('kit_runs'), await uncopied(world)]).toEqual([[], '1']);
+    if (isRestored) await world.restore(snapshot);
+    world.intercept = () => null;
+    if (isRestored) await world.up(code);
+    await world.cluster.advance('6s');
+    expect([world.effects, world.rows('kit_journals'), await uncopied(world)]).toEqual([['paid', 'shipped'], [], '0']);
+  },
+);
+
+test('a restore during a comparison deletes no copy of a run that it has lost', async () => {
+  const world = await LedgerWorld.create();
+  await world.up(checkout(world));
+  const snapshot = await world.snapshot();
+  await world.start();
+  const [client, database] = [world.cluster.client(), world.openDatabase()];
+  const { token } = await world.cluster.run(client.shards('orders').owner(ID));
+  const [isPaused, isRestored] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  const query = async (text: string, values: readonly unknown[] = []): Promise<unknown> => {
+    if (values[1] === shardOf(ID)) await (isPaused.resolve(), isRestored.promise);
+    return await database.query(text, values);
+  };
+  const tables = { read: (call: (sql: unknown) => unknown) => call({ query }) } as unknown as Tables;
+  const environment = kitEnvironment(world.cluster);
+  const context = { service: 'orders', keys: new ServiceKeys('orders'), client, database, environment } as KitContext;
+  // The instance has not heard yet that its grant has ended.
+  const term = { grant: { space: 'orders', number: shardOf(ID), token } as Shard, stop: new AbortController().signal };
+  const comparing = copyAgain(context, tables, true, term).catch((error: unknown) => error);
+  await world.cluster.run(isPaused.promise);
+  await world.restore(snapshot);
+  isRestored.resolve();
+  expect(await world.cluster.run(comparing)).toMatchObject({ code: 'ERR_SHARD_LOST' });
+  expect(world.rows('kit_journals')).not.toEqual([]);
+});
+
+test('a stale copy that an earlier release has left a month ago stays out, also without marks', async () => {
+  const { world, code } = await started();
+  await send(world, 'ordered', 'picked');
+  const goBack = world.backUp();
+  await send(world, 'packed');
+  await world.down();
+  goBack();
+  world.exec(`update kit_journals set copy = ltrim(copy, '_')`);
+  await world.replaceKeys(await world.snapshot());
+  await withoutNumbers(world);
+  await world.cluster.skip('31d');
+  await world.up(code);
+  await world.cluster.advance('2s');
+  expect([world.effects, world.reports]).toEqual([['paid', 'shipped'], [expect.stringContaining('stays out')]]);
+});
+
+test('a child whose copy has stayed out goes on from it when its parent starts it again', async () => {
+  const world = await LedgerWorld.create();
+  let banks = 0;
+  const code: Code = (orders) => {
+    const payout = orders.flow('payout', async (run) => {
+      await run.step(`pay at ${await run.step('choose', () => ++banks)}`, world.effect('paid'));
+      await run.waitFor('receipt');
+    });
+    return orders.flow('checkout', (run) => run.waitFor('ordered').then(() => run.child(payout, 'wage', null)));
+  };
+  await world.up(code);
+  await world.start();
+  const older = await world.snapshot();
+  const key = `${new ServiceKeys('orders').ends}${shardOf('wage')}/0`;
+  await world.cluster.run(world.cluster.client().put(key, String(Math.floor(world.now) + 3 * 86_400_000)));
+  const newer = await world.snapshot();
+  await world.restore(older);
+  await world.up(code);
+  await send(world, 'ordered');
+  await world.restore(newer);
+  await world.up(code);
+  await sendDirectly(world, 'receipt', 'payout', 'wage');
+  expect([(await world.order()).state, world.effects]).toEqual(['finished', ['paid']]);
 });
 
 const PAYOUT: Flow<number, unknown> = { name: 'payout' };

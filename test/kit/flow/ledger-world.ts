@@ -4,7 +4,7 @@ import { onTestFinished } from 'vitest';
 import { put } from '../../../src/client/index.ts';
 import type { Entry } from '../../../src/client/index.ts';
 import { repairRun } from '../../../src/kit/flow/repair/repair-calls.ts';
-import { service } from '../../../src/kit/index.ts';
+import { service, sqlite } from '../../../src/kit/index.ts';
 import type { Database, Flow, RunDescription, Service, ServiceOptions, StepAttempt } from '../../../src/kit/index.ts';
 import { simCluster } from '../../../src/testing/index.ts';
 import type { SimCluster, SimProcess } from '../../../src/testing/index.ts';
@@ -61,12 +61,12 @@ export class LedgerWorld {
     return new Promise((resolve) => void this.cluster.time.schedule(ms, resolve));
   }
 
-  async up(code: Code, options: Pick<ServiceOptions, 'keepRuns'> = {}): Promise<void> {
+  async up(code: Code, options: Pick<ServiceOptions, 'keepRuns' | 'db'> = {}): Promise<void> {
     const link = (this.#link = { delayMs: 0 });
     this.#app = await this.cluster.startProcess(
       async (given) => {
         const onError = (error: unknown): void => void this.reports.push(String(error));
-        const orders = service('orders', { ...given, ...options, db: this.#intercepted(given.db!, link), onError });
+        const orders = service('orders', { ...given, db: this.#intercepted(given.db!, link), ...options, onError });
         const flow = code(orders);
         await orders.start();
         return { orders, flow };
@@ -90,6 +90,15 @@ export class LedgerWorld {
   cutOff(delayMs: number): void {
     this.#app!.disconnect();
     this.#link.delayMs = delayMs;
+  }
+
+  exec(statement: string): void {
+    this.#db.exec(statement);
+  }
+
+  /** Returns the database for a part of the kit that the test runs by itself. */
+  openDatabase(): Database {
+    return sqlite(this.#db, { environment: kitEnvironment(this.cluster) });
   }
 
   rows(table: string): readonly Record<string, unknown>[] {

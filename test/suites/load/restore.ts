@@ -140,7 +140,7 @@ async function prove({ database, restores, keepRuns = '30d' }: Drill): Promise<b
     await until(isReplaced, { what: 'PostgreSQL answers again', pollMs: 200, timeoutMs: PHASE_MS });
   };
   const isCopied = async (): Promise<boolean> => {
-    const checked = `select 1 from kit_done where key = 'pulse:0' and result = $1`;
+    const checked = `select 1 from kit_done where key = 'pulse:0' and result like $1 || ' %'`;
     if ((await pool.query(checked, [await startOfServer()])).rows.length === 0) return false;
     const metrics = workers.map((worker) => (worker.send('metrics'), once(worker, 'message')));
     return (await Promise.all(metrics)).every(([text]) => /^kvorum_kit_uncopied_runs\S* 0$/mu.test(String(text)));

@@ -21,8 +21,8 @@ export async function catchUp(
   hadOtherOwner: boolean,
 ): Promise<boolean> {
   const { stamp, needsNewCopy, entries, record } = journal;
-  if (!needsNewCopy && stamp === null && record.firstSentAt !== undefined) {
-    // The relay repeats a start. If the copy of its run has stayed out, the run goes on from it.
+  if (!needsNewCopy && stamp === null && record.mayRepeat === true) {
+    // The relay or a parent may repeat a start. The run goes on from a copy that has stayed out.
     const own = (await copiesOf(owner, history, name)).filter(({ copy }) => isCopyOfRound(copy, record.run));
     return own.length === 0 || !(await putBack(owner, history, own));
   }

@@ -3,6 +3,7 @@
  * whose results the cluster still has. It works beside the owners of the shards, with one statement
  * at a time. That is safe, since a row of a copy is never replaced by an older one.
  */
+import type { Shard } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
 import { shardsOf } from '../../cells/cell-place.ts';
 import type { Sql } from '../../database/types.ts';
@@ -18,7 +19,7 @@ import type { FinishedRun } from '../records.ts';
 import { Journal, readAll } from '../run/journal.ts';
 import { changeCopies, selectCopies, selectParts } from './copies-table.ts';
 import type { CopyChange, StoredCopy } from './copies-table.ts';
-import { comparedShards } from './marks.ts';
+import { comparedShards, confirmGrant } from './marks.ts';
 import { ShardEnds } from './shard-ends.ts';
 import { copiesByRun, listRuns } from './shard-list.ts';
 import { isAhead, parseStamp, STAMP_PART } from './stamp.ts';
@@ -33,6 +34,12 @@ export interface Tables {
   storeAgain(rows: readonly RunRow[], stop: AbortSignal): Promise<void>;
 }
 
+/** Term of the instance that compares: it owns the first shard of its cell. */
+export interface Term {
+  readonly grant: Shard;
+  readonly stop: AbortSignal;
+}
+
 /** Results of one read, and rows of one commit. */
 const MAX_ROWS = 50;
 
@@ -40,29 +47,23 @@ const MAX_ROWS = 50;
  * `isFirst`: the two stores have not been compared before. So the copies may be those of an earlier
  * release, which stores no numbers of ends and may leave holes.
  */
-export async function copyAgain(
-  context: KitContext,
-  tables: Tables,
-  isFirst: boolean,
-  stop: AbortSignal,
-): Promise<void> {
+export async function copyAgain(context: KitContext, tables: Tables, isFirst: boolean, term: Term): Promise<void> {
   // First: a restore deletes the results, while the open runs are in each snapshot.
-  await storeResults(context, tables, stop);
+  await storeResults(context, tables, term.stop);
   const compared = await comparedShards(context);
-  const comparisons = shardsOf(context.cell).map((shard) => new ShardComparison(context, tables, shard, stop));
+  const comparisons = shardsOf(context.cell).map((shard) => new ShardComparison(context, tables, shard, term));
   for (const comparison of comparisons) {
     const options = { isFirst, isCompared: compared.has(comparison.shard) };
     // An owner may have deleted a copy just before it was written here.
     if (await comparison.compare(true, options)) await comparison.compare(false, options);
   }
-  const ahead = comparisons.filter((comparison) => comparison.ahead.length > 0);
-  // After a restore during the comparison, the next owners put these copies back.
-  const stillCompared = ahead.length > 0 ? await comparedShards(context) : compared;
-  const missed = ahead.flatMap((comparison) => (stillCompared.has(comparison.shard) ? comparison.ahead : []));
+  const missed = comparisons.flatMap(({ ahead }) => ahead);
   if (missed.length === 0) {
     for (const comparison of comparisons) await comparison.dropEnded();
     return;
   }
+  // After a restore during the comparison, the next owners put these copies back.
+  await confirmGrant(context, term.grant, term.stop);
   // The owners have compared with another database, so their numbers of ends prove nothing.
   const message =
     `the database has got newer copies of ${missed.length} or more runs after the service had started on a ` +
@@ -74,16 +75,11 @@ export async function copyAgain(
  * Deletes copies older than `keepMs` whose runs have ended. No row of kit_runs leads to them if the
  * end has stored none. Each cleaning takes another shard.
  */
-export async function dropOldCopies(
-  context: KitContext,
-  tables: Tables,
-  keepMs: number,
-  stop: AbortSignal,
-): Promise<void> {
+export async function dropOldCopies(context: KitContext, tables: Tables, keepMs: number, term: Term): Promise<void> {
   const now = context.environment.wallNow();
   const shards = shardsOf(context.cell);
   const shard = shards[Math.floor(now / CLEANING_MS) % shards.length]!;
-  await new ShardComparison(context, tables, shard, stop).dropOlder(now - keepMs);
+  await new ShardComparison(context, tables, shard, term).dropOlder(now - keepMs);
 }
 
 async function storeResults(context: KitContext, tables: Tables, signal: AbortSignal): Promise<void> {
@@ -140,14 +136,16 @@ class ShardComparison {
   ahead: RunName[] = [];
   readonly #context: KitContext;
   readonly #tables: Tables;
+  readonly #grant: Shard;
   readonly #stop: AbortSignal;
   /** Copies of ended runs. */
   #ended: StoredCopy[] = [];
 
-  constructor(context: KitContext, tables: Tables, shard: number, stop: AbortSignal) {
+  constructor(context: KitContext, tables: Tables, shard: number, { grant, stop }: Term) {
     this.#context = context;
     this.#tables = tables;
     this.shard = shard;
+    this.#grant = grant;
     this.#stop = stop;
   }
 
@@ -255,6 +253,7 @@ class ShardComparison {
   /** `copies`: of one id. */
   async #drop(copies: readonly StoredCopy[]): Promise<void> {
     if (copies.length === 0) return;
+    await confirmGrant(this.#context, this.#grant, this.#stop);
     await this.#change({ ...copies[0]!, written: null, dropped: copies.map(({ copy }) => copy), taken: [] });
   }
 

@@ -2,26 +2,30 @@
  * DatabaseLosses finds out when the database has lost commits, as in a failover to an asynchronous
  * replica. A waiting run would otherwise lack its copy for weeks.
  *
- * A row of kit_done has two facts. Its result names the server process that had all copies, so each
- * failover shows, however little it has lost. Its time is a pulse: a number that an instance raises
- * after its copies, first in the database and then in the cluster. So a backup that is restored
- * into the same server shows too, and so does an older file of SQLite.
+ * A row of kit_done has two facts. Its result names the server process that had all copies, and the
+ * file of the table. So each failover and each restored dump shows, however little it has lost. Its
+ * time is a pulse: a number that an instance raises after its copies, first in the database and
+ * then in the cluster. So an older file of SQLite shows too.
  */
 import { isTransient } from '../../../client/calls/retry.ts';
-import { pause } from '../../../client/environment.ts';
+import { pause, within } from '../../../client/environment.ts';
 import { KvorumError } from '../../../errors.ts';
 import type { Database } from '../../database/types.ts';
 import { doneKey } from '../../tx/done.ts';
 import type { KitContext } from '../../types.ts';
 import { refusalOf } from '../record/runs-table.ts';
+import { BacklogNotes } from './backlog-notes.ts';
 import { hasCopies } from './copies-table.ts';
 
 export interface LossOptions {
   readonly stop: AbortSignal;
-  /** Stores again what the cluster has and the database lacks. `isFirst`: see `copyAgain`. */
-  readonly copyAgain: (isFirst: boolean, stop: AbortSignal) => Promise<void>;
+  /** Whether runs of this instance have gone on without their copies or rows. */
+  readonly hasBacklog: () => boolean;
   readonly report: (error: unknown) => void;
 }
+
+/** Stores again what the cluster has and the database lacks. `isFirst`: see `copyAgain`. */
+type CopyAgain = (isFirst: boolean) => Promise<void>;
 
 /** Time between two pulses. No backup is restored that quickly. */
 const PULSE_MS = 1000;
@@ -30,11 +34,18 @@ const TIMEOUT_MS = 30_000;
 const CHECK_MS = 5000;
 /** Pause after the database has refused a table. */
 const REFUSED_MS = 60_000;
-const SERVER = { postgres: 'extract(epoch from pg_postmaster_start_time())::text', sqlite: `'sqlite'` } as const;
+const SERVER = {
+  postgres: `concat(extract(epoch from pg_postmaster_start_time()), ' ',
+    pg_relation_filepath(pg_typeof(kit_done)::text::regclass))`,
+  sqlite: `'sqlite'`,
+} as const;
+/** Result of the row while a comparison is due. It is null until the first comparison has ended. */
+const NO_SERVER = '';
 
 export class DatabaseLosses {
   /** This instance has found a loss, and has not copied everything again yet. */
   isCopyingAgain = false;
+  readonly notes: BacklogNotes;
   readonly #context: KitContext;
   readonly #database: Database;
   readonly #options: LossOptions;
@@ -45,6 +56,7 @@ export class DatabaseLosses {
     this.#context = context;
     this.#database = database;
     this.#options = options;
+    this.notes = new BacklogNotes(context, { ...options, onError: (error) => this.#failed(error, options.stop) });
   }
 
   /**
@@ -71,12 +83,17 @@ export class DatabaseLosses {
     void pulse();
   }
 
+  /** The instance closes, and no pulse may have followed its last copies. Never rejects. */
+  async lastPulse(): Promise<void> {
+    if (this.#isPulsing) await within(this.#context.environment, PULSE_MS, this.#pulse());
+  }
+
   /** Looks for losses until `stop` aborts. One instance of a cell does that. Never rejects. */
-  async watch(stop: AbortSignal): Promise<void> {
+  async watch(copyAgain: CopyAgain, stop: AbortSignal): Promise<void> {
     while (!stop.aborted) {
       let isRefused = false;
       try {
-        await this.#check(stop);
+        await this.#check(copyAgain, stop);
       } catch (error) {
         isRefused = refusalOf(error) === 'table';
         this.#failed(error, stop);
@@ -84,6 +101,7 @@ export class DatabaseLosses {
       await pause(this.#context.environment, isRefused ? REFUSED_MS : CHECK_MS, stop);
     }
     this.isCopyingAgain = false;
+    this.notes.abandonedAmong([]);
   }
 
   /** `$1` and `$2` are the key of the row. */
@@ -103,21 +121,27 @@ export class DatabaseLosses {
 
   /** Leaves the pulse of a database that has gone back as it is, so that the check finds it. */
   async #pulse(): Promise<void> {
-    const last = await this.#lastPulse(this.#options.stop);
+    const { client, keys } = this.#context;
+    const last = await client.get(keys.pulse, { signal: this.#options.stop });
     if (last === null) return;
     const rows = await this.#query<{ readonly at: number | string }>(
       `update kit_done set at = case when at < $4 then $4 else at + 1 end
   where service = $1 and key = $2 and at >= $3 returning at`,
-      last,
+      Number(last.value),
       Math.floor(this.#context.environment.wallNow()),
     );
     if (rows.length > 0) await this.#putPulse(Number(rows[0]!.at), this.#options.stop);
   }
 
-  async #check(stop: AbortSignal): Promise<void> {
-    const { environment, service } = this.#context;
-    // Before the row, which is never behind it.
-    const last = await this.#lastPulse(stop);
+  async #check(copyAgain: CopyAgain, stop: AbortSignal): Promise<void> {
+    const { client, environment, keys, service } = this.#context;
+    // Before the row, which is never behind the pulse.
+    const { entries } = await client.list({ prefix: keys.pulse, signal: stop });
+    const last = entries[0]?.key === keys.pulse ? Number(entries[0].value) : null;
+    for (const note of this.notes.abandonedAmong(entries.filter(({ key }) => key !== keys.pulse))) {
+      await this.#query('update kit_done set result = $3 where service = $1 and key = $2 and result <> $3', NO_SERVER);
+      await this.notes.delete(note, stop);
+    }
     const [found] = await this.#query<{ server: string; result: string | null; at: number | string | null }>(
       `select ${SERVER[this.#database.dialect]} as server, result, at
   from (select 1) as one left join kit_done on service = $1 and key = $2`,
@@ -133,6 +157,7 @@ export class DatabaseLosses {
     }
     // Rejects if the table is refused.
     const isNew = !(await this.#limited(hasCopies(this.#database, service))) && last === null;
+    const isFirst = last === null || result === null;
     this.isCopyingAgain = !isNew;
     if (isBehind) {
       // Without a server in the row, the next owner copies again if this one ends before.
@@ -140,22 +165,16 @@ export class DatabaseLosses {
       await this.#query(
         `insert into kit_done (service, key, result, at) values ($1, $2, $3, $4)
   on conflict (service, key) do update set result = excluded.result, at = excluded.at`,
-        isNew ? server : null,
+        isNew ? server : isFirst ? null : NO_SERVER,
         next,
       );
       await this.#putPulse(next, stop);
     }
     if (isNew) return;
-    await this.#options.copyAgain(last === null || result === null, stop);
+    await copyAgain(isFirst);
     await this.#query('update kit_done set result = $3 where service = $1 and key = $2', server);
     this.isCopyingAgain = false;
     this.copied();
-  }
-
-  async #lastPulse(signal: AbortSignal): Promise<number | null> {
-    const { client, keys } = this.#context;
-    const entry = await client.get(keys.pulse, { signal });
-    return entry === null ? null : Number(entry.value);
   }
 
   async #putPulse(pulse: number, signal: AbortSignal): Promise<void> {
@@ -166,7 +185,7 @@ export class DatabaseLosses {
   /** Other parts of the service report an outage, a full store and a missing table. */
   #failed(error: unknown, stop: AbortSignal): void {
     if (refusalOf(error) === 'table') this.isCopyingAgain = false;
-    else if (stop.aborted || this.#database.isUnavailable(error)) return;
+    else if (stop.aborted || this.#database.isUnavailable(error) || KvorumError.is(error, 'ERR_SHARD_LOST')) return;
     else if (!KvorumError.is(error) || !(isTransient(error) || error.code === 'ERR_QUOTA')) this.#options.report(error);
   }
 }

@@ -70,7 +70,7 @@ export class JournalCopies {
   readonly #database: Database;
   readonly #stop: AbortSignal;
   readonly #report: (kind: string, error: unknown, key?: string) => void;
-  readonly #onCopied: () => void;
+  readonly #onOutcome: (isCopied: boolean) => void;
   /** By flow and id, the oldest first. */
   readonly #lacks = new Map<string, Lack>();
   /** Keys of the lacks for which runs may wait → time of their arrival. The others are backlog. */
@@ -91,9 +91,9 @@ export class JournalCopies {
     database: Database,
     stop: AbortSignal,
     report: (kind: string, error: unknown, key?: string) => void,
-    onCopied: () => void,
+    onOutcome: (isCopied: boolean) => void,
   ) {
-    this.#onCopied = onCopied;
+    this.#onOutcome = onOutcome;
     this.#context = context;
     this.#database = database;
     this.#stop = stop;
@@ -183,7 +183,7 @@ export class JournalCopies {
       if (outcome !== null) {
         this.#isBehind = this.#isTableRefused = false;
         for (const lack of sent) this.#settle(lack, outcome);
-        this.#onCopied();
+        this.#onOutcome(true);
         backoff.reset();
         continue;
       }
@@ -309,6 +309,7 @@ export class JournalCopies {
       lack.commit &&= { ...lack.commit, parts: null };
       lack.copied.resolve(false);
     }
+    this.#onOutcome(false);
   }
 }
 

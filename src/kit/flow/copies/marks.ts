@@ -1,8 +1,11 @@
-/** Reads the marks that name the shards which have recovered since the last restore. */
+/** Tells whether the cluster was restored. A restore ends the leases of all marks and grants. */
+import type { Shard } from '../../../client/index.ts';
+import { KvorumError } from '../../../errors.ts';
+import { ownedShard } from '../../cells/cell-shard.ts';
 import type { KitContext } from '../../types.ts';
 import { readAll } from '../run/journal.ts';
 
-/** Value of a mark. */
+/** Value of a mark. It names the shards that have recovered since the last restore. */
 export interface Mark {
   /** In milliseconds since 1970. */
   readonly at: number;
@@ -19,6 +22,15 @@ export async function recoveredShards(context: KitContext): Promise<ReadonlySet<
 export async function comparedShards(context: KitContext): Promise<ReadonlySet<number>> {
   const marked = (await readMarks(context)).marks.flatMap(({ shards }) => Object.entries(shards));
   return new Set(marked.flatMap(([shard, trustedAfter]) => (trustedAfter === 0 ? Number(shard) : [])));
+}
+
+/**
+ * Rejects unless the cluster still has the grant. Then all reads under that grant had the same
+ * cluster. Otherwise a run that a restore has lost may look ended, by the numbers read before.
+ */
+export async function confirmGrant({ client }: KitContext, shard: Shard, signal: AbortSignal): Promise<void> {
+  const { succeeded } = await client.txn({ if: [ownedShard(shard)] }, { signal });
+  if (!succeeded) throw new KvorumError('ERR_SHARD_LOST', 'the shard has another owner');
 }
 
 export async function readMarks({ client, keys }: KitContext): Promise<{ revision: number; marks: readonly Mark[] }> {

@@ -7,6 +7,7 @@ import { del, delPrefix, put } from '../../../client/index.ts';
 import type { Entry, Operation } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
 import { inParallel } from '../../in-parallel.ts';
+import { DONE_RETENTION_MS } from '../../tx/cleaner.ts';
 import { takenAmong } from '../../tx/done.ts';
 import { BARRIER_PART, BARRIER_TEXT, CallKeys, CHILDREN_PART, END_PART, SIGNAL_PART } from '../children/child-keys.ts';
 import type { RunName } from '../record/describe-run.ts';
@@ -18,8 +19,9 @@ import type { RunOwner } from '../run/run-types.ts';
 import { messageKey } from '../run/waits/early-messages.ts';
 import { selectCopies, selectParts } from './copies-table.ts';
 import type { StoredCopy } from './copies-table.ts';
+import { confirmGrant } from './marks.ts';
 import { copiesByRun, listRuns } from './shard-list.ts';
-import { isAhead, parseStamp, STAMP_PART, stampText } from './stamp.ts';
+import { isAhead, isOfEarlierRelease, parseStamp, STAMP_PART, stampText } from './stamp.ts';
 import type { Parts } from './stamp.ts';
 
 export type CopyOwner = Pick<RunOwner, 'context' | 'shard' | 'stopping' | 'write' | 'distrust' | 'ends'>;
@@ -61,7 +63,7 @@ export async function putBackShard(owner: CopyOwner, history: RunHistory): Promi
  */
 export async function putBack(owner: CopyOwner, history: RunHistory, copies: readonly StoredCopy[]): Promise<boolean> {
   const { context, stopping } = owner;
-  const { client, keys, service } = context;
+  const { client, environment, keys, service } = context;
   stopping.throwIfAborted();
   const { flow, id } = copies[0]!;
   const key = keys.run(flow, id);
@@ -78,14 +80,17 @@ export async function putBack(owner: CopyOwner, history: RunHistory, copies: rea
     const isKnown = !isOpen && stored.number <= owner.ends.last;
     const isProven = hasResult || (isKnown && !owner.ends.isInDoubt);
     if (copy === null || isProven || (await history.hasEnded(stored, copy, stopping))) {
+      await confirmGrant(context, owner.shard, stopping);
       await history.copies.change(stored, { dropped: [stored.copy] });
       // The cluster may have the run as open.
       if (present !== null) await write(owner, [wakeUp(owner, stored)]);
       continue;
     }
-    if (isKnown) {
-      const text =
-        'the cluster lacks the run, and its clock has gone back. The run may have ended, so its copy stays out';
+    // No number proves the end of such a run, but each snapshot that may be restored has had it.
+    const isOld = !isOpen && isOfEarlierRelease(stored) && stored.number < environment.wallNow() - DONE_RETENTION_MS;
+    if (isKnown || isOld) {
+      const doubt = isKnown ? 'its clock has gone back' : 'an earlier release has copied it more than 30 days ago';
+      const text = `the cluster lacks the run, and ${doubt}. The run may have ended, so its copy stays out`;
       context.report(new KvorumError('ERR_NOT_FOUND', text), { part: `flow ${flow}`, key: id });
       continue;
     }

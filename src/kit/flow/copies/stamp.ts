@@ -31,6 +31,9 @@ export const KEPT_STAMP_MS = 1000;
 /** Key of the stamp below that of the run. Older versions ignore it, and delete it with the run. */
 export const STAMP_PART = 'n';
 
+/** First character of the name of a copy whose owner stores the numbers of ends. */
+const NUMBERED = '_';
+
 /** Record, decisions, entries, and the slots and outcomes of children. */
 const COPIED = /^(?:$|decisions$|s\/|~\/)/u;
 
@@ -48,7 +51,11 @@ export function isAhead(copy: Stamp & { readonly entries: number }, stamp: Stamp
 /** Returns the stamp of the next commit. `first`: the record, if the commit begins a new copy. */
 export function nextStamp(last: Stamp | null, time: number, first: RunRecord | null): Stamp {
   const number = Math.max((last?.number ?? 0) + 1, Math.floor(time));
-  return { copy: first === null ? last!.copy : `${number.toString(36)}${suffixOf(first.run)}`, number };
+  return { copy: first === null ? last!.copy : NUMBERED + number.toString(36) + suffixOf(first.run), number };
+}
+
+export function isOfEarlierRelease({ copy }: Stamp): boolean {
+  return !copy.startsWith(NUMBERED);
 }
 
 /** `run`: see `RunRecord.run`. */

@@ -18,8 +18,10 @@ import { CLEANING_MS } from '../../tx/cleaner.ts';
 import type { KitContext, ServicePart, ShardWork } from '../../types.ts';
 import type { StoredCopy } from '../copies/copies-table.ts';
 import { copyAgain, dropOldCopies } from '../copies/copy-again.ts';
+import type { Term } from '../copies/copy-again.ts';
 import { DatabaseLosses } from '../copies/database-losses.ts';
 import { JournalCopies } from '../copies/journal-copies.ts';
+import type { CopyRequest } from '../copies/journal-copies.ts';
 import type { FinishedRun } from '../records.ts';
 import { originOf } from '../run-id.ts';
 import { storedMessage } from '../stored-error.ts';
@@ -38,6 +40,9 @@ interface WaitingRow {
   readonly resolve: (isSettled: boolean) => void;
 }
 
+/** Deletion of the copy of a run whose row was deferred. `revision`: see `RunRow`. */
+type LateDrop = RunName & CopyRequest & { readonly revision: number };
+
 /** Default of `ServiceOptions.keepRuns`. */
 export const KEEP_RUNS = '30d';
 /** Rows of one commit. */
@@ -55,6 +60,8 @@ const LOOK_UP_TIMEOUT_MS = 30_000;
 const MOVE_BACKOFF = { baseMs: 200, maxMs: 5000 };
 /** Size of the rows that an instance defers, in characters. A full store would stop all runs. */
 const MAX_DEFERRED = 64 * 1024 * 1024;
+/** Copies that are deleted together after a move. Runs that wait for copies come in between. */
+const MAX_LATE_DROPS = 8;
 /** Time for which no row is stored after the database has refused the table. */
 const REFUSED_MS = 60_000;
 /** Shortest time between two reports of the same kind. */
@@ -80,6 +87,7 @@ export class RunHistory implements ServicePart {
   #refusedUntil = -Infinity;
   /** Size of the rows that this instance has deferred since it has last moved all. */
   #deferredLength = 0;
+  readonly #lateDrops: LateDrop[] = [];
   #isMoving = false;
   /** Rows may have been deferred since the last read of them began. */
   #isMoveDue = false;
@@ -94,15 +102,22 @@ export class RunHistory implements ServicePart {
       this.#report(`copies: ${kind}`, error, key, 'kit_journals');
     this.#losses = new DatabaseLosses(context, database, {
       stop: this.#end.signal,
-      copyAgain: (isFirst, stop) => copyAgain(context, this, isFirst, stop),
+      hasBacklog: () => this.#backlog > 0,
       report: (error) => report('losses', error),
     });
-    this.copies = new JournalCopies(context, database, this.#end.signal, report, () => this.#losses.copied());
+    this.copies = new JournalCopies(context, database, this.#end.signal, report, (isCopied) => {
+      if (isCopied) this.#losses.copied();
+      this.#losses.notes.update();
+    });
   }
 
-  /** See `JournalCopies.uncopied`. Above 0 until a loss of the database is made up for. */
+  /** See `JournalCopies.uncopied`. Above 0 until the database has all that it may lack. */
   get uncopied(): number {
-    return Math.max(this.copies.uncopied, Number(this.#losses.isCopyingAgain));
+    return Math.max(this.#backlog, Number(this.#losses.isCopyingAgain || this.#losses.notes.hasOthers));
+  }
+
+  get #backlog(): number {
+    return Math.max(this.copies.uncopied, this.#lateDrops.length);
   }
 
   /**
@@ -137,6 +152,13 @@ export class RunHistory implements ServicePart {
   moveDeferred(): void {
     this.#isMoveDue = true;
     if (!this.#isMoving) void this.#moveUntilDone();
+  }
+
+  /** Deletes the copy of an ended run when its deferred row has reached the database. */
+  dropAfterMove(drop: LateDrop): void {
+    this.#lateDrops.push(drop);
+    this.#losses.notes.update();
+    this.moveDeferred();
   }
 
   /** Returns the run of this id that has ended last. Null if there is none. */
@@ -231,16 +253,17 @@ export class RunHistory implements ServicePart {
   acquire(shard: Shard): Promise<ShardWork> {
     if (shard.number !== firstShardOf(this.#context.cell)) return Promise.resolve({ stop: () => Promise.resolve() });
     const end = new AbortController();
-    void this.#clean(end.signal);
-    void this.#losses.watch(end.signal);
+    const term = { grant: shard, stop: end.signal };
+    void this.#clean(term);
+    void this.#losses.watch((isFirst) => copyAgain(this.#context, this, isFirst, term), end.signal);
     // A deletion may wait for a lock, and does no harm beside the next owner.
     return Promise.resolve({ stop: () => Promise.resolve(end.abort()) });
   }
 
-  /** Waits for no statement: the database may hang, and the cluster has the deferred rows. */
-  stop(): Promise<void> {
+  /** Waits for a second at most: the database may hang, and the cluster has the deferred rows. */
+  async stop(): Promise<void> {
+    await this.#losses.lastPulse();
     this.#end.abort();
-    return Promise.resolve();
   }
 
   #deferredPrefix({ flow, id }: RunName): string {
@@ -301,7 +324,8 @@ export class RunHistory implements ServicePart {
       try {
         if (await this.#moveBatch()) continue;
       } catch (error) {
-        if (!KvorumError.is(error) || !isTransient(error)) this.#report('move', error);
+        const isOutage = this.#database.isUnavailable(error) || (KvorumError.is(error) && isTransient(error));
+        if (!isOutage) this.#report('move', error);
       }
       this.#isMoveDue = true;
       await pause(environment, backoff.next(), signal);
@@ -313,10 +337,14 @@ export class RunHistory implements ServicePart {
   async #moveBatch(): Promise<boolean> {
     const { client, keys } = this.#context;
     const { signal } = this.#end;
+    const drops = this.#lateDrops.slice(0, MAX_LATE_DROPS);
     const { entries } = await client.list({ prefix: keys.deferredRows, limit: MAX_ROWS, signal });
     if (entries.length === 0) {
       this.#deferredLength = 0;
       this.#isDeferring = false;
+      await Promise.all(drops.map((drop) => this.#dropIfStored(drop)));
+      this.#lateDrops.splice(0, drops.length);
+      this.#isMoveDue ||= this.#lateDrops.length > 0;
       return true;
     }
     const rows = entries.map(({ value }) => JSON.parse(value) as RunRow);
@@ -327,17 +355,25 @@ export class RunHistory implements ServicePart {
     return true;
   }
 
-  async #clean(signal: AbortSignal): Promise<void> {
+  /** A restore may have taken the row. The run then needs its copy and its messages again. */
+  async #dropIfStored(drop: LateDrop): Promise<void> {
+    const rows = await this.#rowsOf(drop, this.#end.signal);
+    if (rows.some(({ revision }) => revision === drop.revision)) await this.copies.change(drop, drop);
+  }
+
+  async #clean(term: Term): Promise<void> {
     const { environment } = this.#context;
+    const { stop: signal } = term;
     while (!signal.aborted) {
       // An instance may have ended before it could move its rows.
       this.moveDeferred();
       await pause(environment, CLEANING_MS, signal);
       try {
         await deleteOldRuns(this.#context, this.#database, this.#keepMs, signal);
-        await dropOldCopies(this.#context, this, this.#keepMs, signal);
+        await dropOldCopies(this.#context, this, this.#keepMs, term);
       } catch (error) {
-        if (signal.aborted || (KvorumError.is(error) && isTransient(error))) continue;
+        if (signal.aborted || (KvorumError.is(error) && (isTransient(error) || error.code === 'ERR_SHARD_LOST')))
+          continue;
         // The next insert reports a missing table. Old rows do no harm until the next attempt.
         if (refusalOf(error) !== 'table' && !this.#database.isUnavailable(error)) this.#report('deletion', error);
       }

@@ -122,11 +122,9 @@ function planDatabase(random: Random, events: readonly WorldEvent[]): Pick<World
   const databaseEvents: (DatabaseEvent | null)[] = [];
   for (const [hour, event] of events.entries()) {
     const fault = random.pick(DATABASE_FAULTS);
-    // If an instance ends while the database is away, a restore loses what it has not copied.
-    const mayLackCopies = hour > events.indexOf('restore') || /nothing|snapshot|failover/u.test(event);
     const isPossible = {
-      away: mayLackCopies,
-      crash: mayLackCopies,
+      away: true,
+      crash: true,
       'goes back': hour > 0 && events[hour - 1] !== 'outage' && events[hour - 1] !== 'restore',
       'late copies': event === 'nothing' || event === 'snapshot',
       // A restore loses what runs have done without copies.

@@ -79,8 +79,12 @@ export class WorldDatabase {
     this.#awayUntil = this.#cluster.now + ms;
   }
 
-  /** Crashes during the next commit, and starts again after `ms`. */
-  crash(ms: number): void {
+  /**
+   * Crashes during the next commit, and starts again after `ms`. The commits of the kit wait for
+   * the disk, so only `goBack` loses any. But the service cannot know that, and compares all runs.
+   */
+  async crash(ms: number): Promise<void> {
+    await this.write(`update kit_done set result = 'earlier server' where key like 'pulse:%' and result = 'sqlite'`);
     this.#crashesForMs = ms;
   }
 

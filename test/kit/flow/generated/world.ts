@@ -385,7 +385,7 @@ class World {
   async #failDatabase(event: DatabaseEvent | null): Promise<void> {
     const random = this.#random;
     if (event === 'away') this.#database.leave(random.between(2000, 20_000));
-    else if (event === 'crash') this.#database.crash(random.between(100, 3000));
+    else if (event === 'crash') await this.#database.crash(random.between(100, 3000));
     else if (event === 'goes back') await this.#database.goBack();
     else if (event === 'late copies') {
       await this.#cluster.advance(random.between(0, 100));

@@ -190,19 +190,19 @@ export class RunEnd {
     this.#owner.restart(run, this.#waits.reader.backlog);
   }
 
-  /** `isDeferred`: only the cluster has the end, so the copy stays if a restore takes that. */
+  /** `isDeferred`: only the cluster has the end, so the copy stays until the database has it. */
   #dropCopy(isDeferred: boolean): void {
     const { flow, id, journal } = this.#run;
     const { stamp, messageIds, messages } = journal;
-    if (isDeferred && stamp === null) return;
+    const { history } = this.#owner;
+    if (history === null || (isDeferred && stamp === null)) return;
+    const name = { flow: flow.name, id };
     const change = {
       dropped: stamp === null ? [] : [stamp.copy],
       taken: [...messageIds, ...messages.map((each) => each.id)],
     };
-    void this.#owner.history?.copies.change(
-      { flow: flow.name, id },
-      { ...change, ...(isDeferred && { commit: { stamp: stamp! } }) },
-    );
+    if (isDeferred) history.dropAfterMove({ ...name, ...change, revision: journal.createRevision });
+    else void history.copies.change(name, change);
   }
 
   /** Before the end is stored, so that a crash can repeat the report, and cannot lose it. */
