@@ -66,10 +66,9 @@ function parameterTable(title: string, parameters: readonly Parameter[]): string
 }
 
 function limits(schema: object): string {
-  const known = schema as { enum?: readonly string[]; default?: unknown; minimum?: number; maximum?: number };
+  const known = schema as { enum?: readonly string[]; minimum?: number; maximum?: number };
   const facts: string[] = [];
   if (known.enum !== undefined) facts.push(known.enum.join(' | '));
-  if (known.default !== undefined) facts.push(`default ${JSON.stringify(known.default)}`);
   if (known.maximum !== undefined && known.maximum < Number.MAX_SAFE_INTEGER) {
     facts.push(`${known.minimum} to ${known.maximum}`);
   }
@@ -90,8 +89,8 @@ function answerTable({ responses }: OpenApiOperation): string {
 
 function contentOf(content: Record<string, object>): string {
   return Object.entries(content)
-    .map(([type, { schema }]: [string, { schema?: { $ref: string } }]) => {
-      const name = schema?.$ref.split('/').at(-1);
+    .map(([type, { schema }]: [string, { schema?: { $ref?: string } }]) => {
+      const name = schema?.$ref?.split('/').at(-1);
       return `<code>${esc(type)}</code>${name === undefined ? '' : ` <a href="#schema-${esc(name)}">${esc(name)}</a>`}`;
     })
     .join(', ');

@@ -5,6 +5,7 @@ import type { ErrorCode } from '../../errors.ts';
 import { PROBLEM_TYPE } from '../problem.ts';
 import type { Content } from '../request/route-rules.ts';
 import type { AnswerDoc, Route } from '../request/route.ts';
+import { forGenerators } from './generator-rules.ts';
 import { SCHEMAS } from './schemas.ts';
 
 interface Response {
@@ -78,7 +79,7 @@ export function openApiOf(routes: readonly Route[], version: string): OpenApiDoc
   for (const route of routes) {
     (paths[route.path] ??= {})[route.method.toLowerCase()] = operationOf(route);
   }
-  return {
+  return forGenerators({
     openapi: '3.1.1',
     info: {
       title: 'Kvorum',
@@ -116,7 +117,7 @@ export function openApiOf(routes: readonly Route[], version: string): OpenApiDoc
       schemas: { ...SCHEMAS },
       securitySchemes: { bearer: { type: 'http', scheme: 'bearer', description: 'Needed if the node has a token' } },
     },
-  };
+  });
 }
 
 function operationOf(route: Route): OpenApiOperation {
@@ -125,13 +126,20 @@ function operationOf(route: Route): OpenApiOperation {
     tags: [route.tag],
     summary: route.summary,
     description: route.description,
-    parameters: [...pathParameters(route), ...queryParameters(route), ...headerParameters(route)],
+    parameters: [
+      ...pathParameters(route),
+      ...queryParameters(route),
+      ...nameEncoding(route),
+      ...headerParameters(route),
+    ],
     responses: { ...answers(route), ...problems(route) },
     security: route.open ? [] : [{}, { bearer: [] }],
   };
   if (route.body !== undefined) {
     const { description, ...content } = route.body;
-    operation.requestBody = { description, required: content.schema !== undefined, content: contentOf([content]) };
+    // Some generators leave out a call whose only media type is a wildcard.
+    const types = content.type === '*/*' ? [{ type: 'application/octet-stream' }, content] : [content];
+    operation.requestBody = { description, required: content.schema !== undefined, content: contentOf(types) };
   }
   return operation;
 }
@@ -186,6 +194,15 @@ function queryParameters(route: Route): Parameter[] {
     description,
     schema,
   }));
+}
+
+/** Describes the option that app.ts takes from the target of a route with a name. */
+function nameEncoding({ path }: Route): Parameter[] {
+  if (!/\{(?:name|space)\}|^\/v1\/dht\/.*\{key\}/u.test(path)) return [];
+  const description = 'tilde: names in the path have ~1 for "/" and ~0 for "~". For proxies that decode %2F';
+  return [
+    { name: 'nameEncoding', in: 'query', required: false, description, schema: { type: 'string', enum: ['tilde'] } },
+  ];
 }
 
 function headerParameters(route: Route): Parameter[] {
@@ -248,7 +265,8 @@ function headerDocs(headers: Readonly<Record<string, string>>): Record<string, o
 function contentOf(content: readonly Content[]): Record<string, object> {
   return Object.fromEntries(
     content.map(({ type, schema }) => {
-      return [type, schema === undefined ? {} : { schema: { $ref: `#/components/schemas/${schema}` } }] as const;
+      const raw = { type: 'string', ...(!type.startsWith('text/') && { format: 'binary' }) };
+      return [type, { schema: schema === undefined ? raw : { $ref: `#/components/schemas/${schema}` } }] as const;
     }),
   );
 }

@@ -15,6 +15,7 @@ import { parseArgs } from 'node:util';
 
 import { BUN, DENO } from '../../integration/runtimes/runtimes.ts';
 import { canRun } from '../../support/needs.ts';
+import { checkGeneratedClient } from './generated-client.ts';
 import { checkNewestLibp2p } from './newest-libp2p.ts';
 import { checkTypes } from './types.ts';
 import { folder, makeProject, root, run, step, TIMEOUT_MS } from './workspace.ts';
@@ -85,6 +86,7 @@ function check(isQuick: boolean): void {
 
   checkTypes(tarball);
   checkNewestLibp2p(tarball);
+  checkGeneratedClient(tarball);
 
   installWithPnpm(tarball);
   installWithYarn(tarball);
