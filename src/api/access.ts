@@ -103,6 +103,8 @@ export interface NodeAccess {
    * The caller still ends with the password, or when the token is revoked.
    */
   authenticateLogin(token: string): Caller | null;
+  /** True until the node has joined its cluster. Until then, `authenticate` refuses every token. */
+  readonly isPending?: boolean;
   /** Returns why `authenticate` refuses a token, and what to do. */
   whyInvalid(token: string): string;
   /** For each principal that calls this node, the token in use that must be renewed first. */

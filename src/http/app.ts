@@ -20,9 +20,11 @@ import { GuestPort } from './guest/guest-port.ts';
 import { docsPageOf } from './openapi/docs-page.ts';
 import { RequestContext } from './request/request-context.ts';
 import { KEY_PREFIX } from './request/key-path.ts';
+import { withoutTildes } from './request/name-path.ts';
 import { openApiOf } from './openapi/openapi.ts';
 import { headersTimeoutOf, maxHeaderBytes } from './options.ts';
 import type { ServeOptions } from './options.ts';
+import { isStream } from './request/route.ts';
 import type { RouteRules } from './request/route-rules.ts';
 import { methodsOf, ROUTES } from './routes/routes.ts';
 import { ServerContext } from './server-context.ts';
@@ -87,7 +89,11 @@ export function createApp(
 
   for (const route of ROUTES) {
     for (const method of methodsOf(route)) {
-      const served = { ...route, metrics: serverContext.metrics.of({ method, path: route.path }) };
+      const served = {
+        ...route,
+        isStream: isStream(route),
+        metrics: serverContext.metrics.of({ method, path: route.path }),
+      };
       app.route({
         method,
         url: route.path.replaceAll(/\{(\w+)\}/gu, ':$1'),
@@ -119,9 +125,11 @@ function rewriteUrl(request: RoutedRequest): string {
     if (!target.startsWith('/')) target = `/${target}`;
     request.originalUrl = target;
   }
-  if (target.startsWith(KEY_PREFIX)) return '/v1/kv/:key';
   const query = target.indexOf('?');
-  return query === -1 ? target : target.slice(0, query);
+  if (query !== -1 && target.includes('nameEncoding=', query))
+    request.originalUrl = target = withoutTildes(target, query);
+  if (target.startsWith(KEY_PREFIX)) return '/v1/kv/:key';
+  return query === -1 ? target : target.slice(0, target.indexOf('?'));
 }
 
 const NOT_FOUND: RouteRules = { open: true, always: false, mutating: false };
@@ -165,7 +173,9 @@ function answerNoRoute(
 
 function answerMethods(context: RequestContext, methods: readonly string[], preflight: boolean): void {
   if (methods.length === 0) {
-    context.fail(new KvorumError('ERR_NOT_FOUND', 'no such resource; /docs lists all resources'));
+    const isNamed = NAMED.test(context.request.url ?? '');
+    const advice = isNamed ? '. If a proxy has decoded %2F in a name, use nameEncoding=tilde' : '';
+    context.fail(new KvorumError('ERR_NOT_FOUND', `no such resource; /docs lists all resources${advice}`));
     return;
   }
   const allow = methods.join(', ');
@@ -178,6 +188,9 @@ function answerMethods(context: RequestContext, methods: readonly string[], pref
   });
   context.fail(error, ['Allow', allow]);
 }
+
+/** Paths with more than one segment where a name stands. */
+const NAMED = /^\/v1\/(?:locks|elections|barriers|counters|services|shards|dht\/\w+)\/.*\//u;
 
 /** Patterns of paths after `rewriteUrl`, where every parameter is a single segment. */
 const PATTERNS: ReadonlyMap<string, RegExp> = new Map(

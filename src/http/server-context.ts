@@ -264,6 +264,11 @@ export class ServerContext {
     const connection = connectionOf(socket);
     const token = connection.bearerToken(authorization);
     const { certified } = connection;
+    const needsPolicy = token?.startsWith(ACCESS_TOKEN_PREFIX) ?? certified !== null;
+    // The caller may be valid, and status 401 would end its watches for good.
+    if (needsPolicy && this.access?.isPending === true) {
+      return new KvorumError('ERR_NO_LEADER', 'the node has not joined its cluster yet');
+    }
     let reason = 'this request needs Authorization: Bearer with the right token';
     if (this.access !== null && token?.startsWith(ACCESS_TOKEN_PREFIX) === true) reason = this.access.whyInvalid(token);
     else if (authorization === undefined && certified !== null)

@@ -57,6 +57,11 @@ const MAX_EVENTS_A_TURN = 64;
 /** Time for the client to read the error event before its connection is closed, ms. */
 const LINGER_MS = 1000;
 
+/** Returns the last event of a stream that fails with this problem document. */
+export function errorEvent(problemJson: string): Buffer {
+  return Buffer.from(`event: error\ndata: ${problemJson}\n\n`);
+}
+
 /** All event streams of a server. */
 export class EventStreams {
   readonly limits: StreamLimits;
@@ -208,7 +213,7 @@ export class EventStream {
     const response = this.#response;
     // A client drops an incomplete event, and learns of a lasting error when it continues.
     if (this.#source.isMidEvent === true) response.end();
-    else response.end(Buffer.from(`event: error\ndata: ${problemOf(error, requestId).json}\n\n`));
+    else response.end(errorEvent(problemOf(error, requestId).json));
     // Frees the connection of a client that neither reads nor closes.
     const { socket } = response;
     if (socket !== null) setTimeout(() => socket.destroy(), LINGER_MS).unref();

@@ -25,6 +25,25 @@ export function nameOfSegment(segment: string): string {
   return name;
 }
 
+/** Option of requests whose names have `~1` for a slash and `~0` for a tilde, as in RFC 6901. */
+const TILDE_OPTION = /(?<=[?&])nameEncoding=tilde(?:&|$)/u;
+
+/**
+ * Returns a request target with `nameEncoding=tilde` as it is without that option, and any other
+ * target unchanged. The option gets a name past a proxy that decodes `%2F`. Such a name cannot be
+ * recovered from the decoded path: `a/observe` looks like a call, and `a//b` has lost a slash.
+ *
+ * @example
+ * withoutTildes('/v1/locks/orders~142?nameEncoding=tilde', 20); // '/v1/locks/orders%2F42?'
+ */
+export function withoutTildes(target: string, queryAt: number): string {
+  const query = target.slice(queryAt);
+  if (!TILDE_OPTION.test(query)) return target;
+  // Some clients and proxies escape a tilde.
+  const path = target.slice(0, queryAt).replaceAll(/(?:~|%7E)([01])/giu, (_, digit) => (digit === '1' ? '%2F' : '~'));
+  return path + query.replace(TILDE_OPTION, '');
+}
+
 /** Decodes the name of a shard space. Throws ERR_INVALID_ARGUMENT. */
 export function spaceOfSegment(segment: string): string {
   const space = nameOfSegment(segment);

@@ -22,6 +22,8 @@ import type { RouteRules } from './route-rules.ts';
 
 export interface ServedRoute extends RouteRules {
   readonly metrics: RouteMetrics;
+  /** The route can answer with server-sent events. */
+  readonly isStream?: boolean;
 }
 
 export class Pass<Route extends ServedRoute = ServedRoute> {

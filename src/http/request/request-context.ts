@@ -17,7 +17,7 @@ import { DEFAULT_TIMEOUT_MS } from '../../api/limits.ts';
 import type { BodyParser } from './body.ts';
 import type { BodyReader } from '../connection.ts';
 import { sendParts, sendPieces, type Download } from './download.ts';
-import { EventStream } from './event-stream.ts';
+import { errorEvent, EventStream } from './event-stream.ts';
 import type { EventSource } from './event-stream.ts';
 import { KEY_PREFIX, keyOfPath } from './key-path.ts';
 import type { KeyEncoding } from './key-path.ts';
@@ -50,6 +50,9 @@ const MAX_DISCARDED_BYTES = 8 * 1024 * 1024;
 /** Values up to this size are copied, so that headers and value are one write. */
 const ONE_WRITE_BYTES = 8 * 1024;
 
+/** Statuses of errors that pass, as while a node starts, closes or is overloaded. */
+const PASSING_STATUSES: ReadonlySet<number> = new Set([429, 503, 504]);
+
 export class RequestContext implements BodyReader, Applicant {
   readonly server: ServerContext;
   readonly request: Request;
@@ -63,6 +66,8 @@ export class RequestContext implements BodyReader, Applicant {
   #queuedMs = 0;
   /** Source of a stream that waits for its place. */
   #source: EventSource | null = null;
+  /** Status of an error that was sent as an event. */
+  #refusedWith: number | null = null;
   #done = false;
   #isReading = false;
   #receivedBytes = 0;
@@ -419,12 +424,26 @@ export class RequestContext implements BodyReader, Applicant {
       this.server.logger?.error({ err: thrown, requestId: this.requestId }, 'request failed with an internal error');
     }
     const problem = problemOf(error, this.requestId);
-    headers.push('Content-Type', PROBLEM_TYPE, 'X-Content-Type-Options', 'nosniff');
+    const isEvent = PASSING_STATUSES.has(problem.status) && this.#isEventSource;
+    headers.push('Content-Type', isEvent ? 'text/event-stream' : PROBLEM_TYPE, 'X-Content-Type-Options', 'nosniff');
     if (error.details['replayed'] === true) headers.push(...REPLAYED);
     if (problem.retryAfter !== null) headers.push('Retry-After', String(problem.retryAfter));
     if (this.#isReading) this.request.resume();
     else this.request.on('data', (chunk: Buffer) => this.#discard(chunk));
-    this.send(problem.status, headers, null, Buffer.from(problem.json, 'utf8'));
+    if (!isEvent) return this.send(problem.status, headers, null, Buffer.from(problem.json, 'utf8'));
+    // The metrics count the refusal.
+    this.#refusedWith = problem.status;
+    this.send(200, headers, null, errorEvent(problem.json));
+  }
+
+  /**
+   * True for a request of a stream that has no time limit, like those of a browser's EventSource.
+   * It reconnects after a stream has ended, but never after another status than 200. So it gets a
+   * passing error as an event. Kvorum's clients always send `timeout`, and need the status.
+   */
+  get #isEventSource(): boolean {
+    const asksForEvents = this.request.headers.accept?.toLowerCase().includes('text/event-stream') === true;
+    return this.#route.isStream === true && asksForEvents && timeoutIn(this.#rawQuery) === null;
   }
 
   /**
@@ -545,7 +564,7 @@ export class RequestContext implements BodyReader, Applicant {
   #record(status: number): void {
     this.#done = true;
     if (this.#pass.connection.reading === this) this.#pass.connection.reading = null;
-    this.#pass.end(status);
+    this.#pass.end(this.#refusedWith ?? status);
   }
 
   #discard(chunk: Buffer): void {

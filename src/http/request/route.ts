@@ -49,6 +49,10 @@ export interface Route extends RouteRules {
   readonly handle: (context: RequestContext) => void;
 }
 
+export function isStream({ answers }: Route): boolean {
+  return answers[200]?.content?.some(({ type }) => type === 'text/event-stream') === true;
+}
+
 // --- common parts of routes ----------------------------------------------------------------------
 
 /** Query of a call whose only option is its time-out. */

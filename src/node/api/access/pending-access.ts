@@ -18,6 +18,9 @@ export function pendingAccess(
     get limits() {
       return current()?.limits ?? null;
     },
+    get isPending() {
+      return current() === null;
+    },
     now: () => current()?.now() ?? null,
     policy: () => current()?.policy() ?? null,
     get: (options) => serving((access) => access.get(options)),
