@@ -271,7 +271,9 @@ export function encodeOptions(given: object | undefined): Record<string, unknown
     const field = (given as Readonly<Record<string, unknown>>)[name];
     if (field === undefined || name === 'signal') continue;
     if (name === 'once') fields['once'] = encodeOnce(field as Once);
-    else fields[name] = name === 'owner' ? encodeJson(field) : field;
+    else if (name === 'owner') fields[name] = encodeJson(field);
+    // A function would arrive as an absent option. The node refuses null.
+    else fields[name] = typeof field === 'function' ? null : field;
   }
   if (NEEDS_LEADER in given) fields['needsLeader'] = true;
   return fields;
@@ -431,7 +433,7 @@ export const ARGUMENTS: { readonly [K in keyof ArgumentTypes]: Codec<ArgumentTyp
     decode: (fields, at) => (typeof fields[at] === 'string' ? fields[at] : undefined),
   },
   // Undefined: 1.
-  delta: { encode: (given: number | undefined) => [given ?? 1], decode: (fields, at) => number(fields[at], 'delta') },
+  delta: { encode: (given: number | undefined = 1) => [given], decode: (fields, at) => number(fields[at], 'delta') },
   holder: {
     encode: (given) => ['lease' in given ? given.lease : given.token],
     decode: (fields, at) => holder(fields[at]),

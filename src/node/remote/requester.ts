@@ -4,7 +4,7 @@
  */
 import { nextTick } from 'node:process';
 import { KvorumError, messageOf } from '../../errors.ts';
-import { pack } from '../../base/msgpack.ts';
+import { pack, unpack } from '../../base/msgpack.ts';
 import { TransientMap } from '../../base/transient-map.ts';
 import { CallClasses, classOf, type CallClass } from './call-classes.ts';
 import { decodeError } from './entries.ts';
@@ -303,18 +303,29 @@ export class Requester {
   }
 }
 
-/** Returns the bytes of a request, or the reason why it cannot be sent. */
+/**
+ * Returns the bytes of a request, or the reason why it cannot be sent. The encoder writes more than
+ * a node reads, such as a Date. The node would close the connection, with all other calls on it.
+ * So a request that has an object is first decoded here, nested as in a frame.
+ */
 function encodeRequest(request: unknown[]): Uint8Array | KvorumError {
   let encoded: Uint8Array;
   try {
-    encoded = pack(trimmed(request));
+    const frame = pack([trimmed(request)]);
+    if (!request.every((field) => (Array.isArray(field) ? field.every(isScalar) : isScalar(field)))) unpack(frame);
+    encoded = frame.subarray(1);
   } catch (cause) {
-    // The request holds a value that is no data, such as a cycle.
-    const why = messageOf(cause);
+    const why = `an argument is no plain data, such as a Date or a cycle (${messageOf(cause)})`;
     return new KvorumError('ERR_INVALID_ARGUMENT', `this cannot be sent: ${why}`, { cause });
   }
   const length = SINGLE_HEAD_BYTES + encoded.length;
   if (length <= MAX_FRAME_BYTES) return encoded;
   const message = `a request of ${length} bytes, ${MAX_FRAME_BYTES} are allowed`;
   return new KvorumError('ERR_TOO_LARGE', message, { details: { limit: MAX_FRAME_BYTES } });
+}
+
+const SCALAR_TYPES: ReadonlySet<string> = new Set(['string', 'number', 'boolean', 'undefined']);
+
+function isScalar(value: unknown): boolean {
+  return value === null || SCALAR_TYPES.has(typeof value) || value instanceof Uint8Array;
 }
