@@ -40,10 +40,11 @@ export interface View {
 
 /** Asks one node for its view. @throws KvorumError */
 export async function clusterAt(connection: Connection, endpoint: URL): Promise<Cluster> {
-  const { attempt, jsonOf, problemOf } = await import('../client.ts');
-  const answer = await attempt(connection, endpoint, { method: 'GET', path: '/v1/cluster' });
-  if (answer.status >= 400) throw explainNoResource(problemOf(answer, { method: 'GET' }), [endpoint]);
-  return jsonOf(answer) as Cluster;
+  const { open, jsonOf, read } = await import('../client.ts');
+  const answer = await open(connection, endpoint, { method: 'GET', path: '/v1/cluster' }).catch((error: unknown) => {
+    throw explainNoResource(error, [endpoint]);
+  });
+  return jsonOf(await read(answer, endpoint)) as Cluster;
 }
 
 /** Returns the view with the highest term, which has the most recent leader and members. */

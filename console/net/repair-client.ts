@@ -1,6 +1,6 @@
 /** The calls with which the functions of `kvorum/kit` repair runs, over the HTTP API. */
 import { text } from '../../src/client/codec.ts';
-import { txnJson } from '../../src/client/transport/wire-json.ts';
+import { txnJson } from '../../src/client/transport/txn-wire.ts';
 import { txnRequest } from '../../src/client/txn.ts';
 import type { RepairClient } from '../../src/kit/flow/repair/repair-calls.ts';
 import { change } from '../changes.ts';

@@ -72,8 +72,11 @@ export function copied<T>(given: T): T {
  * missing bound, which would select every key.
  */
 export function checkedBound<K extends Key>(key: K): K {
-  if (typeof key === 'string' || ArrayBuffer.isView(key)) return copied(key);
-  throw new KvorumError('ERR_BAD_KEY', `a key is a string or bytes, not ${typeof key}`);
+  if (typeof key === 'string' ? key.isWellFormed() : ArrayBuffer.isView(key)) return copied(key);
+  throw new KvorumError(
+    'ERR_BAD_KEY',
+    `a key is a string or bytes, not ${typeof key === 'string' ? 'a lone surrogate' : typeof key}`,
+  );
 }
 
 export function checkedKey(key: Key): Key {
@@ -82,9 +85,14 @@ export function checkedKey(key: Key): Key {
   throw new KvorumError('ERR_BAD_KEY', 'the key is empty');
 }
 
-/** Throws ERR_INVALID_ARGUMENT for text in place of the options, which would select every key. */
+/**
+ * Throws ERR_INVALID_ARGUMENT for text in place of the options, which would select every key, and
+ * ERR_BAD_KEY for a bound that is no key.
+ */
 export function checkBounds(bounds: unknown): void {
   if (typeof bounds !== 'object') throw invalidOption('range', "must be an object, such as { prefix: 'orders/' }");
+  const { key = '', prefix = '', start, end } = bounds as Partial<Record<string, Key>>;
+  for (const bound of [key, prefix, start ?? '', end ?? '']) checkedBound(bound);
 }
 
 /**

@@ -25,6 +25,7 @@ import type { Codec } from './codec.ts';
 import { entriesOf, entryOrNull, keyEntryOf } from './entry.ts';
 import type { Entry, KeyEntry } from './entry.ts';
 import { invalidOption, KvorumError } from '../errors.ts';
+import { checkType } from './calls/run-options.ts';
 import { checkNames } from './calls/unknown-options.ts';
 
 // --- conditions ----------------------------------------------------------------------------------
@@ -333,6 +334,7 @@ async function stepOf<I>(operation: Operation<I>, codec: Codec<unknown, I>): Pro
   switch (operation.type) {
     case 'put': {
       const { key, lease: id, prev, contentType = codec.contentType } = operation;
+      checkType('lease', id ?? '', 'string');
       return { put: { key: copied(key), value: await encoded(codec, operation.value), contentType, lease: id, prev } };
     }
     case 'delete':

@@ -6,6 +6,7 @@ import { invalidOption, KvorumError } from '../errors.ts';
 import type { Key, RawBatch, WatchEvent, WatchRequest } from './transport/api.ts';
 import { bytesOfByteKey, checkBounds, checkedSpan, copied, textOfByteKey } from './bytes.ts';
 import type { RunOptions } from './calls/caller.ts';
+import { checkTypes } from './calls/run-options.ts';
 import type { Codec } from './codec.ts';
 import type { ClientContext } from './client-context.ts';
 import { durationMs } from './duration.ts';
@@ -192,6 +193,7 @@ class Position {
 
   constructor(options: WatchOptions) {
     checkBounds(options);
+    checkTypes(options);
     const { key, prefix, start, end, from } = options;
     const given = [key, prefix, start ?? end].filter((bound) => bound !== undefined);
     if (given.length > 1) {

@@ -24,12 +24,8 @@ test.each(REGULAR)('$call: $http exists, and its answer always has the fields of
   expect(required).toEqual(expect.arrayContaining(Object.keys(returns!)));
 });
 
-test('an object in place of a number is sent as that field, so that the node refuses it', () => {
-  expect(requestOf(GROUP_CALLS.counters.add, ['hits', { by: 5 }])).toEqual({
-    method: 'POST',
-    path: '/v1/counters/hits/add',
-    json: { delta: { by: 5 } },
-  });
+test('an object in place of a number is refused, and not taken for options', () => {
+  expect(() => requestOf(GROUP_CALLS.counters.add, ['hits', { by: 5 }])).toThrow('delta has another type');
 });
 
 test('arguments of a call without a body are options of the query', () => {

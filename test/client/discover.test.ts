@@ -8,6 +8,7 @@ import { connect } from '../../src/client/connect.ts';
 import type { ConnectOptions } from '../../src/client/options.ts';
 import { FakeTime } from './fake-time.ts';
 import { member } from './member-info.ts';
+import { nodeJson } from '../support/node-headers.ts';
 
 /**
  * Server at an origin: a node of a cluster, or something else. An absent origin does not answer.
@@ -36,7 +37,7 @@ function world(given: string, sites: Record<string, Site>, options: ConnectOptio
         revision: 1,
         members: members.map((name) => member(name)),
       };
-      return Promise.resolve(Response.json(pathname === '/v1/cluster' ? cluster : { name: 'c', value: 1 }));
+      return Promise.resolve(nodeJson(pathname === '/v1/cluster' ? cluster : { name: 'c', value: 1 }));
     },
     ...options,
   });

@@ -7,6 +7,7 @@ import { fromEnvironment } from '../../src/client/from-environment.ts';
 import { connect, type ConnectOptions } from '../../src/client/index.ts';
 import { service } from '../../src/kit/index.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
+import { nodeJson } from '../support/node-headers.ts';
 
 afterEach(() => {
   vi.unstubAllEnvs();
@@ -66,7 +67,7 @@ async function firstRequest(act: (options: ConnectOptions) => Promise<unknown>):
   const requests: (readonly unknown[])[] = [];
   const fetch: ConnectOptions['fetch'] = (url, { headers }) => {
     requests.push([new URL(url).origin, new Headers(headers).get('authorization')]);
-    return Promise.resolve(Response.json({ code: 'ERR_UNAUTHENTICATED', outcome: 'none' }, { status: 401 }));
+    return Promise.resolve(nodeJson({ code: 'ERR_UNAUTHENTICATED', outcome: 'none' }, 401));
   };
   await expect(act({ fetch })).rejects.toMatchObject({ code: 'ERR_UNAUTHENTICATED' });
   return requests[0]!;

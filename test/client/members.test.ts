@@ -9,6 +9,7 @@ import { KvorumError } from '../../src/errors.ts';
 import { FakeTime } from './fake-time.ts';
 import { fails, FakeStream, FakeTransport, gives, scene } from './fake-transport.ts';
 import { member } from './member-info.ts';
+import { nodeJson } from '../support/node-headers.ts';
 
 describe('client.members', () => {
   test('list asks any node, and another one when that fails', async () => {
@@ -135,7 +136,7 @@ describe('discover', () => {
         asked.push(`${origin}${pathname}`);
         const cluster = { clusterId: '1', name: 'n1', leader: null, term: 1, revision: 1, members };
         const answer = pathname === '/v1/cluster' ? cluster : { name: 'c', value: 1 };
-        return Promise.resolve(Response.json(answer));
+        return Promise.resolve(nodeJson(answer));
       },
     });
     await client.counter('c').get();

@@ -98,6 +98,7 @@ const OPTIONAL_GLOBALS: Readonly<Record<string, string>> = {
   'src/client/runtime-check.ts': 'process',
   'src/client/environment.ts': 'process',
   'src/client/from-environment.ts': 'process',
+  'src/client/transport/node-answer.ts': 'process',
 };
 
 test('no global of Node is needed', () => {

@@ -5,7 +5,7 @@ import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 
 import { testDirectory } from '../support/temporary-directory.ts';
 import { kvorum, type Finished } from './cli.ts';
-import { FakeNode, problem } from './fake-node.ts';
+import { FakeNode, problem, proxyPage } from './fake-node.ts';
 import { inProcess, type Ended } from './in-process.ts';
 
 // Starts processes, which takes seconds on a busy machine.
@@ -38,7 +38,7 @@ describe('put', () => {
     const { code, stdout } = await run(['put', 'hello', 'world']);
     expect([code, stdout]).toEqual([0, 'revision 2 (created)\n']);
     expect((await node.value('hello')).toString()).toBe('world');
-    expect(node.seen[0]?.query.get('timeout')).toBe('4000ms');
+    expect(node.seen[0]?.query.get('timeout')).toBe('4000');
   });
 
   test('-o json prints the answer of the node', async () => {
@@ -166,7 +166,7 @@ describe('get', () => {
   test('consistency and revision go along', async () => {
     await node.kv.put('a', '1');
     await run(['get', 'a', '--consistency', 'stale', '--revision', '5', '--timeout', '1s']);
-    expect(node.seen[0]?.query.toString()).toBe('consistency=stale&revision=5&timeout=1000ms');
+    expect(node.seen[0]?.query.toString()).toBe('consistency=stale&revision=5&timeout=1000');
   });
 
   test('a key that is not there: exit code 3', async () => {
@@ -276,7 +276,7 @@ describe('endpoints', () => {
     try {
       node.failure = (_request, response) => {
         if (how === 'reset') response.destroy();
-        else if (how === 'proxy') response.writeHead(503).end('<h1>oops</h1>');
+        else if (how === 'proxy') proxyPage(response, 503, '<h1>oops</h1>');
         else problem(response, 504, 'ERR_TIMEOUT');
         return true;
       };
@@ -308,11 +308,11 @@ describe('endpoints', () => {
 
   test('a server that is not a Kvorum node is reported', async () => {
     node.failure = (_, response) => {
-      response.writeHead(200).end('<html>');
+      proxyPage(response, 200, '<html>');
       return true;
     };
     const { code, stderr } = await run(['ls']);
-    expect([code, stderr]).toEqual([1, expect.stringContaining('is it a Kvorum node?')]);
+    expect([code, stderr]).toEqual([5, expect.stringContaining('answered 200, but not as a node of Kvorum does')]);
   });
 });
 

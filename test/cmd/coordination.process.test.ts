@@ -112,8 +112,8 @@ test('names are one segment of the path', async () => {
   await run(['elect', '--inspect', 'a/b']);
   await run(['counter', '-o', 'json', 'a%2Fb']);
   expect(node.seen.map(({ path }) => path)).toEqual([
-    '/v1/locks/orders%2F42%20%C3%BC%3F%23',
-    '/v1/elections/a%2Fb',
+    '/v1/locks/orders~142%20%C3%BC%3F%23',
+    '/v1/elections/a~1b',
     '/v1/counters/a%252Fb',
   ]);
 });
@@ -151,7 +151,7 @@ describe('kvorum service', () => {
 test('names of services and instances are segments of the path, too', async () => {
   await run(['service', 'list', 'a/b']);
   await run(['service', 'deregister', 'a/b', 'c/d']);
-  expect(node.seen.map(({ path }) => path)).toEqual(['/v1/services/a%2Fb', '/v1/services/a%2Fb/c%2Fd']);
+  expect(node.seen.map(({ path }) => path)).toEqual(['/v1/services/a~1b', '/v1/services/a~1b/c~1d']);
 });
 
 test.each([[[]], [['42', '--event', 'refunded']]])('dropped events have a key or a name: %j', async (args) => {

@@ -21,6 +21,7 @@ import { Random } from '../../src/testing/random.ts';
 import { bytesOf, collect, withSha256 } from '../etcd/bolt/memory-files.ts';
 import { TEST_SEED } from '../support/seed.ts';
 import { suiteDirectory } from '../support/temporary-directory.ts';
+import { NODE_HEADERS } from '../support/node-headers.ts';
 import { inProcess } from './in-process.ts';
 
 const directory = suiteDirectory();
@@ -125,6 +126,7 @@ test('the report names file, offset and key', async () => {
 test('save leaves no file if a member of an earlier release sends a damaged record', async () => {
   const bytes = await fileOf(withAlteredValue().some, false);
   const member = createServer(({ url }, response) => {
+    response.setHeaders(new Headers(NODE_HEADERS));
     if (url?.includes('/v1/snapshot') === true) return void response.end(bytes);
     void fetch(`${node.url}${url}`).then(async (answer) => {
       response.writeHead(answer.status, { 'content-type': 'application/json' }).end(await answer.text());

@@ -14,7 +14,7 @@ import { KvorumError, startNode } from '../../src/index.ts';
 import { ROOT } from '../docs/pages.ts';
 import { needs } from '../support/needs.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
-import { FakeNode, json } from './fake-node.ts';
+import { FakeNode, json, proxyPage } from './fake-node.ts';
 import { inProcess } from './in-process.ts';
 
 const NOW = Date.UTC(2026, 11, 1);
@@ -388,7 +388,7 @@ describe('kvorum doctor', () => {
     first.members = [{ ...first.members[0]!, http: null }];
     first.failure = ({ path, headers }, response) => {
       if (headers.authorization !== undefined || (status === 404 && path !== '/v1/access/me')) return false;
-      if (answer === null) response.writeHead(200, { 'content-type': 'text/html' }).end('<p>Log in</p>');
+      if (answer === null) proxyPage(response, 200, '<p>Log in</p>');
       else json(response, status, answer);
       return true;
     };

@@ -8,6 +8,7 @@ import type { AddressInfo } from 'node:net';
 
 import { startHttp, type HttpServer } from '../../src/http/server.ts';
 import { FakeNode as KeyNode } from '../http/fake-node.ts';
+import { NODE_HEADERS } from '../support/node-headers.ts';
 
 export interface Seen {
   readonly method: string;
@@ -54,6 +55,7 @@ export class FakeNode {
         const { method = '', headers } = request;
         const seen = { method, path, query: new URLSearchParams(search), headers, body: Buffer.concat(chunks) };
         this.seen.push(seen);
+        response.setHeaders(new Headers(NODE_HEADERS));
         if (!this.failure(seen, response)) this.#answer(seen, response);
       });
     });
@@ -157,6 +159,12 @@ export class FakeNode {
     changed.role = what === 'demote' ? 'learner' : 'voter';
     json(response, 200, { id: changed.id, name: changed.name, role: changed.role });
   }
+}
+
+/** Answers as a proxy does: with a page, and without the headers of a node. */
+export function proxyPage(response: http.ServerResponse, status: number, page: string): void {
+  for (const name of Object.keys(NODE_HEADERS)) response.removeHeader(name);
+  response.writeHead(status, { 'content-type': 'text/html' }).end(page);
 }
 
 export function json(response: http.ServerResponse, status: number, body: unknown): void {

@@ -150,8 +150,8 @@ describe('changes of roles and places', () => {
 
   test('a name is one segment of the path, and the time-out goes along', async () => {
     await run('member', 'remove', 'n 1/ü', '--timeout', '60s');
-    expect(sent()).toEqual(['DELETE', '/v1/cluster/members/n%201%2F%C3%BC', null]);
-    expect(node.seen[0]?.query.get('timeout')).toBe('60000ms');
+    expect(sent()).toEqual(['DELETE', '/v1/cluster/members/n%201~1%C3%BC', null]);
+    expect(node.seen[0]?.query.get('timeout')).toBe('60000');
   });
 
   describe('remove, and its answer is lost', () => {

@@ -102,7 +102,7 @@ describe('the command that del prints', () => {
     for (const args of [['a'], ['--all'], ['--all', '--timeout', '9s']]) {
       await inProcess(['del', ...args, '--endpoints', fake.url]);
     }
-    expect(fake.seen.map(({ query }) => query.get('timeout'))).toEqual(['4000ms', '30000ms', '9000ms']);
+    expect(fake.seen.map(({ query }) => query.get('timeout'))).toEqual(['4000', '30000', '9000']);
   });
 });
 

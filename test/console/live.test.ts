@@ -2,6 +2,7 @@
 import { join } from 'node:path';
 
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
+import { NODE_HEADERS, nodeJson } from '../support/node-headers.ts';
 
 /** A path that the compiler does not follow: it checks these files with the types of a browser. */
 const LIVE: string = join(import.meta.dirname, '../../console/live.ts');
@@ -61,11 +62,14 @@ function streamOf(init: RequestInit, text = ''): Response {
       init.signal?.addEventListener('abort', () => controller.error(init.signal!.reason));
     },
   });
-  return new Response(body, { headers: { 'content-type': 'text/event-stream', 'x-served-by': 'n1' } });
+  return new Response(body, { headers: { ...NODE_HEADERS, 'content-type': 'text/event-stream', 'x-served-by': 'n1' } });
 }
 
 function refusal(status: number, code: string, details: object = {}): Response {
-  return Response.json({ code, message: code, ...details }, { status, headers: { 'x-request-id': 'r' } });
+  return Response.json(
+    { code, message: code, ...details },
+    { status, headers: { ...NODE_HEADERS, 'x-request-id': 'r' } },
+  );
 }
 
 beforeEach(() => {
@@ -152,7 +156,7 @@ test('a caller without the role monitor is asked for a token', async () => {
 test('a tab that was hidden continues after its last event', async () => {
   const ids: (string | null)[] = [];
   answer = (path, init) => {
-    if (!path.startsWith('/v1/feed')) return Response.json({ events: [], next: 0 });
+    if (!path.startsWith('/v1/feed')) return nodeJson({ events: [], next: 0 });
     ids.push(new Headers(init.headers).get('last-event-id'));
     return streamOf(init, feedOf(['events', { events: [], next: 0 }]));
   };
@@ -168,7 +172,7 @@ test('a tab that was hidden continues after its last event', async () => {
 test('events of a kind that are older than the stream are read once', async () => {
   const event = { id: 1, timeMs: 1, node: 'n1', kind: 'service', subject: 'pay/a', detail: {} };
   answer = (path, init) =>
-    path === '/v1/events?kind=service' ? Response.json({ events: [event], next: 1 }) : streamOf(init);
+    path === '/v1/events?kind=service' ? nodeJson({ events: [event], next: 1 }) : streamOf(init);
   const { live, requests } = await openTab();
   await live.readEvents('service');
   await live.readEvents('service');

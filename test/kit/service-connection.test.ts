@@ -4,6 +4,7 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import { REAL_ENVIRONMENT } from '../../src/client/environment.ts';
 import type { ConnectOptions } from '../../src/client/index.ts';
 import { ServiceConnection } from '../../src/kit/service-connection.ts';
+import { nodeJson } from '../support/node-headers.ts';
 
 const MEMBERS = ['n1', 'n2', 'n3'].map((name) => ({ name, http: `http://${name}.invalid` }));
 
@@ -14,7 +15,7 @@ async function open(
   const called: string[] = [];
   const fetch: ConnectOptions['fetch'] = (url) => {
     called.push(new URL(url).hostname.split('.')[0]!);
-    return Promise.resolve(Response.json({ clusterId: 'c1', leader: 'n2', members: MEMBERS }));
+    return Promise.resolve(nodeJson({ clusterId: 'c1', leader: 'n2', members: MEMBERS }));
   };
   const connection = new ServiceConnection('orders', {
     cluster: MEMBERS.map(({ http }) => http),

@@ -1,13 +1,48 @@
 /** Converts the options of a call as users write them. */
+import { invalidOption } from '../../errors.ts';
 import { durationMs } from '../duration.ts';
 import type { CallOptions } from '../options.ts';
 
-/** Throws ERR_INVALID_ARGUMENT for an invalid duration. */
-export function runOptions({ timeout, signal, once }: CallOptions): {
+/** Types of the options that calls pass on as they are. A name has one type in all calls. */
+const TYPES: Readonly<Record<string, string>> = {
+  revision: 'number',
+  limit: 'number',
+  prev: 'boolean',
+  consistency: 'string',
+  cursor: 'string',
+  after: 'string',
+  contentType: 'string',
+  filter: 'string',
+  lease: 'string',
+};
+
+/**
+ * Throws ERR_INVALID_ARGUMENT for an option of another type, or text that UTF-8 cannot encode. Each
+ * transport would make something else of it: HTTP sends a Date as text, and `[1]` as 1.
+ */
+export function checkTypes(options: object): void {
+  for (const name in TYPES) {
+    const value = (options as Readonly<Record<string, unknown>>)[name] ?? null;
+    // A lease may also be its handle.
+    if (value !== null && (name !== 'lease' || typeof value !== 'object')) checkType(name, value, TYPES[name]!);
+  }
+}
+
+export function checkType(name: string, value: unknown, type: string): void {
+  if (typeof value !== type || (value as string).isWellFormed?.() === false) {
+    throw invalidOption(name, `must be a valid ${type}`);
+  }
+}
+
+/** Throws ERR_INVALID_ARGUMENT for an invalid option. */
+export function runOptions(options: CallOptions): {
   readonly timeoutMs?: number | undefined;
   readonly signal?: AbortSignal | undefined;
   readonly once?: { readonly key: string } | false | undefined;
 } {
+  const { timeout, signal, once } = options;
+  checkTypes(options);
+  if (once && typeof once === 'object') checkType('once.key', once.key, 'string');
   return {
     ...(timeout !== undefined && { timeoutMs: durationMs('timeout', timeout) }),
     ...(signal !== undefined && { signal }),

@@ -18,13 +18,10 @@ import type {
   GetAnswer,
   GetRequest,
   Key,
-  KeySpan,
   ListAnswer,
   ListRequest,
   PutAnswer,
   PutRequest,
-  TxnAnswer,
-  TxnRequest,
 } from './api.ts';
 import { base64url, checkedKey, tidyKey } from '../bytes.ts';
 import { HttpLink } from './http-link.ts';
@@ -38,16 +35,14 @@ import {
   boundsJson,
   bytesOf,
   entryOfJson,
+  entryOrNull,
   listed,
-  malformed,
   number,
   object,
   prevOf,
   spanJson,
   string,
   stringOrNull,
-  txnAnswerStep,
-  txnJson,
 } from './wire-json.ts';
 import type { Json } from './wire-json.ts';
 
@@ -55,6 +50,9 @@ const ENTRY_TYPE = 'application/vnd.kvorum.entry+json';
 
 export class FetchTransport implements ClientTransport {
   readonly #link: HttpLink;
+  #requests: OccasionalRequests | undefined;
+  readonly txn = this.#occasional('txn');
+  readonly deleteRange = this.#occasional('deleteRange');
   readonly compact = this.#occasional('compact');
   readonly watch = this.#occasional('watch');
   readonly leaseGet = this.#occasional('leaseGet');
@@ -100,15 +98,9 @@ export class FetchTransport implements ClientTransport {
   }
 
   async put({ key, value, contentType, lease, prev, condition }: PutRequest, attempt: Attempt): Promise<PutAnswer> {
-    const answer = await this.#link.call(
-      {
-        method: 'PUT',
-        path: keyPath(key, { lease, prev }),
-        headers: { 'content-type': contentType, ...conditionHeaders(condition) },
-        body: value,
-      },
-      attempt,
-    );
+    const path = keyPath(key, { lease, prev });
+    const headers = { 'content-type': contentType, ...conditionHeaders(condition) };
+    const answer = await this.#link.call({ method: 'PUT', path, headers, body: value }, attempt).catch(withRawEntry);
     return { revision: number(answer, 'revision'), created: boolean(answer, 'created'), ...prevOf(answer) };
   }
 
@@ -131,24 +123,10 @@ export class FetchTransport implements ClientTransport {
   }
 
   async delete({ key, prev, condition }: DeleteRequest, attempt: Attempt): Promise<DeleteAnswer> {
-    return deleteAnswer(
-      await this.#link.call(
-        { method: 'DELETE', path: keyPath(key, { prev }), headers: conditionHeaders(condition) },
-        attempt,
-      ),
-    );
-  }
-
-  async deleteRange(span: KeySpan, attempt: Attempt): Promise<DeleteAnswer> {
-    if ('prefix' in span) {
-      const query = span.prefix.length === 0 ? { all: true } : spanJson(span);
-      return deleteAnswer(await this.#delete(`/v1/kv${queryOf(query)}`, attempt));
-    }
-    // The HTTP call for deletion takes a prefix only.
-    const { revision, responses } = await this.txn({ if: [], then: [{ delete: span }], else: [] }, attempt);
-    const [first] = responses;
-    if (first === undefined || !('delete' in first)) throw malformed('a deletion without its answer');
-    return { revision, deleted: first.delete.deleted };
+    const path = keyPath(key, { prev });
+    const headers = conditionHeaders(condition);
+    const answer = await this.#link.call({ method: 'DELETE', path, headers }, attempt).catch(withRawEntry);
+    return { revision: number(answer, 'revision'), deleted: number(answer, 'deleted'), ...prevOf(answer) };
   }
 
   async list(request: ListRequest, attempt: Attempt): Promise<ListAnswer> {
@@ -160,15 +138,6 @@ export class FetchTransport implements ClientTransport {
       entries: array(answer, 'entries').map(listed),
       count: number(answer, 'count'),
       nextCursor: stringOrNull(answer, 'nextCursor'),
-    };
-  }
-
-  async txn(request: TxnRequest, attempt: Attempt): Promise<TxnAnswer> {
-    const answer = await this.#post('/v1/txn', txnJson(request), attempt);
-    return {
-      revision: number(answer, 'revision'),
-      succeeded: boolean(answer, 'succeeded'),
-      responses: array(answer, 'responses').map(txnAnswerStep),
     };
   }
 
@@ -192,21 +161,13 @@ export class FetchTransport implements ClientTransport {
 
   #occasional<N extends keyof OccasionalRequests>(name: N): OccasionalRequests[N] {
     return (async (...args: readonly unknown[]) => {
-      const { OccasionalRequests } = await import('./occasional-requests.ts');
-      return (new OccasionalRequests(this.#link)[name] as (...given: readonly unknown[]) => unknown)(...args);
+      this.#requests ??= new (await import('./occasional-requests.ts')).OccasionalRequests(this.#link);
+      return (this.#requests[name] as (...given: readonly unknown[]) => unknown)(...args);
     }) as OccasionalRequests[N];
   }
 
   #get(path: string, attempt: Attempt): Promise<Json> {
     return this.#link.call({ method: 'GET', path }, attempt);
-  }
-
-  #delete(path: string, attempt: Attempt): Promise<Json> {
-    return this.#link.call({ method: 'DELETE', path }, attempt);
-  }
-
-  #post(path: string, json: Json, attempt: Attempt): Promise<Json> {
-    return this.#link.call({ method: 'POST', path, json }, attempt);
   }
 }
 
@@ -219,7 +180,6 @@ export class FetchTransport implements ClientTransport {
 function keyPath(key: Key, query: Query): string {
   const tidy = tidyKey(checkedKey(key));
   if (typeof tidy === 'string' && !/^\/|\/\/|(?:^|\/)\.{1,2}(?:\/|$)/u.test(tidy)) {
-    bytesOf(tidy); // Throws for text that has no UTF-8 form.
     return `/v1/kv/${tidy.split('/').map(encodeURIComponent).join('/')}${queryOf(query)}`;
   }
   return `/v1/kv/${base64url(bytesOf(tidy))}${queryOf({ keyEncoding: 'base64url', ...query })}`;
@@ -233,6 +193,9 @@ function conditionHeaders(condition: Condition | undefined): Readonly<Record<str
 
 // --- answers -----------------------------------------------------------------
 
-function deleteAnswer(answer: Json): DeleteAnswer {
-  return { revision: number(answer, 'revision'), deleted: number(answer, 'deleted'), ...prevOf(answer) };
+/** Throws the error of a write. A failed condition has the present entry, which is decoded. */
+function withRawEntry(error: KvorumError): never {
+  const { code, message, outcome, details } = error;
+  if (!details?.['current']) throw error;
+  throw new KvorumError(code, message, { outcome, details: { ...details, current: entryOrNull(details['current']) } });
 }

@@ -1,9 +1,10 @@
 /** Builds the HTTP requests of regular calls and reads their answers, as the call table says. */
 import type { AnswerShape } from '../../api/call-table.ts';
 import { argumentsByName, nameInHttp, type RegularSpec } from '../../api/regular-calls.ts';
-import { KvorumError } from '../../errors.ts';
+import { invalid, invalidOption } from '../../errors.ts';
+import { checkType } from '../calls/run-options.ts';
 import type { HttpRequest } from './http-link.ts';
-import { array, boolean, bytesOf, number, object, string, stringOrNull, type Json } from './wire-json.ts';
+import { array, boolean, number, object, string, stringOrNull, type Json } from './wire-json.ts';
 
 /**
  * Returns the request of a call. The first argument stands in the path. Further arguments and the
@@ -14,6 +15,10 @@ export function requestOf(spec: RegularSpec, args: readonly unknown[]): HttpRequ
   const path = template.replace(/\{\w+\}/u, () => segment(args[0] as string));
   const fields: Record<string, unknown> = {};
   for (const [name, value] of Object.entries(argumentsByName(spec, args))) {
+    // JSON would drop a function, and turn a Date into text.
+    if (typeof value === 'function' || typeof value === 'symbol' || (typeof value === 'object' && name !== 'owner')) {
+      throw invalidOption(name, 'has another type');
+    }
     if (name !== spec.takes[0]) fields[nameInHttp(name)] = value;
   }
   return method === 'POST' ? { method, path, json: fields } : { method, path: path + queryOf(fields as Query) };
@@ -52,10 +57,7 @@ export function queryOf(query: Query): string {
 
 /** One path segment. The API has no way to write a name of one or two dots. */
 export function segment(name: string): string {
-  // A missing name would be the text "undefined".
-  if ((name ?? '') === '' || name === '.' || name === '..') {
-    throw new KvorumError('ERR_INVALID_ARGUMENT', `a name must not be ${JSON.stringify(name)}`);
-  }
-  bytesOf(name);
+  checkType('a name', name, 'string');
+  if (/^\.{0,2}$/u.test(name)) throw invalid(`a name must not be "${name}"`);
   return encodeURIComponent(name);
 }

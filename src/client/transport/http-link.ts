@@ -1,18 +1,25 @@
 /** Sends HTTP requests to one node with common headers, and turns failures into errors. */
-import { KvorumError } from '../../errors.ts';
+import { invalid } from '../../errors.ts';
 import type { Attempt, Stream } from './api.ts';
 import { currentOf } from '../credential-file.ts';
 import type { ClientEnvironment } from '../environment.ts';
-import { networkError, problemOfResponse } from './problem.ts';
+import { isOfNode, outageOf, retryAfterOf, type AnswerHead } from './node-answer.ts';
+import { networkError, problemOfText } from './problem.ts';
 import type { ServerSentEvent } from './sse.ts';
-import { malformed, object } from './wire-json.ts';
+import { malformed, object, parseJson } from './wire-json.ts';
 import type { Json } from './wire-json.ts';
 
 /** The used part of the global `fetch`. */
 export type Fetch = (url: string, init: RequestInit) => Promise<Response>;
 
-export interface HttpLinkOptions {
-  readonly fetch: Fetch;
+/** The used part of a `Response`. */
+export interface HttpAnswer extends AnswerHead {
+  readonly body: ReadableStream<Uint8Array> | null;
+  text(): Promise<string>;
+}
+
+export interface HttpLinkOptions<A = Response> {
+  readonly fetch: (url: string, init: RequestInit) => Promise<A>;
   /** Bearer token; null for none. */
   readonly token: string | null | (() => string | null);
   readonly environment: ClientEnvironment;
@@ -32,23 +39,48 @@ export interface HttpRequest {
 /** A body of up to this size arrives at once: it fits the first window of TCP. */
 const SMALL_BODY_BYTES = 14_000;
 
-export class HttpLink {
+/** Time for which a node that does not know `nameEncoding` gets names without it. */
+const OLD_NODE_MS = 60_000;
+
+export class HttpLink<A extends HttpAnswer = Response> {
   /** Without a trailing slash. */
   readonly base: string;
   readonly environment: ClientEnvironment;
   servedBy: string | null = null;
-  readonly #fetch: Fetch;
+  readonly #fetch: HttpLinkOptions<A>['fetch'];
   readonly #token: HttpLinkOptions['token'];
+  #oldUntil = -Infinity;
 
-  constructor(base: string, { fetch, token, environment }: HttpLinkOptions) {
+  constructor(base: string, { fetch, token, environment }: HttpLinkOptions<A>) {
     this.base = base;
     this.environment = environment;
     this.#fetch = fetch;
     this.#token = token;
   }
 
-  /** Returns a successful response, with its body unread. */
-  async send(request: HttpRequest, attempt: Attempt, signal: AbortSignal = attempt.signal): Promise<Response> {
+  /**
+   * Returns a successful answer of a node, with its body unread.
+   *
+   * Many proxies decode `%2F`, and then merge slashes and resolve `..`: the lock `a//b` would
+   * become the lock `a/b`. So a slash in a name travels as `~1`. A node of 0.4.0 or earlier refuses
+   * the option for that, and gets the request again with `%2F`.
+   */
+  async send(request: HttpRequest, attempt: Attempt, signal: AbortSignal = attempt.signal): Promise<A> {
+    const [route, query] = request.path.split('?') as [string, string?];
+    const hasTilde = route.includes('%2F') && this.environment.now() >= this.#oldUntil;
+    const path = hasTilde
+      ? `${route.replaceAll('~', '~0').replaceAll('%2F', '~1')}?nameEncoding=tilde${query ? `&${query}` : ''}`
+      : request.path;
+    const answer = await this.exchange({ ...request, path }, attempt, signal);
+    if (answer.status < 300) return answer;
+    const error = problemOfText(await answer.text().catch(() => ''), retryAfterOf(answer));
+    if (!hasTilde || error?.details['option'] !== 'nameEncoding') throw error ?? outageOf(answer, this.base);
+    this.#oldUntil = this.environment.now() + OLD_NODE_MS;
+    return this.send(request, attempt, signal);
+  }
+
+  /** Returns the answer of a node, with any status. */
+  async exchange(request: HttpRequest, attempt: Attempt, signal: AbortSignal = attempt.signal): Promise<A> {
     const { method, json } = request;
     const headers: Record<string, string> = { accept: 'application/json', ...request.headers };
     if (json !== undefined) headers['content-type'] = 'application/json';
@@ -64,44 +96,53 @@ export class HttpLink {
         headers['kvorum-unanswered'] = String(once.lowestUnanswered);
       }
     }
-    const { path } = request;
-    const url = `${this.base}${path}${path.includes('?') ? '&' : '?'}timeout=${timeoutMs}`;
-    const init: RequestInit = { method, headers, signal, cache: 'no-store' };
-    if (json !== undefined) init.body = JSON.stringify(json);
-    // TypeScript distinguishes bytes in shared memory, which nobody sends.
-    else if (request.body !== undefined) init.body = request.body as string | Uint8Array<ArrayBuffer>;
-    let response: Response;
+    let { path } = request;
+    // Probes and metrics refuse the option.
+    if (path.startsWith('/v1')) path += `${path.includes('?') ? '&' : '?'}timeout=${timeoutMs}`;
+    // A redirect is no answer of a node, and following it would turn a POST into a GET.
+    const init: RequestInit = { method, headers, signal, cache: 'no-store', redirect: 'manual' };
     try {
-      response = await this.#fetch(url, init);
+      const body = json ? JSON.stringify(json) : request.body;
+      // TypeScript distinguishes bytes in shared memory, which nobody sends.
+      if (body !== undefined) init.body = body as string | Uint8Array<ArrayBuffer>;
+    } catch (cause) {
+      throw invalid('an argument is no JSON', { cause });
+    }
+    // `fetch` would reject, which looks like an outage of the endpoint.
+    for (const name in headers) {
+      if (/[^\t -~\x80-\xFF]/u.test(headers[name]!)) throw invalid(`${name} has a character that HTTP cannot send`);
+    }
+    let answer: A;
+    try {
+      answer = await this.#fetch(this.base + path, init);
     } catch (error) {
       throw networkError(error, this.base, false);
     }
-    this.servedBy = response.headers.get('x-served-by') ?? this.servedBy;
-    if (response.ok) return response;
-    throw await problemOfResponse(response, this.base);
+    if (isOfNode(answer)) {
+      this.servedBy = answer.headers.get('x-served-by');
+      return answer;
+    }
+    // The page may be endless. Cancelling fails if it has broken off, which is fine.
+    answer.body?.cancel?.().catch(() => undefined);
+    throw outageOf(answer, this.base);
   }
 
-  /** Returns the JSON object of the response. */
+  /** Returns the JSON object of the answer. */
   async call(request: HttpRequest, attempt: Attempt): Promise<Json> {
-    const response = await this.send(request, attempt);
-    let text: string;
+    const answer = await this.send(request, attempt);
+    let json: Json | undefined;
     try {
-      text = await this.#textOf(response, attempt);
+      json = parseJson(await this.#textOf(answer, attempt));
     } catch (error) {
       throw networkError(error, this.base, true);
     }
-    let value: unknown;
-    try {
-      value = JSON.parse(text);
-    } catch {
-      // A SyntaxError would show the text but not its source.
-      throw malformed('it is not JSON');
-    }
-    return object(value, 'the answer');
+    // If a node fails in the middle of a long answer, a proxy may end that answer in good order.
+    if (json === undefined) throw outageOf(answer, this.base);
+    return object(json, 'the answer');
   }
 
   /** Reads a body, and reports its progress to the attempt. */
-  async #textOf(response: Response, attempt: Attempt): Promise<string> {
+  async #textOf(response: A, attempt: Attempt): Promise<string> {
     const isSmall = Number(response.headers.get('content-length') ?? Infinity) <= SMALL_BODY_BYTES;
     // The `fetch` of a user may have no web streams.
     const reader = isSmall ? undefined : response.body?.getReader?.();
@@ -145,27 +186,14 @@ export class HttpLink {
 
 /** Base URL of an endpoint, without a trailing slash. Throws ERR_INVALID_ARGUMENT. */
 export function baseUrlOf(endpoint: string): string {
-  const url = parseUrl(endpoint);
+  const url = URL.canParse(endpoint) ? new URL(endpoint) : null;
   if (url === null || (url.protocol !== 'http:' && url.protocol !== 'https:')) {
-    throw new KvorumError(
-      'ERR_INVALID_ARGUMENT',
-      `an endpoint is a URL such as http://127.0.0.1:7101; ${JSON.stringify(endpoint)} is not`,
-      { details: { endpoint } },
-    );
-  }
-  if (url.search !== '' || url.hash !== '' || url.username !== '') {
-    throw new KvorumError('ERR_INVALID_ARGUMENT', 'an endpoint has no query, fragment or user', {
-      details: { endpoint: `${url.protocol}//${url.host}` },
+    throw invalid(`an endpoint is a URL such as http://127.0.0.1:7101; ${JSON.stringify(endpoint)} is not`, {
+      details: { endpoint },
     });
   }
-  return (url.origin + url.pathname).replace(/\/+$/u, '');
-}
-
-function parseUrl(text: string): URL | null {
-  try {
-    return new URL(text);
-  } catch {
-    // A TypeError, which says only that the URL is malformed.
-    return null;
+  if (url.search !== '' || url.hash !== '' || url.username !== '') {
+    throw invalid('an endpoint has no query, fragment or user', { details: { endpoint: url.origin } });
   }
+  return (url.origin + url.pathname).replace(/\/+$/u, '');
 }

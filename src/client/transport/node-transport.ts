@@ -42,6 +42,7 @@ import type {
   UpgradeAnswer,
   WatchRequest,
 } from './api.ts';
+import { checkType } from '../calls/run-options.ts';
 import { base64url, byteKeyOf, byteKeyOfText, bytesOfBase64, bytesOfByteKey } from '../bytes.ts';
 import type {
   ShardsLeaveRequest,
@@ -114,7 +115,7 @@ export abstract class NodeTransport<N extends NodeCalls = NodeCalls> implements 
     const options: Open<PutOptions> = { timeoutMs: attempt.timeoutMs, contentType };
     if (attempt.once !== null) options.once = attempt.once;
     if (lease !== undefined) options.lease = lease;
-    if (prev !== undefined) options.prev = prev;
+    if (isGiven(prev)) options.prev = prev;
     if (condition !== undefined) options.condition = condition;
     return this.on(attempt, (node) => node.put(key, value, options));
   }
@@ -127,14 +128,14 @@ export abstract class NodeTransport<N extends NodeCalls = NodeCalls> implements 
         author: (await inspect?.versions(key, options))?.versions[0]?.modifiedBy,
       }));
     }
-    if (revision !== undefined) options.revision = revision;
-    if (consistency !== undefined) options.consistency = consistency;
+    if (isGiven(revision)) options.revision = revision;
+    if (isGiven(consistency)) options.consistency = consistency;
     return this.on(attempt, (node) => node.get(key, options));
   }
 
   delete({ key, prev, condition }: DeleteRequest, attempt: Attempt): Promise<DeleteAnswer> {
     const options: Open<WriteOptions> = mutation(attempt);
-    if (prev !== undefined) options.prev = prev;
+    if (isGiven(prev)) options.prev = prev;
     if (condition !== undefined) options.condition = condition;
     return this.on(attempt, (node) => node.delete(key, options));
   }
@@ -146,7 +147,8 @@ export abstract class NodeTransport<N extends NodeCalls = NodeCalls> implements 
   list(request: ListRequest, attempt: Attempt): Promise<ListAnswer> {
     // With the signal, a node does not send a large page that nobody waits for.
     const { timeoutMs, signal } = attempt;
-    return this.on(attempt, (node) => node.list({ ...request, timeoutMs, signal }));
+    const given = Object.fromEntries(Object.entries(request).filter(([, value]) => isGiven(value)));
+    return this.on(attempt, (node) => node.list({ ...given, timeoutMs, signal }));
   }
 
   txn(request: TxnRequest, attempt: Attempt): Promise<TxnAnswer> {
@@ -183,7 +185,8 @@ export abstract class NodeTransport<N extends NodeCalls = NodeCalls> implements 
     });
   }
 
-  leaseGet(id: string, attempt: Attempt): Promise<LeaseInfo> {
+  async leaseGet(id: string, attempt: Attempt): Promise<LeaseInfo> {
+    checkType('id', id, 'string');
     return this.on(attempt, (node) => node.leases.get(id, call(attempt)));
   }
 
@@ -191,10 +194,11 @@ export abstract class NodeTransport<N extends NodeCalls = NodeCalls> implements 
     return this.on(attempt, (node) => node.leases.list({ ...call(attempt), ...(after !== null && { after }) }));
   }
 
-  lockList(
+  async lockList(
     { prefix, after }: { readonly prefix: string; readonly after: string | null },
     attempt: Attempt,
   ): Promise<readonly LockInfo[]> {
+    checkType('prefix', prefix, 'string');
     return this.on(attempt, (node) => node.locks.list({ ...call(attempt), prefix, ...(after !== null && { after }) }));
   }
 
@@ -270,6 +274,11 @@ export abstract class NodeTransport<N extends NodeCalls = NodeCalls> implements 
       throw new KvorumError('ERR_NOT_FOUND', 'this version of the node has no shard spaces: upgrade it');
     });
   }
+}
+
+/** An option that is null counts as absent, as over HTTP. */
+function isGiven<T>(value: T): value is NonNullable<T> {
+  return value !== undefined && value !== null;
 }
 
 function call({ timeoutMs }: Attempt): CallOptions {

@@ -1,23 +1,29 @@
 /**
- * Calls of the HTTP API that open a stream or inspect the cluster. Many clients make none of them,
- * so they are loaded with the first such call.
+ * Calls of the HTTP API that change several keys, open a stream or inspect the cluster. Many
+ * clients make none of them, so they are loaded with the first such call.
  */
 import { regularSpec } from '../../api/regular-calls.ts';
 import { byteKeyOf, byteKeyOfText, bytesOfBase64 } from '../bytes.ts';
+import { checkType } from '../calls/run-options.ts';
 import type {
   Attempt,
+  DeleteAnswer,
   ElectionInfo,
+  KeySpan,
   LeaseInfo,
   LockInfo,
   MemberInfo,
   RawBatch,
   Stream,
+  TxnAnswer,
+  TxnRequest,
   UpgradeAnswer,
   WatchEvent,
   WatchRequest,
 } from './api.ts';
 import { answerOf, queryOf, segment } from './http-call.ts';
 import type { HttpLink } from './http-link.ts';
+import { txnAnswerStep, txnJson } from './txn-wire.ts';
 import {
   array,
   boolean,
@@ -39,6 +45,28 @@ export class OccasionalRequests {
 
   constructor(link: HttpLink) {
     this.#link = link;
+  }
+
+  async txn(request: TxnRequest, attempt: Attempt): Promise<TxnAnswer> {
+    const answer = await this.#link.call({ method: 'POST', path: '/v1/txn', json: txnJson(request) }, attempt);
+    return {
+      revision: number(answer, 'revision'),
+      succeeded: boolean(answer, 'succeeded'),
+      responses: array(answer, 'responses').map(txnAnswerStep),
+    };
+  }
+
+  async deleteRange(span: KeySpan, attempt: Attempt): Promise<DeleteAnswer> {
+    if ('prefix' in span) {
+      const path = `/v1/kv${queryOf(span.prefix.length === 0 ? { all: true } : spanJson(span))}`;
+      const answer = await this.#link.call({ method: 'DELETE', path }, attempt);
+      return { revision: number(answer, 'revision'), deleted: number(answer, 'deleted') };
+    }
+    // The HTTP call for deletion takes a prefix only.
+    const { revision, responses } = await this.txn({ if: [], then: [{ delete: span }], else: [] }, attempt);
+    const [first] = responses;
+    if (first === undefined || !('delete' in first)) throw malformed('a deletion without its answer');
+    return { revision, deleted: first.delete.deleted };
   }
 
   async compact(revision: number, attempt: Attempt): Promise<{ readonly compactedRevision: number }> {
@@ -73,6 +101,7 @@ export class OccasionalRequests {
     { prefix, after }: { readonly prefix: string; readonly after: string | null },
     attempt: Attempt,
   ): Promise<readonly LockInfo[]> {
+    checkType('prefix', prefix, 'string');
     const query = queryOf({ prefix: prefix || undefined, after });
     const answer = await this.#get(`/v1/locks${query}`, attempt);
     return array(answer, 'locks').map((lock) => lockInfo(object(lock, 'a lock')));

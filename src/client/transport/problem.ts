@@ -1,57 +1,21 @@
-/**
- * Turns failures into a KvorumError: problem documents (RFC 9457), answers of proxies, and network
- * errors.
- */
+/** Turns problem documents (RFC 9457) and network errors into a KvorumError. */
 import { ERRORS, KvorumError } from '../../errors.ts';
 import type { ErrorCode, Outcome } from '../../errors.ts';
-import { entryOfJson } from './wire-json.ts';
-
-/** Error of an unsuccessful response. */
-export async function problemOfResponse(response: Response, endpoint: string): Promise<KvorumError> {
-  const text = await response.text().catch(() => '');
-  const retryAfterMs = retryAfterOf(response.headers.get('retry-after'));
-  if (isJson(response.headers.get('content-type'))) {
-    const problem = parse(text);
-    if (problem !== null) return problemOf(problem, retryAfterMs);
-  }
-  // A proxy has answered, so it is unknown what happened before.
-  const code: ErrorCode = response.status >= 500 || response.status === 429 ? 'ERR_UNAVAILABLE' : 'ERR_INTERNAL';
-  return new KvorumError(code, `${endpoint} answered ${response.status}, but not as a node of Kvorum does`, {
-    outcome: 'unknown',
-    details: { status: response.status, ...(retryAfterMs > 0 && { retryAfterMs }) },
-  });
-}
+import { proxyNote } from './node-answer.ts';
+import { parseJson } from './wire-json.ts';
 
 /** Returns null if the text is no problem document. */
-export function problemOfText(text: string): KvorumError | null {
-  const problem = parse(text);
-  return problem === null ? null : problemOf(problem);
-}
-
-function parse(text: string): Readonly<Record<string, unknown>> | null {
-  try {
-    const value: unknown = JSON.parse(text);
-    return typeof value === 'object' && value !== null && 'code' in value ? { ...value } : null;
-  } catch {
-    // A SyntaxError: the text is not from a node.
-    return null;
-  }
-}
-
-function problemOf(problem: Record<string, unknown>, retryAfterMs = 0): KvorumError {
-  const { type: _, code, detail, title, outcome, status, retryable, requestId, ...details } = problem;
-  for (const name in details) {
-    const value = details[name];
-    if (isEntry(value)) details[name] = entryOfJson(value);
-  }
-  if (typeof requestId === 'string') details['requestId'] = requestId;
+export function problemOfText(text: string, retryAfterMs = 0): KvorumError | null {
+  const problem: Record<string, unknown> = parseJson(text) ?? {};
+  const { type: _, code, detail, title, outcome, status, retryable, ...details } = problem;
+  if (typeof code !== 'string') return null;
   if (retryAfterMs > 0) details['retryAfterMs'] = retryAfterMs;
-  const known = typeof code === 'string' && Object.hasOwn(ERRORS, code) ? (code as ErrorCode) : null;
-  if (known === null) details['code'] = code;
-  const message = typeof detail === 'string' ? detail : typeof title === 'string' ? title : String(code);
-  return new KvorumError(known ?? unknownCode(status, retryable), message, {
+  const isKnown = Object.hasOwn(ERRORS, code);
+  if (!isKnown) details['code'] = code;
+  const message = typeof detail === 'string' ? detail : typeof title === 'string' ? title : code;
+  return new KvorumError(isKnown ? (code as ErrorCode) : unknownCode(status, retryable), message, {
     // A newer node may use an unknown outcome, which is read as `unknown`.
-    outcome: outcome === 'none' || outcome === 'unknown' ? (outcome satisfies Outcome) : 'unknown',
+    outcome: outcome === 'none' ? outcome : 'unknown',
     details,
   });
 }
@@ -61,29 +25,13 @@ function unknownCode(status: unknown, retryable: unknown): ErrorCode {
   return typeof status === 'number' && status < 500 ? 'ERR_INVALID_ARGUMENT' : 'ERR_INTERNAL';
 }
 
-function isEntry(value: unknown): value is Readonly<Record<string, unknown>> {
-  return typeof value === 'object' && value !== null && 'modRevision' in value && 'value' in value;
-}
-
-function isJson(contentType: string | null): boolean {
-  return contentType !== null && /^application\/(?:problem\+)?json\b/iu.test(contentType);
-}
-
-/** Seconds or a date (RFC 9110 §10.2.3), in milliseconds; 0 for none. */
-function retryAfterOf(header: string | null): number {
-  if (header === null) return 0;
-  if (/^\d{1,9}$/u.test(header)) return Number(header) * 1000;
-  const date = Date.parse(header);
-  return Number.isNaN(date) ? 0 : Math.max(0, date - Date.now());
-}
-
 /** Errors of Node, Bun and Deno for a connection that failed before anything was sent. */
 const NEVER_SENT = /ECONNREFUSED|ENOTFOUND|EAI_AGAIN|ConnectionRefused|UND_ERR_CONNECT_TIMEOUT|connection refused/iu;
 
 /** Error of a rejected `fetch`, or of a body that broke off (`connected`). */
 export function networkError(error: unknown, endpoint: string, connected: boolean): KvorumError {
   const outcome: Outcome = !connected && neverSent(error, 0) ? 'none' : 'unknown';
-  const reason = reasonText(error);
+  const reason = reasonText(error) + proxyNote(endpoint);
   return new KvorumError('ERR_UNAVAILABLE', `${endpoint} ${connected ? 'broke off' : 'cannot be reached'}: ${reason}`, {
     outcome,
     cause: error,

@@ -1,17 +1,7 @@
 /** Converts between the JSON of the HTTP API and the types of the client. */
 import { KvorumError } from '../../errors.ts';
-import type {
-  TxnCompare,
-  Key,
-  KeySpan,
-  RawEntry,
-  RawKeyEntry,
-  TxnAnswerStep,
-  TxnRequest,
-  TxnRequestStep,
-  Value,
-} from './api.ts';
-import { base64, base64url, byteKeyOf, byteKeyOfText, bytesOfBase64, textOf, tidyKey, utf8 } from '../bytes.ts';
+import type { Key, KeySpan, RawEntry, RawKeyEntry } from './api.ts';
+import { base64url, byteKeyOf, byteKeyOfText, bytesOfBase64, tidyKey, utf8 } from '../bytes.ts';
 
 export type Json = Readonly<Record<string, unknown>>;
 
@@ -27,16 +17,19 @@ export function object(value: unknown, what: string): Json {
   throw malformed(`${what} is not an object`);
 }
 
+/** Returns undefined if the text is not JSON. */
+export function parseJson(text: string): Json | undefined {
+  try {
+    return JSON.parse(text) as Json;
+  } catch {
+    // A SyntaxError would show the text but not its source.
+    return undefined;
+  }
+}
+
 /** Returns the object in the data of an event. */
 export function jsonOf(data: string): Json {
-  let value: unknown;
-  try {
-    value = JSON.parse(data);
-  } catch {
-    // SyntaxError, as for any other answer.
-    throw malformed('an event that is not JSON');
-  }
-  return object(value, 'an event');
+  return object(parseJson(data), 'an event');
 }
 
 export function number(json: Json, name: string): number {
@@ -109,18 +102,6 @@ export function listed(value: unknown): RawEntry | RawKeyEntry {
   return 'value' in json ? entryOfJson(json) : keyEntryOfJson(json);
 }
 
-export function txnAnswerStep(value: unknown): TxnAnswerStep {
-  const json = object(value, 'a response');
-  if ('put' in json) return { put: prevOf(object(json['put'], 'put')) };
-  if ('delete' in json) {
-    const body = object(json['delete'], 'delete');
-    return { delete: { deleted: number(body, 'deleted'), ...prevOf(body) } };
-  }
-  if ('get' in json) return { get: entryOrNull(json['get']) };
-  const body = object(json['range'], 'range');
-  return { range: { entries: array(body, 'entries').map(listed), count: number(body, 'count') } };
-}
-
 // --- what nodes are told -----------------------------------------------------------------
 
 export function keyJson(name: string, key: Key): Readonly<Record<string, string>> {
@@ -150,44 +131,4 @@ export function boundsJson(start: Key | undefined, end: Key | null | undefined):
 
 export function bytesOf(key: Key): Uint8Array {
   return typeof key === 'string' ? utf8(key) : key;
-}
-
-function valueJson(value: Value): Json {
-  const text = typeof value === 'string' ? value : textOf(value);
-  return text === null ? { value: base64(value as Uint8Array), encoding: 'base64' } : { value: text };
-}
-
-export function txnJson(request: TxnRequest): Json {
-  return {
-    if: request.if.map(compareJson),
-    then: request.then.map(stepJson),
-    else: request.else.map(stepJson),
-  };
-}
-
-function compareJson(compare: TxnCompare): Json {
-  const { target, operator: op } = compare;
-  if (target === 'token') return { lock: compare.lock, target, op, value: compare.value };
-  if (target === 'shard') {
-    const { space, shard, value } = compare;
-    return { space, shard, target, op, value };
-  }
-  const key = keyJson('key', compare.key);
-  return target === 'value'
-    ? { ...key, target, op, ...valueJson(compare.value) }
-    : { ...key, target, op, value: compare.value };
-}
-
-function stepJson(step: TxnRequestStep): Json {
-  if ('put' in step) {
-    const { key, value, contentType, lease, prev } = step.put;
-    return { put: { ...keyJson('key', key), ...valueJson(value), contentType, lease, prev } };
-  }
-  if ('delete' in step) {
-    const { delete: what } = step;
-    return { delete: 'key' in what ? { ...keyJson('key', what.key), prev: what.prev } : spanJson(what) };
-  }
-  if ('get' in step) return { get: keyJson('key', step.get.key) };
-  const { limit, keysOnly, ...span } = step.range;
-  return { range: { ...spanJson(span), limit, keysOnly } };
 }

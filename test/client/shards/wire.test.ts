@@ -5,6 +5,7 @@ import type { Attempt } from '../../../src/client/transport/api.ts';
 import { FetchTransport } from '../../../src/client/transport/fetch-transport.ts';
 import { REAL_ENVIRONMENT } from '../../../src/client/environment.ts';
 import { failure } from '../fake-time.ts';
+import { NODE_HEADERS, nodeJson } from '../../support/node-headers.ts';
 
 const ATTEMPT: Attempt = { timeoutMs: 3000, signal: new AbortController().signal, once: { key: 'k' } };
 const MAP = {
@@ -34,7 +35,7 @@ interface Row {
 const ROWS: Readonly<Record<string, Row>> = {
   create: {
     call: (node) => node.shardsCreate({ space: 'a/b', shards: 64, stabilizationMs: 2 }, ATTEMPT),
-    sent: ['PUT', '/a%2Fb?', { shards: 64, stabilizationTime: 2 }],
+    sent: ['PUT', '/a~1b?nameEncoding=tilde&', { shards: 64, stabilizationTime: 2 }],
     answer: { created: true },
   },
   configure: {
@@ -54,7 +55,7 @@ const ROWS: Readonly<Record<string, Row>> = {
     answer: { spaces: [MAP] },
     result: [MAP],
   },
-  get: { call: (node) => node.shardsGet('a/b', ATTEMPT), sent: ['GET', '/a%2Fb?'], answer: MAP },
+  get: { call: (node) => node.shardsGet('a/b', ATTEMPT), sent: ['GET', '/a~1b?nameEncoding=tilde&'], answer: MAP },
   join: {
     call: (node) =>
       node.shardsJoin(
@@ -68,24 +69,28 @@ const ROWS: Readonly<Record<string, Row>> = {
     call: (node) => node.shardsSync({ ...INSTANCE, seenVersion: 9, released: [{ shard: 2, token: 6 }] }, ATTEMPT),
     sent: [
       'POST',
-      '/a%2Fb/instances/shop%201/sync?',
+      '/a~1b/instances/shop%201/sync?nameEncoding=tilde&',
       { lease: '7', seenVersion: 9, released: [{ shard: 2, token: 6 }] },
     ],
     answer: SYNCED,
   },
   'last sync': {
     call: (node) => node.shardsSync({ ...INSTANCE, seenVersion: 9, released: [], leaving: true }, ATTEMPT),
-    sent: ['POST', '/a%2Fb/instances/shop%201/sync?', { lease: '7', seenVersion: 9, released: [], leaving: true }],
+    sent: [
+      'POST',
+      '/a~1b/instances/shop%201/sync?nameEncoding=tilde&',
+      { lease: '7', seenVersion: 9, released: [], leaving: true },
+    ],
     answer: SYNCED,
   },
   leave: {
     call: (node) => node.shardsLeave({ ...INSTANCE, abandon: false }, ATTEMPT),
-    sent: ['DELETE', '/a%2Fb/instances/shop%201?lease=7&'],
+    sent: ['DELETE', '/a~1b/instances/shop%201?nameEncoding=tilde&lease=7&'],
     answer: { left: true },
   },
   abandon: {
     call: (node) => node.shardsLeave({ ...INSTANCE, abandon: true }, ATTEMPT),
-    sent: ['DELETE', '/a%2Fb/instances/shop%201?lease=7&abandon=true&'],
+    sent: ['DELETE', '/a~1b/instances/shop%201?nameEncoding=tilde&lease=7&abandon=true&'],
     answer: { left: true },
   },
   move: {
@@ -100,7 +105,7 @@ function transport(answer: unknown): { readonly node: FetchTransport; readonly s
   const sent: unknown[] = [];
   const fetch = (url: string, { method, body }: RequestInit): Promise<Response> => {
     sent.push([method, url, ...(typeof body === 'string' ? [JSON.parse(body) as unknown] : [])]);
-    return Promise.resolve(Response.json(answer));
+    return Promise.resolve(nodeJson(answer));
   };
   return { node: new FetchTransport('http://n1', { fetch, token: null, environment: REAL_ENVIRONMENT }), sent };
 }
@@ -120,7 +125,7 @@ test('the stream of a map gives its updates', async () => {
     { ...MAP, version: 10, since: 9, left: ['7'] },
   ];
   const body = updates.map((update) => `data: ${JSON.stringify(update)}\n\n`).join('');
-  const fetch = (): Promise<Response> => Promise.resolve(new Response(body));
+  const fetch = (): Promise<Response> => Promise.resolve(new Response(body, { headers: NODE_HEADERS }));
   const node = new FetchTransport('http://n1', { fetch, token: null, environment: REAL_ENVIRONMENT });
   const stream = await node.shardsWatch({ space: 'a/b', idleMs: 1000 }, ATTEMPT);
   expect([await stream.next(), await stream.next(), await stream.next()]).toEqual([...updates, null]);

@@ -1,0 +1,54 @@
+/** Tests the HTTP client with a node of a release, and the client of a release with this node. */
+import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
+
+import { expect, onTestFinished, test } from 'vitest';
+
+import * as currentClient from '../../src/client/index.ts';
+import * as current from '../../src/index.ts';
+import { needs } from '../support/needs.ts';
+import { freePorts } from '../support/processes/ports.ts';
+import { FIRST_RELEASE, history, releasedVersion } from '../support/processes/released-version.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
+
+/** An old node must refuse each of these with `~1`, and not take it for another name. */
+const NAMES = ['orders/42', 'a~1/b', '/'.repeat(300)];
+
+test.for([FIRST_RELEASE, '4ff985d'])(
+  'names, errors and streams work with %s',
+  { ...needs(history(FIRST_RELEASE)), timeout: 120_000 },
+  async (commit) => {
+    const release = releasedVersion(commit);
+    onTestFinished(() => release.remove());
+    const load = (path: string): Promise<unknown> => import(pathToFileURL(join(release.root, path)).href);
+    const old = (await load('src/index.ts')) as typeof current;
+    const oldClient = (await load('src/client/index.ts')) as typeof currentClient;
+    for (const [{ startNode }, { connect }] of [
+      [old, currentClient],
+      [current, oldClient],
+    ] as const) {
+      const [port] = (await freePorts(1)) as [number];
+      const node = await startNode({ dataDir: testDirectory(), http: { port } });
+      onTestFinished(() => node.close());
+      const url = `http://127.0.0.1:${port}`;
+      const direct = node.client();
+      // Each call has a new client, which does not know the node yet.
+      const fresh = (): currentClient.Client => {
+        const client = connect(url);
+        onTestFinished(() => client.close());
+        return client;
+      };
+      for (const name of NAMES) {
+        expect([await fresh().counter(name).add(2), await direct.counter(name).get()]).toEqual([2, 2]);
+        expect(await fresh().counter(name).get()).toBe(2);
+        expect(await fresh().counter(name).delete()).toBe(true);
+        const { token } = await fresh().lock(`${name}l`);
+        expect((await direct.locks.get(`${name}l`)).holders).toMatchObject([{ token }]);
+        await expect(fresh().lock(`${name}l`)).rejects.toMatchObject({ code: 'ERR_LOCK_HELD' });
+        await fresh().election(`${name}e`).campaign({ value: 'me' });
+        expect((await fresh().election(`${name}e`).observe().next()).value).toMatchObject({ value: 'me' });
+      }
+      expect(await fresh().get('missing')).toBeNull();
+    }
+  },
+);
