@@ -143,9 +143,7 @@ async function report(connection: Connection, { endpoint, cluster }: View): Prom
     if (answer?.status === 404) {
       return { isOpen: (await get('/v1/cluster', anonymous))?.status === 200, anonymousRights: null };
     }
-    // A proxy may answer with a page for people to log in.
-    const isJson = answer?.headers['content-type']?.startsWith('application/json') === true;
-    if (answer?.status !== 200 || !isJson) return { isOpen: false, anonymousRights: null };
+    if (answer?.status !== 200) return { isOpen: false, anonymousRights: null };
     const caller = jsonOf(answer) as AccessCaller;
     const isOpen = isUnrestricted(caller);
     return { isOpen, anonymousRights: isOpen || caller.rules === null ? null : rightsOf(caller.rules) };
@@ -168,8 +166,7 @@ async function report(connection: Connection, { endpoint, cluster }: View): Prom
 async function checkOtherCells(connection: Connection, endpoint: URL): Promise<Finding[]> {
   const { attempt, jsonOf } = await import('../client.ts');
   const answer = await attempt(connection, endpoint, { method: 'GET', path: '/cellz' }).catch(() => null);
-  // A proxy may answer with a page for people to log in.
-  if (answer?.status !== 200 || answer.headers['content-type']?.startsWith('application/json') !== true) return [];
+  if (answer?.status !== 200) return [];
   const { index, count } = jsonOf(answer) as { readonly index: number; readonly count: number };
   if (count === 1) return [];
   const message = `this is cell ${index} of ${count}, and the other cells are not checked`;
