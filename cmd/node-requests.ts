@@ -66,9 +66,10 @@ export class NodeRequests {
     });
     this.#last = outgoing;
     let isConnected = false;
-    let incoming: http.IncomingMessage | undefined;
+    /** Its reader gets the error of a time-out. */
+    let current: http.ClientRequest | http.IncomingMessage = outgoing;
     const giveUp = (what: string, afterMs: number): void =>
-      void (incoming ?? outgoing).destroy(new Error(`no ${what} ${showDuration(afterMs)}`));
+      void current.destroy(new Error(`no ${what} ${showDuration(afterMs)}`));
     const connecting = setTimeout(
       () => isConnected || giveUp('connection within', CONNECT_TIMEOUT_MS),
       CONNECT_TIMEOUT_MS,
@@ -93,7 +94,7 @@ export class NodeRequests {
       });
       outgoing.end(body ?? undefined);
     });
-    incoming = message;
+    current = message;
     const errorOf = (error: unknown): KvorumError => this.#errorOf(error as Error, true);
     async function* chunks(mostBytes: number): AsyncGenerator<Buffer, void, undefined> {
       let size = 0;

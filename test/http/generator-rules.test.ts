@@ -25,7 +25,9 @@ test('a number has 64 bits, unless its limits fit 32', () => {
 
 test('a default stands in the description, and not in the schema', () => {
   expect(find((node) => 'default' in node)).toEqual([]);
-  expect(find(({ description }) => /^undefined|Default: .*Default: /u.test(String(description ?? '')))).toEqual([]);
+  expect(
+    find(({ description }) => typeof description === 'string' && /^undefined|Default: .*Default: /u.test(description)),
+  ).toEqual([]);
   const { parameters } = document.paths['/v1/kv']!['get']!;
   expect(parameters.find(({ name }) => name === 'limit')!.description).toMatch(/Default: 100$/u);
 });

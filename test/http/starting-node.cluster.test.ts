@@ -26,13 +26,15 @@ beforeAll(async () => {
     initialCluster: { n1: `127.0.0.1:${own}`, n2: `127.0.0.1:${absent}` },
     http: { port, token: TOKEN },
     signal: stop.signal,
-  }).catch((error: unknown) => error);
+  }).catch((error: unknown) => {
+    if (error !== stop.signal.reason) throw error;
+  });
   await until(async () => (await fetch(`${url}/livez`)).text(), { what: 'the node listens' });
 });
 
 afterAll(async () => {
   stop.abort();
-  expect(await starting).toBe(stop.signal.reason);
+  await starting;
 });
 
 const get = (path: string, accept = 'text/event-stream', token = TOKEN): Promise<Response> =>

@@ -29,7 +29,7 @@ export function checkTypes(options: object): void {
 }
 
 export function checkType(name: string, value: unknown, type: string): void {
-  if (typeof value !== type || (value as string).isWellFormed?.() === false) {
+  if (typeof value !== type || (typeof value === 'string' && !value.isWellFormed())) {
     throw invalidOption(name, `must be a valid ${type}`);
   }
 }
