@@ -7,6 +7,7 @@ import { existsSync, globSync, readFileSync, rmSync, writeFileSync } from 'node:
 import { join } from 'node:path';
 
 import { publishedDeclarations } from './declarations.ts';
+import { bundleLab } from './lab-bundle.ts';
 
 const root = join(import.meta.dirname, '..');
 const dist = join(root, 'dist');
@@ -17,6 +18,7 @@ execFileSync(process.execPath, [compiler, '--project', join(root, 'tsconfig.buil
 for (const file of globSync('**/*.d.ts', { cwd: dist }).map((name) => join(dist, name))) {
   writeFileSync(file, publishedDeclarations(readFileSync(file, 'utf8')));
 }
+await bundleLab();
 for (const script of ['bundle-command.ts', 'build-console.ts']) {
   execFileSync(process.execPath, [join(root, 'scripts', script)], { stdio: 'inherit' });
 }

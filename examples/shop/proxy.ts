@@ -2,7 +2,7 @@
 import { connect, createServer } from 'node:net';
 import type { AddressInfo, Server, Socket } from 'node:net';
 
-import { ownerOf } from '../../test/suites/jepsen/networks/socket-owner.ts';
+import { ownerOf } from '../../src/lab/network/socket-owner.ts';
 
 /** Connections that can be cut for a while. */
 export interface Link {

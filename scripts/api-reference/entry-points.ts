@@ -88,4 +88,14 @@ export const ENTRY_POINTS: readonly EntryPoint[] = [
       topic('Checking histories', 'checker.md', /\/checker\//u),
     ],
   },
+  {
+    specifier: 'kvorum/lab',
+    file: 'src/lab/index.ts',
+    page: 'lab.md',
+    summary: 'tests your services as real processes under faults',
+    topics: [
+      topic('The lab and its services', 'lab.md', /#(?:faultLab|FaultLab|LabService|FaultTarget)/u),
+      topic('Runs and faults', 'lab.md', /\/lab\//u),
+    ],
+  },
 ];

@@ -138,7 +138,7 @@ function overview(outlines: readonly Outline[]): string {
   ]);
   return document([
     '# TypeScript API',
-    'The package has four entry points. Each page lists every name that its entry point exports, with\n' +
+    'The package has five entry points. Each page lists every name that its entry point exports, with\n' +
       'signatures, fields and examples. Your editor shows the same texts.',
     table(['import from', 'for a program that'], entryPoints),
     'A `?` marks an optional field or parameter. The tables of fields leave out `readonly`. Calls fail\n' +

@@ -22,6 +22,7 @@ const ENTRIES = {
   kvorum: 'src/index.ts',
   'kvorum/client': 'src/client/index.ts',
   'kvorum/kit': 'src/kit/index.ts',
+  'kvorum/lab': 'src/lab/index.ts',
   'kvorum/testing': 'src/testing/index.ts',
 };
 

@@ -42,7 +42,7 @@ test.each(ENTRY_POINTS)('every name that $specifier exports has a heading in $pa
     );
   const headings = Array.from(readPage(`docs/api/${page}`).matchAll(/^### (\w+)/gmu), ([, name]) => name);
   const names = namesOf(file);
-  expect(names.length).toBeGreaterThan(30);
+  expect(names.length).toBeGreaterThan(page === 'lab.md' ? 10 : 30);
   expect(
     names.filter((name) => !headings.includes(name)),
     RENEW,

@@ -25,6 +25,7 @@ declare const { startNode, KvorumError }: typeof import('kvorum');
 declare const { connect, connectCells, get, put, del, json, checkFence, claimFence }: typeof import('kvorum/client');
 declare const { service, topic, percent, postgres, sqlite, NonRetryableError }: typeof import('kvorum/kit');
 declare const { simCluster, crashEverywhere, checkReplay }: typeof import('kvorum/testing');
+declare const lab: import('kvorum/lab').FaultLab;
 declare const z: typeof import('zod').z;
 `;
 

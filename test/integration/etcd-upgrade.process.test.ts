@@ -9,9 +9,9 @@ import { expect, onTestFinished, test } from 'vitest';
 import { ENTRY } from '../cmd/cli.ts';
 import { GrpcClient, type GrpcStream, type Message } from '../etcd/compare/grpc-client.ts';
 import { KvClient } from '../suites/jepsen/kv-client.ts';
-import type { RealNode } from '../suites/jepsen/lab-node.ts';
+import type { LabNode } from '../../src/lab/types.ts';
 import { startLab } from '../suites/jepsen/lab.ts';
-import { Load } from '../suites/jepsen/load.ts';
+import { Load } from '../../src/lab/run/load.ts';
 import { RevisionLog } from '../suites/jepsen/revision-log.ts';
 import { chooseWorkloads } from '../suites/jepsen/workloads.ts';
 import { needs } from '../support/needs.ts';
@@ -63,7 +63,7 @@ for (const commit of ['637b3d1', '2c618b9']) {
       });
       for (const node of lab.nodes) node.entry = released.entry;
       await lab.startAll();
-      const [n1, ...others] = lab.nodes as [RealNode, ...RealNode[]];
+      const [n1, ...others] = lab.nodes as [LabNode, ...LabNode[]];
       const first = await upgrade(n1);
       // The store of the release is empty, and so at revision 0.
       expect(await call(first, 'KV.Range', KEYS)).toMatchObject({ header: { revision: 1 } });
@@ -115,7 +115,7 @@ for (const commit of ['637b3d1', '2c618b9']) {
 }
 
 /** Restarts a node with this version, and returns its client. */
-async function upgrade(node: RealNode): Promise<GrpcClient> {
+async function upgrade(node: LabNode): Promise<GrpcClient> {
   await node.kill('SIGTERM');
   node.entry = ENTRY;
   node.start();

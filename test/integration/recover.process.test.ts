@@ -10,7 +10,8 @@ import { expect, onTestFinished, test } from 'vitest';
 import { kvorum } from '../cmd/cli.ts';
 import { KvClient } from '../suites/jepsen/kv-client.ts';
 import { startLab } from '../suites/jepsen/lab.ts';
-import { Load } from '../suites/jepsen/load.ts';
+import { Load } from '../../src/lab/run/load.ts';
+import { becomeNew } from '../suites/jepsen/members.ts';
 import { RevisionLog } from '../suites/jepsen/revision-log.ts';
 import { chooseWorkloads } from '../suites/jepsen/workloads.ts';
 import { TEST_SEED } from '../support/seed.ts';
@@ -98,7 +99,7 @@ test('the most advanced member recovers, two new nodes join it, and clients see 
   await survivor.ready();
   await written(50);
   for (const node of lost) {
-    node.becomeNew({ replaces: false });
+    becomeNew(lab, node, { replaces: false });
     node.start();
     await node.ready();
   }

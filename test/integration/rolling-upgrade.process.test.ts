@@ -8,9 +8,9 @@ import { expect, onTestFinished, test } from 'vitest';
 
 import { FEATURE_LEVEL } from '../../src/machine/feature-level.ts';
 import { KvClient } from '../suites/jepsen/kv-client.ts';
-import type { RealNode } from '../suites/jepsen/lab-node.ts';
+import type { LabNode } from '../../src/lab/types.ts';
 import { startLab, type RunningLab } from '../suites/jepsen/lab.ts';
-import { Load } from '../suites/jepsen/load.ts';
+import { Load } from '../../src/lab/run/load.ts';
 import { RevisionLog } from '../suites/jepsen/revision-log.ts';
 import { chooseWorkloads } from '../suites/jepsen/workloads.ts';
 import { needs } from '../support/needs.ts';
@@ -42,7 +42,7 @@ test(
       if (task.result?.state === 'fail') report(lab.logTails());
       await lab.dispose();
     });
-    const [n1, n2, n3] = lab.nodes as [RealNode, RealNode, RealNode];
+    const [n1, n2, n3] = lab.nodes as [LabNode, LabNode, LabNode];
     const run = async (...args: string[]) => {
       const endpoints = lab.nodes.map(({ url }) => url).join(',');
       return await retryingKvorum(args, { env: { KVORUM_ENDPOINTS: endpoints } });
@@ -127,7 +127,7 @@ test(
 );
 
 /** Stops the node as an operator does, and starts the other version on its data. */
-async function restart(node: RealNode, entry: string): Promise<void> {
+async function restart(node: LabNode, entry: string): Promise<void> {
   await node.kill('SIGTERM');
   node.entry = entry;
   node.start();

@@ -9,9 +9,9 @@ import { expect, onTestFinished, test } from 'vitest';
 
 import { VERSION } from '../../src/node/types/versions.ts';
 import { KvClient } from '../suites/jepsen/kv-client.ts';
-import type { RealNode } from '../suites/jepsen/lab-node.ts';
+import type { LabNode } from '../../src/lab/types.ts';
 import { startLab, type RunningLab } from '../suites/jepsen/lab.ts';
-import { Load } from '../suites/jepsen/load.ts';
+import { Load } from '../../src/lab/run/load.ts';
 import { RevisionLog } from '../suites/jepsen/revision-log.ts';
 import { chooseWorkloads } from '../suites/jepsen/workloads.ts';
 import { needs } from '../support/needs.ts';
@@ -68,7 +68,7 @@ test(
     );
     onTestFinished(async () => await etcd.stop());
 
-    const workUnder = async (leader: RealNode): Promise<void> => {
+    const workUnder = async (leader: LabNode): Promise<void> => {
       do {
         await elect(lab, leader);
         const [operations, transactions] = [load.timeline.total('ok'), etcd.counts()];
@@ -111,7 +111,7 @@ test(
   },
 );
 
-async function elect(lab: RunningLab, node: RealNode): Promise<void> {
+async function elect(lab: RunningLab, node: LabNode): Promise<void> {
   const isElected = async (): Promise<boolean> => {
     if ((await lab.agreedLeader()) === node) return true;
     const response = await fetch(`${node.url}/v1/cluster/transfer-leadership`, {

@@ -5,7 +5,7 @@ import { check } from '../../src/checker/index.ts';
 import { compareReplicas, findInLogs, waitUntilWhole } from '../suites/jepsen/final-checks.ts';
 import type { KvClient } from '../suites/jepsen/kv-client.ts';
 import type { RunningLab } from '../suites/jepsen/lab.ts';
-import type { Load } from '../suites/jepsen/load.ts';
+import type { Load } from '../../src/lab/run/load.ts';
 import type { RevisionLog } from '../suites/jepsen/revision-log.ts';
 import { report } from './report.ts';
 

@@ -6,7 +6,7 @@ import { WITH_DAMAGED_STATE } from './faults/equipment.ts';
 import { callNode } from './http-client.ts';
 import type { KvClient } from './kv-client.ts';
 import type { RunningLab } from './lab.ts';
-import type { RealNode } from './lab-node.ts';
+import type { LabNode } from '../../../src/lab/types.ts';
 import type { StoredEntry, RevisionLog } from './revision-log.ts';
 
 const WHOLE_TIMEOUT_MS = 90_000;
@@ -50,7 +50,7 @@ export async function waitUntilWhole(lab: RunningLab): Promise<void> {
   });
 }
 
-async function isReady(node: RealNode): Promise<boolean> {
+async function isReady(node: LabNode): Promise<boolean> {
   const answer = await callNode(node.url, { method: 'GET', path: '/readyz', deadlineMs: READY_DEADLINE_MS });
   return answer.type === 'answer' && answer.status === 200;
 }
@@ -93,7 +93,7 @@ async function entriesAt(
   revision: number,
   lab: RunningLab,
   client: KvClient,
-  node: RealNode,
+  node: LabNode,
 ): Promise<ReadonlyMap<string, StoredEntry>> {
   const deadline = performance.now() + EQUAL_TIMEOUT_MS;
   for (;;) {

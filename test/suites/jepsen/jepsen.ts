@@ -11,7 +11,6 @@ import { exitOnSignals } from '../../support/processes/leftovers.ts';
 import { KvClient } from './kv-client.ts';
 import { allNemeses, chooseNemeses } from './nemeses.ts';
 import { findNetwork, NETWORKS, type NetworkChoice } from './networks/choose.ts';
-import { EXIT_CODES } from './result.ts';
 import { run, type RunOptions } from './run.ts';
 import { chooseScenarios, exitCode, runScenario, scenarios, type ScenarioResult } from './scenarios/index.ts';
 import { RevisionLog } from './revision-log.ts';
@@ -38,6 +37,7 @@ const USAGE = `npm run jepsen -- [options]
 Exit code 0: ok. 2: a promise was broken. 1: nothing was shown (too little happened), or the lab failed.
 `;
 
+const EXIT_CODES = { ok: 0, violation: 2, void: 1, error: 1 };
 const MAX_NODES = 9;
 const DEFAULT_SECONDS = 60;
 
@@ -90,7 +90,7 @@ function say(text: string): void {
 async function showList(network: NetworkChoice): Promise<void> {
   const { kind, why, abilities } = await findNetwork(network);
   say(`network: ${kind} (${why})\n\nnemeses:`);
-  for (const { nemesis, layer, groups } of allNemeses(abilities)) {
+  for (const { nemesis, layer, groups = [] } of allNemeses(abilities)) {
     const reason = await nemesis.probe();
     const group = [layer, ...groups].join(', ');
     say(`  ${nemesis.name.padEnd(18)} ${nemesis.about} [${group}]${reason === null ? '' : `; skipped: ${reason}`}`);
@@ -198,6 +198,7 @@ async function main(): Promise<number> {
     ` --rate ${options.rate} --clients ${options.clients} --network ${kind} --seed ${seed}` +
     (options.staleReads === true ? ' --stale-reads' : '');
   const result = await run({ ...options, out, command, say });
+  say(result.summary);
   for (const text of result.violations) say(`VIOLATION ${text}`);
   for (const text of result.errors) say(`ERROR ${text}`);
   for (const text of result.voids) say(`VOID ${text}`);

@@ -8,7 +8,7 @@ import type { AddressInfo } from 'node:net';
 import { afterEach, expect, test } from 'vitest';
 
 import { ALWAYS, KvClient } from './kv-client.ts';
-import type { LabNode } from './types.ts';
+import type { LabNode } from '../../../src/lab/types.ts';
 import { ContractError, RevisionLog } from './revision-log.ts';
 
 const servers: { close(): void }[] = [];

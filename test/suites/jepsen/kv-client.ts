@@ -4,7 +4,7 @@
  * Values are text.
  */
 import { callNode, type NodeAnswer, type NodeCall } from './http-client.ts';
-import type { LabNode, Outcome } from './types.ts';
+import type { LabNode, Outcome } from '../../../src/lab/types.ts';
 import { ContractError, type RevisionLog } from './revision-log.ts';
 
 /**

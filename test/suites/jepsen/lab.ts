@@ -1,9 +1,7 @@
 /**
  * Lab of real nodes and the network between them. Processes, directories and namespaces are removed
- * with the run, however it ends. If the lab dies, the kernel kills paused nodes (setpriv
- * --pdeathsig), and the others see the end of their standard input. A separate process waits for
- * the death of the lab and removes the directory. The next lab removes mounts and namespaces that a
- * killed one left behind.
+ * with the run, however it ends. The next lab removes mounts and namespaces that a killed one left
+ * behind.
  *
  * @example
  * const lab = await startLab({ nodes: 3, seed: 7 });
@@ -15,28 +13,22 @@
  *   await lab.dispose();
  * }
  */
-import { randomBytes } from 'node:crypto';
-import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync, mkdtempSync } from 'node:fs';
+import { readdirSync, readFileSync, rmSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 
-import { dieWithParent } from '../../support/processes/bound-child.ts';
-import { removeAfterDeath } from '../../support/processes/leftovers.ts';
-import { startArguments } from '../../support/processes/node-process.ts';
+import type { HostNetwork } from '../../../src/lab/network/host-network.ts';
+import { NodeLab } from '../../../src/lab/node-lab.ts';
+import type { LabNode } from '../../../src/lab/types.ts';
+import { ENTRY } from '../../cmd/cli.ts';
 import { isMakerDead, ownTag, TAG } from '../../support/processes/owner.ts';
-import { Random } from '../../../src/testing/random.ts';
-import { until } from '../../integration/until.ts';
-import { RealNode, type OwnEnd } from './lab-node.ts';
-import { callNode } from './http-client.ts';
-import { commandNow } from './networks/command.ts';
+import { expectedEnds } from './faults/index.ts';
+import { lastErrorCode } from './faults/starting.ts';
 import { findNetwork, makeNetwork, type NetworkChoice } from './networks/choose.ts';
-import type { HostNetwork } from './networks/host-network.ts';
-import type { Chance, Lab, LabNode } from './types.ts';
+import { commandNow } from './networks/command.ts';
 
 const PREFIX = 'kvorum-lab-';
 const NAMED = new RegExp(`^${PREFIX}${TAG.source}-`);
-const LEADER_TIMEOUT_MS = 60_000;
-const VIEW_TIMEOUT_MS = 1000;
 
 export interface LabOptions {
   /** Default 5. */
@@ -52,12 +44,14 @@ export interface LabOptions {
   readonly signal?: AbortSignal;
 }
 
-/** Cluster state as a node reports it. */
-export interface View {
-  readonly name: string;
-  readonly leader: string | null;
-  readonly term: number;
-  readonly revision: number;
+/** Unexpected end of a process: the lab had not stopped it, or not in this way. */
+export interface OwnEnd {
+  readonly node: string;
+  /** `SIGSEGV`, `code 1 with ERR_CORRUPT`. */
+  readonly how: string;
+  /** Whether an active fault allows it. */
+  readonly expected: boolean;
+  readonly lastWords: string;
 }
 
 /**
@@ -69,152 +63,52 @@ export async function startLab(options: LabOptions): Promise<RunningLab> {
   const count = options.nodes ?? 5;
   const found = await findNetwork(options.network ?? 'auto');
   const network = await makeNetwork(found, count, options.seed);
-  const lab = new RunningLab(options, count, network, found.why);
-  network.attach(lab.nodes);
+  const lab = new RunningLab(options, network, found.why);
+  // The data is one level down, so that a fault can mount a file system over the node's directory,
+  // and the data contains nothing else.
+  await lab.form((name) => ({
+    dataDir: path.join(lab.directory, name, 'data'),
+    args: options.args ?? [],
+    entry: ENTRY,
+  }));
+  for (const node of lab.nodes) node.listeners.add(() => lab.noteEnd(node));
   return lab;
 }
 
-export class RunningLab implements Lab {
-  readonly directory: string;
-  readonly nodes: readonly RealNode[];
-  readonly network: HostNetwork;
+export class RunningLab extends NodeLab {
   /** Reason for the choice of this network. */
   readonly networkReason: string;
-  readonly chance: Chance;
-  readonly signal: AbortSignal;
   /** Nodes that ended although the lab had not stopped them, in order. */
   readonly ownEnds: OwnEnd[] = [];
-  readonly #log: (message: string) => void;
-  readonly #controller = new AbortController();
-  readonly #atExit = (): void => this.#leave();
-  #disposed = false;
-
-  constructor(options: LabOptions, count: number, network: HostNetwork, networkReason: string) {
-    this.network = network;
-    this.networkReason = networkReason;
-    this.chance = new Random(options.seed);
-    this.#log = options.log ?? (() => undefined);
-    this.signal =
-      options.signal === undefined
-        ? this.#controller.signal
-        : AbortSignal.any([this.#controller.signal, options.signal]);
-    this.directory = mkdtempSync(path.join(os.tmpdir(), `${PREFIX}${ownTag()}-`));
-    removeAfterDeath(this.directory);
-    process.on('exit', this.#atExit);
-    const logs = path.join(this.directory, 'logs');
-    mkdirSync(logs);
-    const secretFile = path.join(this.directory, 'secret');
-    writeFileSync(secretFile, randomBytes(24).toString('base64url'), { mode: 0o600 });
-    const names = Array.from({ length: count }, (_, index) => `n${index + 1}`);
-    const places = network.places;
-    const members = names.map((name, index) => `${name}=${places[index]?.advertised ?? ''}`).join(',');
-    this.nodes = names.map((name, index) => {
-      const place = places[index];
-      if (place === undefined) throw new Error(`the network has no place for ${name}`);
-      // One level down, so that a fault can mount a file system over the node's directory, and the
-      // data contains nothing else.
-      const dataDir = path.join(this.directory, name, 'data');
-      mkdirSync(path.dirname(dataDir));
-      const args = startArguments({ name, dataDir, http: place.http, members, secretFile });
-      return new RealNode(
-        {
-          name,
-          dataDir,
-          http: place.http,
-          logFile: path.join(logs, `${name}.log`),
-          peerAddress: place.advertised,
-          args: [...args, '--listen', place.listen, ...(options.args ?? [])],
-          wrap: [...dieWithParent(), ...place.wrap],
-        },
-        () => this.nodes.filter((node) => node.name !== name),
-        {
-          started: (node) => network.started(node),
-          ended: (node) => network.ended(node),
-          endedByItself: (end) => {
-            this.ownEnds.push(end);
-            this.log(`${end.node} ended by itself: ${end.how}${end.expected ? ', as it should' : ''}`);
-          },
-        },
-      );
-    });
-  }
-
-  /** Starts every node that is down. Resolves when all serve. */
-  async startAll(): Promise<void> {
-    for (const node of this.nodes) if (!node.alive) node.start();
-    await Promise.all(this.nodes.map(async (node) => await node.ready()));
-  }
-
-  async leader(): Promise<RealNode | null> {
-    const views = await this.views();
-    for (const { term, leader } of views) {
-      if (leader === null) continue;
-      const agreed = views.filter((view) => view.term === term && view.leader === leader);
-      if (agreed.length > this.nodes.length / 2) return this.node(leader);
-    }
-    return null;
-  }
-
-  /** Waits for a leader. Rejects after a minute. */
-  async agreedLeader(): Promise<RealNode> {
-    return await until(async () => await this.leader(), {
-      timeoutMs: LEADER_TIMEOUT_MS,
-      what: 'a leader that a majority agrees on',
-      pollMs: 50,
-      explain: () => this.logTails(),
-    });
-  }
-
-  /** State reported by every node that answers within a second. */
-  async views(): Promise<View[]> {
-    const awake = this.nodes.filter((node) => node.alive && !node.paused);
-    const views = await Promise.all(awake.map(async (node) => await viewOf(node)));
-    return views.filter((view) => view !== null);
-  }
-
-  node(name: string): RealNode {
-    const found = this.nodes.find((node) => node.name === name);
-    if (found === undefined) throw new Error(`no node named ${name}`);
-    return found;
-  }
-
-  log(message: string): void {
-    this.#log(message);
-  }
-
-  logTails(): string {
-    return this.nodes.map((node) => node.logTail()).join('\n');
-  }
-
-  /** Aborts `signal`: the run is over. */
-  abort(reason: Error): void {
-    this.#controller.abort(reason);
-  }
-
-  /** Kills the nodes, and removes everything that the lab has made. */
-  async dispose(): Promise<void> {
-    if (this.#disposed) return;
-    this.#disposed = true;
-    this.abort(new Error('the lab is closed'));
-    await Promise.all(this.nodes.map(async (node) => await node.kill('SIGKILL')));
-    await this.network.close();
-    this.#leave();
-    process.off('exit', this.#atExit);
-  }
-
-  #leave(): void {
-    for (const node of this.nodes) if (node.alive) process.kill(node.pid, 'SIGKILL');
+  readonly #atExit = (): void => {
+    for (const node of this.nodes) void node.kill();
     this.network.closeNow();
     removeDirectory(this.directory);
-  }
-}
+  };
 
-async function viewOf(node: LabNode): Promise<View | null> {
-  try {
-    const answer = await callNode(node.url, { method: 'GET', path: '/v1/cluster', deadlineMs: VIEW_TIMEOUT_MS });
-    return answer.type === 'answer' && answer.status === 200 ? (JSON.parse(answer.body.toString()) as View) : null;
-  } catch {
-    return null;
+  constructor(options: LabOptions, network: HostNetwork, networkReason: string) {
+    super(network, { ...options, prefix: path.join(os.tmpdir(), `${PREFIX}${ownTag()}-`) });
+    this.networkReason = networkReason;
+    process.on('exit', this.#atExit);
+  }
+
+  noteEnd(node: LabNode): void {
+    if (node.lastExit === null) return;
+    const { code, signal } = node.lastExit;
+    if (node.wasAskedToEnd && (signal !== null || code === 0)) return;
+    const said = lastErrorCode(node);
+    const how = signal ?? `code ${code} with ${said}`;
+    const expected = signal === null && expectedEnds(node).includes(said);
+    this.ownEnds.push({ node: node.name, how, expected, lastWords: node.logTail(5) });
+    this.log(`${node.name} ended by itself: ${how}${expected ? ', as it should' : ''}`);
+  }
+
+  override async dispose(): Promise<void> {
+    this.abort(new Error('the lab is closed'));
+    await this.cluster.killAll();
+    removeDirectory(this.directory);
+    await super.dispose();
+    process.off('exit', this.#atExit);
   }
 }
 

@@ -4,7 +4,7 @@
  */
 import { connect, KvorumError, type Client, type ConnectOptions, type Fetch } from '../../../src/client/index.ts';
 import type { NotDone } from './kv-client.ts';
-import type { LabNode } from './types.ts';
+import type { LabNode } from '../../../src/lab/types.ts';
 import { ContractError } from './revision-log.ts';
 
 /** Error codes with which a valid call may end. */

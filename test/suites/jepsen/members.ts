@@ -2,11 +2,12 @@
  * Removes members and lets them return as new nodes, through the API and the command line, for
  * scenarios and nemeses.
  */
+import { joinArguments } from '../../../src/lab/processes/node-process.ts';
 import { until } from '../../integration/until.ts';
 import { emptyDirectory } from './faults/files.ts';
 import { expectEnds, shimOf } from './faults/equipment.ts';
 import { callNode } from './http-client.ts';
-import type { Lab, LabNode } from './types.ts';
+import type { Lab, LabNode } from '../../../src/lab/types.ts';
 
 const CALL_DEADLINE_MS = 8000;
 const REMOVED = 'ERR_MEMBER_REMOVED';
@@ -49,11 +50,24 @@ export async function remove(lab: Lab, node: LabNode, timeoutMs: number): Promis
   );
 }
 
+/**
+ * From its next start on the node is a new one with the old name and address, which joins through
+ * the other nodes. The caller must empty its data directory. `replaces`: it replaces the member of
+ * its name.
+ */
+export function becomeNew(lab: Lab, node: LabNode, { replaces }: { readonly replaces: boolean }): void {
+  const join = lab.nodes.filter((other) => other !== node).map(({ peerAddress }) => peerAddress);
+  const args = joinArguments(node.args, join, replaces ? node.name : null);
+  // Without the member list, the node does not know its addresses.
+  const listen = args.includes('--listen') ? [] : ['--listen', node.peerAddress];
+  node.args = [...args, ...listen, ...(args.includes('--advertise') ? [] : ['--advertise', node.peerAddress])];
+}
+
 /** The node must be down. From its next start on it is a new node with an empty disk. */
 export async function makeNew(lab: Lab, node: LabNode, options: { readonly replaces: boolean }): Promise<void> {
   emptyDirectory(node.dataDir);
   (await shimOf(lab, node))?.forget();
-  node.becomeNew(options);
+  becomeNew(lab, node, options);
   expectEnds(node, []);
 }
 

@@ -1,6 +1,6 @@
 /** All nemeses, and their names on the command line. */
 import { diskAndClockNemeses } from './faults/index.ts';
-import type { NetworkAbilities } from './networks/host-network.ts';
+import type { NetworkAbilities } from '../../../src/lab/network/host-network.ts';
 import { churn } from './nemeses/churn.ts';
 import { flapping } from './nemeses/flapping.ts';
 import {
@@ -19,20 +19,7 @@ import { snapshot } from './nemeses/snapshot.ts';
 import { starve } from './nemeses/starve.ts';
 import { stutter } from './nemeses/stutter.ts';
 import { transfer } from './nemeses/transfer.ts';
-import type { Nemesis } from './types.ts';
-
-/**
- * If two faults are active, one of them is a network fault, because faults of processes and
- * machines would undo each other's work.
- */
-export type Layer = 'network' | 'process' | 'machine';
-
-export interface ListedNemesis {
-  readonly nemesis: Nemesis;
-  readonly layer: Layer;
-  /** Other names that select it. */
-  readonly groups: readonly string[];
-}
+import type { Layer, ListedNemesis, Nemesis } from '../../../src/lab/types.ts';
 
 /** Nemeses for a network with these abilities, in display order. */
 export function allNemeses(abilities: NetworkAbilities): ListedNemesis[] {
@@ -61,7 +48,7 @@ export function chooseNemeses(all: readonly ListedNemesis[], words: readonly str
   const chosen = new Set<ListedNemesis>();
   for (const word of words) {
     if (word === 'none') continue;
-    const named = all.filter(({ nemesis, layer, groups }) => {
+    const named = all.filter(({ nemesis, layer, groups = [] }) => {
       return word === 'all' || word === nemesis.name || word === layer || groups.includes(word);
     });
     if (named.length === 0) throw new Error(`there is no nemesis "${word}"; --list shows them`);

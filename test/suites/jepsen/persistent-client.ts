@@ -6,7 +6,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 
 import { callNode, type NodeAnswer } from './http-client.ts';
 import { CLIENT_DEADLINE_MS, EXCUSES, json, notDone, problemOf, SERVER_TIMEOUT_MS, type NotDone } from './kv-client.ts';
-import type { LabNode } from './types.ts';
+import type { LabNode } from '../../../src/lab/types.ts';
 
 export interface Request {
   readonly method: 'GET' | 'PUT' | 'DELETE' | 'POST';

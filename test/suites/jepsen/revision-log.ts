@@ -3,9 +3,10 @@
  * belongs to one write for ever: the same key and value on every node at any time. Only a
  * transaction may have several keys. In the end every acknowledged write must still be there.
  */
+import { Violation } from '../../../src/lab/types.ts';
 
 /** A node gave an answer that the contract does not allow. The run has failed. */
-export class ContractError extends Error {
+export class ContractError extends Violation {
   override readonly name = 'ContractError';
 }
 

@@ -1,24 +1,38 @@
 /** One run of the fault lab: nodes, clients, faults, healing, final reads, checks. */
-import { mkdirSync, writeFileSync } from 'node:fs';
-import path from 'node:path';
+import { mkdirSync } from 'node:fs';
 
-import { check, drawHistory } from '../../../src/checker/index.ts';
-import { Random } from '../../../src/testing/random.ts';
+import type { FaultRecord } from '../../../src/lab/faults/fault-log.ts';
+import type { Pacing } from '../../../src/lab/faults/schedule.ts';
+import type { Load } from '../../../src/lab/run/load.ts';
+import type { NemesisResult, RunResult, WorkloadResult } from '../../../src/lab/run/result.ts';
+import { probeAll, Run } from '../../../src/lab/run/run.ts';
+import type { Second } from '../../../src/lab/run/timeline.ts';
+import type { ListedNemesis } from '../../../src/lab/types.ts';
 import { until } from '../../integration/until.ts';
 import { compareReplicas, findInLogs, waitUntilWhole, type Replicas } from './final-checks.ts';
 import { KvClient } from './kv-client.ts';
 import { startLab, type RunningLab } from './lab.ts';
-import { Load, type WorkloadRecord } from './load.ts';
-import { allNemeses, chooseNemeses, type ListedNemesis } from './nemeses.ts';
+import { allNemeses, chooseNemeses } from './nemeses.ts';
 import { LOG_KEEP_BYTES } from './nemeses/snapshot.ts';
 import type { NetworkChoice } from './networks/choose.ts';
-import { renderReport } from './report.ts';
-import type { NemesisResult, RunResult, RunVerdict, WorkloadResult } from './result.ts';
-import { Schedule } from './schedule.ts';
-import type { Second } from './timeline.ts';
-import { versions } from './versions.ts';
-import { ContractError, RevisionLog } from './revision-log.ts';
+import { RevisionLog } from './revision-log.ts';
+import { versions, type Versions } from './versions.ts';
 import { chooseWorkloads } from './workloads.ts';
+
+/** Result of a run on Kvorum's own workloads. */
+export interface JepsenResult extends RunResult {
+  /** Command that repeats the run. */
+  readonly command: string;
+  readonly nodes: number;
+  readonly network: { readonly kind: string; readonly why: string };
+  readonly versions: Versions;
+  /** Requested operations a second. */
+  readonly rate: number;
+  readonly acknowledgedWrites: number;
+  /** Seconds without a fault, and their throughput. */
+  readonly quiet: { readonly seconds: number; readonly okPerSecond: number };
+  readonly replicas: { readonly revision: number; readonly entries: number } | null;
+}
 
 export interface RunOptions {
   readonly nodes: number;
@@ -56,8 +70,6 @@ export interface RunOptions {
 const AFTER_MS = 3000;
 const AFTER_OPERATIONS = 100;
 const FINAL_READ_TIMEOUT_MS = 60_000;
-/** Time limit of a check. If it is exceeded, the run is void. */
-const CHECK_TIMEOUT_MS = 120_000;
 /** Time after a fault until the cluster has to serve as before. */
 const RECOVERY_MS = 3000;
 /** Minimum part of the requested rate. Below it the run proves little. */
@@ -66,8 +78,20 @@ const MIN_QUIET_SHARE = 0.4;
 const MIN_OK_PER_WORKLOAD = 20;
 /** Keys that clients delete, or that end with a lease. */
 const FLEETING = ['delete/', 'leases/', 'watch/'];
+const MAX_QUIET_MS = 5000;
+const MIN_HOLD_MS = 1500;
+/**
+ * Lower bound for the maximum length of a fault, which is chosen so that each nemesis has its turn
+ * if possible.
+ */
+const SHORTEST_MAX_HOLD_MS = 5000;
+const LONGEST_MAX_HOLD_MS = 18_000;
+const GAP_MS = [1500, 4500] as const;
+/** Time for the gap, the injection and the healing of a fault. */
+const AROUND_MS = 11_500;
+const PAIR_CHANCE = 0.5;
 
-export async function run(options: RunOptions): Promise<RunResult> {
+export async function run(options: RunOptions): Promise<JepsenResult> {
   mkdirSync(options.out, { recursive: true });
   const startedAt = performance.now();
   const say = (text: string): void => {
@@ -84,9 +108,8 @@ export async function run(options: RunOptions): Promise<RunResult> {
   if (options.entry !== undefined) for (const node of lab.nodes) node.entry = options.entry;
   say(`${options.nodes} nodes, network ${lab.network.kind} (${lab.networkReason}), seed ${options.seed}`);
   const prepared: ListedNemesis[] = [];
-  const checker = new RunChecker();
   try {
-    const { usable, skipped } = await probeAll(lab, options.nemeses);
+    const { usable, skipped } = await probeAll(chooseNemeses(allNemeses(lab.network.abilities), options.nemeses));
     for (const { name, skipped: reason } of skipped) say(`${name} skipped: ${reason}`);
     for (const listed of usable) {
       await listed.nemesis.prepare?.(lab);
@@ -94,7 +117,7 @@ export async function run(options: RunOptions): Promise<RunResult> {
     }
     await lab.startAll();
     say(`${(await lab.agreedLeader()).name} leads`);
-    return await runOn(lab, options, checker, usable, skipped, say);
+    return await runOn(lab, options, usable, skipped, say);
   } finally {
     await Promise.all(lab.nodes.map(async (node) => await node.kill('SIGKILL')));
     for (const { nemesis } of prepared) await nemesis.dispose?.(lab);
@@ -102,86 +125,35 @@ export async function run(options: RunOptions): Promise<RunResult> {
   }
 }
 
-class RunChecker {
-  readonly violations: string[] = [];
-  readonly voids: string[] = [];
-  readonly errors: string[] = [];
-
-  /** Records a broken promise or a failure of the lab. */
-  failed(error: unknown): void {
-    const text = error instanceof Error ? (error.stack ?? error.message) : String(error);
-    if (error instanceof ContractError) this.violations.push(error.message);
-    else this.errors.push(text);
-  }
-
-  verdict(): RunVerdict {
-    if (this.violations.length > 0) return 'violation';
-    if (this.errors.length > 0) return 'error';
-    return this.voids.length > 0 ? 'void' : 'ok';
-  }
-}
-
-async function probeAll(
-  lab: RunningLab,
-  words: readonly string[],
-): Promise<{ usable: ListedNemesis[]; skipped: NemesisResult[] }> {
-  const usable: ListedNemesis[] = [];
-  const skipped: NemesisResult[] = [];
-  for (const listed of chooseNemeses(allNemeses(lab.network.abilities), words)) {
-    const { name, about } = listed.nemesis;
-    const reason = await listed.nemesis.probe();
-    if (reason === null) usable.push(listed);
-    else skipped.push({ name, about, skipped: reason, injected: 0, passed: 0 });
-  }
-  return { usable, skipped };
+function pacing(totalMs: number, nemeses: number): Pacing {
+  const turnMs = (totalMs * (1 + PAIR_CHANCE)) / Math.max(1, nemeses);
+  const maxHoldMs = Math.min(LONGEST_MAX_HOLD_MS, Math.max(SHORTEST_MAX_HOLD_MS, 2 * (turnMs - AROUND_MS)));
+  const quietMs = Math.min(MAX_QUIET_MS, totalMs / 8);
+  return { totalMs, quietMs, holdMs: [MIN_HOLD_MS, maxHoldMs], gapMs: GAP_MS, pairChance: PAIR_CHANCE };
 }
 
 async function runOn(
   lab: RunningLab,
   options: RunOptions,
-  checker: RunChecker,
   usable: readonly ListedNemesis[],
   skipped: readonly NemesisResult[],
   say: (text: string) => void,
-): Promise<RunResult> {
-  const chance = new Random(options.seed);
+): Promise<JepsenResult> {
   const revisionLog = new RevisionLog();
   const client = new KvClient(revisionLog, { staleReads: options.staleReads ?? false });
   const workloads = chooseWorkloads(client, options.workloads);
-  const failure = new AbortController();
-  const load = new Load({
-    workloads,
-    nodes: lab.nodes,
-    clients: options.clients,
-    rate: options.rate,
-    seed: chance.uint32(),
-    fileOf: ({ name }) => path.join(options.out, `history-${name}.jsonl`),
-    failed: (error) => {
-      checker.failed(error);
-      failure.abort();
-    },
-  });
-  const signal = AbortSignal.any([lab.signal, failure.signal]);
-  const schedule = new Schedule({
-    lab,
-    nemeses: usable,
-    chance: chance.fork(),
-    totalMs: options.seconds * 1000,
-    signal,
-    nowMs: () => load.nowMs(),
-  });
+  const trial = new Run(lab, { ...options, workloads });
+  const { load, signal } = trial;
   load.start();
-  await schedule.run();
-  checker.violations.push(...schedule.violations);
-  checker.errors.push(...schedule.problems);
+  await trial.schedule(usable, pacing(options.seconds * 1000, usable.length));
   await lab.network.healAll();
   let replicas: Replicas | null = null;
   let loadMs = 0;
   try {
     const healedAt = load.nowMs();
     await waitUntilWhole(lab).catch((error: unknown) => {
-      checker.violations.push(`the cluster did not recover: ${(error as Error).message}`);
-      failure.abort();
+      trial.violations.push(`the cluster did not recover: ${(error as Error).message}`);
+      trial.abort();
     });
     if (!signal.aborted) {
       say(`whole again after ${((load.nowMs() - healedAt) / 1000).toFixed(1)} s`);
@@ -201,101 +173,62 @@ async function runOn(
       replicas = await compareReplicas(lab, client, revisionLog, (key) =>
         FLEETING.some((prefix) => key.startsWith(prefix)),
       );
-      checker.violations.push(...replicas.problems);
+      trial.violations.push(...replicas.problems);
       say(`${replicas.entries} entries at revision ${replicas.revision} on each of ${lab.nodes.length} nodes`);
     }
   } catch (error) {
-    if (error instanceof ContractError) checker.failed(error);
-    else checker.violations.push((error as Error).message);
+    trial.violations.push((error as Error).message);
   } finally {
     await load.close();
   }
-  checker.violations.push(...findInLogs(lab));
+  trial.violations.push(...findInLogs(lab));
   for (const { node, how, expected, lastWords } of lab.ownEnds) {
-    if (!expected) checker.violations.push(`${node} ended by itself: ${how}\n${lastWords}`);
+    if (!expected) trial.violations.push(`${node} ended by itself: ${how}\n${lastWords}`);
   }
-  if (options.signal?.aborted === true) checker.errors.push('the run was broken off');
-  const checked = load.records().map((record) => checkWorkload(record, options.out, say));
-  for (const { name, verdict, reason } of checked) {
-    if (verdict === 'bad') checker.violations.push(`${name}: ${reason}`);
-    if (verdict === 'unknown') checker.voids.push(`${name}: the check came to no end: ${reason}`);
-  }
-  const seconds = load.timeline.seconds();
-  const quiet = quietSeconds(seconds, schedule, loadMs);
-  checker.voids.push(...tooLittle(options, load, checked, quiet, loadMs));
-  const result: RunResult = {
-    verdict: checker.verdict(),
-    violations: checker.violations,
-    voids: checker.voids,
-    errors: checker.errors,
-    seed: options.seed,
-    command: options.command,
-    nodes: options.nodes,
-    network: { kind: lab.network.kind, why: lab.networkReason },
-    versions: versions(),
-    date: new Date().toISOString(),
-    loadMs: Math.round(loadMs),
-    rate: options.rate,
-    ok: load.timeline.total('ok'),
-    fail: load.timeline.total('fail'),
-    unknown: load.timeline.total('unknown'),
-    acknowledgedWrites: revisionLog.acknowledgedCount,
-    quiet,
-    endings: Object.fromEntries([...load.timeline.errors].sort(([, a], [, b]) => b - a)),
-    workloads: checked,
-    nemeses: [...usable.map(({ nemesis: { name, about } }) => counted(name, about, schedule)), ...skipped],
-    faults: schedule.faults,
-    replicas: replicas === null ? null : { revision: replicas.revision, entries: replicas.entries },
-  };
-  writeFileSync(path.join(options.out, 'verdict.json'), `${JSON.stringify(result, null, 2)}\n`);
-  writeFileSync(path.join(options.out, 'report.html'), renderReport(result, { seconds }));
-  if (result.verdict !== 'ok') keepLogs(lab, options.out);
-  return result;
-}
-
-function counted(name: string, about: string, schedule: Schedule): NemesisResult {
-  return { name, about, skipped: null, ...(schedule.counts.get(name) ?? { injected: 0, passed: 0 }) };
-}
-
-function checkWorkload(record: WorkloadRecord, out: string, say: (text: string) => void): WorkloadResult {
-  const { workload, history, keys, endings } = record;
-  const model = typeof workload.model === 'string' ? workload.model : workload.model.name;
-  const startedAt = performance.now();
-  const result = check(history.operations, {
-    model: workload.model,
-    budget: { expired: () => performance.now() - startedAt > CHECK_TIMEOUT_MS },
+  if (options.signal?.aborted === true) trial.errors.push('the run was broken off');
+  const checked = trial.checkHistories();
+  const quiet = quietSeconds(load.timeline.seconds(), trial.faultRecords(), loadMs);
+  trial.voids.push(...tooLittle(options, load, checked, quiet, loadMs));
+  const { command, nodes, rate } = options;
+  const network = { kind: lab.network.kind, why: lab.networkReason };
+  const used = versions();
+  const acknowledgedWrites = revisionLog.acknowledgedCount;
+  return trial.finish({
+    loadMs,
+    skipped,
+    processes: lab.nodes,
+    notes: [
+      `${nodes} nodes, network ${network.kind} (${network.why}). Kvorum ${used.kvorum} (${used.commit}), Node ${used.node}, ${used.system}`,
+      `${acknowledgedWrites} writes were acknowledged. Without a fault (${quiet.seconds} s), ${quiet.okPerSecond.toFixed(0)} operations a second succeeded, of ${rate} asked for.`,
+      replicas === null
+        ? 'The replicas were not compared.'
+        : `In the end every node had the same ${replicas.entries} entries, at revision ${replicas.revision}.`,
+      command,
+    ],
+    more: {
+      command,
+      nodes,
+      network,
+      versions: used,
+      rate,
+      acknowledgedWrites,
+      quiet,
+      replicas: replicas === null ? null : { revision: replicas.revision, entries: replicas.entries },
+    },
   });
-  const checkMs = Math.round(performance.now() - startedAt);
-  const picture = result.verdict === 'ok' ? null : `failed-${workload.name}.html`;
-  if (picture !== null) writeFileSync(path.join(out, picture), drawHistory(result, workload.name));
-  const figures = workload.figures?.(history.operations) ?? null;
-  say(`${workload.name}: ${result.verdict}, ${history.operations.length} operations on ${keys} keys, ${checkMs} ms`);
-  if (figures !== null) say(`${workload.name}: ${figures}`);
-  return {
-    name: workload.name,
-    about: workload.about,
-    model,
-    keys,
-    operations: history.operations.length,
-    ok: endings.ok,
-    fail: endings.fail,
-    unknown: endings.unknown,
-    checkMs,
-    picture,
-    figures,
-    verdict: result.verdict,
-    reason: result.reason,
-    file: path.basename(history.path),
-  };
 }
 
 /** Seconds of the load without an active or very recent fault. */
-function quietSeconds(seconds: readonly Second[], schedule: Schedule, loadMs: number): RunResult['quiet'] {
+function quietSeconds(
+  seconds: readonly Second[],
+  faults: readonly FaultRecord[],
+  loadMs: number,
+): JepsenResult['quiet'] {
   let [count, ok] = [0, 0];
   for (const [index, second] of seconds.entries()) {
     const [from, to] = [index * 1000, (index + 1) * 1000];
     if (to > loadMs) break;
-    if (schedule.faults.some(({ startMs, healedMs }) => from < healedMs + RECOVERY_MS && to > startMs)) continue;
+    if (faults.some(({ startMs, healedMs }) => from < healedMs + RECOVERY_MS && to > startMs)) continue;
     count++;
     ok += second.ok;
   }
@@ -306,7 +239,7 @@ function tooLittle(
   { rate, acceptsAnyRate = false }: RunOptions,
   load: Load,
   workloads: readonly WorkloadResult[],
-  quiet: RunResult['quiet'],
+  quiet: JepsenResult['quiet'],
   loadMs: number,
 ): string[] {
   const during = load.timeline.seconds().slice(0, Math.ceil(loadMs / 1000));
@@ -323,8 +256,4 @@ function tooLittle(
     if (ok < MIN_OK_PER_WORKLOAD) words.push(`${name}: only ${ok} operations ended well`);
   }
   return words;
-}
-
-function keepLogs(lab: RunningLab, out: string): void {
-  for (const node of lab.nodes) writeFileSync(path.join(out, `${node.name}.log`), node.logs());
 }

@@ -2,7 +2,13 @@
 import { readFileSync } from 'node:fs';
 
 import { machineInfo } from '../../../bench/machine.ts';
-import type { Versions } from './result.ts';
+
+export interface Versions {
+  readonly kvorum: string;
+  readonly commit: string;
+  readonly node: string;
+  readonly system: string;
+}
 
 export function versions(): Versions {
   const manifest = readFileSync(new URL('../../../package.json', import.meta.url), 'utf8');

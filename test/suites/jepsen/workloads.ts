@@ -1,6 +1,6 @@
 /** List of all workloads. */
 import type { KvClient } from './kv-client.ts';
-import type { ActingWorkload, Workload } from './types.ts';
+import type { ActingWorkload, Workload } from '../../../src/lab/types.ts';
 import { append } from './workloads/append.ts';
 import { deletes } from './workloads/delete.ts';
 import { increments } from './workloads/increments.ts';

@@ -7,8 +7,8 @@ import path from 'node:path';
 
 import { put, value as valueOf, type Client, type KvorumError } from '../../../src/client/index.ts';
 import { check, type ModelName, type Operation } from '../../../src/checker/index.ts';
-import { Load } from '../jepsen/load.ts';
-import type { ActingWorkload, Chance, Scene } from '../jepsen/types.ts';
+import { Load } from '../../../src/lab/run/load.ts';
+import type { ActingWorkload, Chance, Scene } from '../../../src/lab/types.ts';
 import type { Service } from './services.ts';
 
 /** Operations a second, of all services together. */

@@ -2,7 +2,7 @@
  * Moves the wall clock, which only stamps entries: nothing that safety depends on reads it. The
  * monotonic clock stays as it is.
  */
-import type { Fault, Lab, Nemesis } from '../types.ts';
+import type { Fault, Lab, Nemesis } from '../../../../src/lab/types.ts';
 import { acquireShims, releaseShims, requireShim, wellNodes } from './equipment.ts';
 import { probeShim, type Shim } from './shim.ts';
 

@@ -4,7 +4,7 @@
  */
 import path from 'node:path';
 
-import type { Lab, LabNode } from '../types.ts';
+import type { Lab, LabNode } from '../../../../src/lab/types.ts';
 import { LoopDisk } from './loop-disk.ts';
 import { Shim } from './shim.ts';
 

@@ -3,7 +3,7 @@
  * itself with ERR_STORE_POISONED. With a healthy disk it must come back with everything that it has
  * acknowledged.
  */
-import type { Fault, Lab, LabNode, Nemesis } from '../types.ts';
+import type { Fault, Lab, LabNode, Nemesis } from '../../../../src/lab/types.ts';
 import {
   acquireDisks,
   acquireShims,

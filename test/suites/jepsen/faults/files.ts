@@ -17,7 +17,7 @@ import path from 'node:path';
 
 import { readLogFile } from '../../../../src/storage/leveldb/leveldb-log.ts';
 import { decodeRecord } from '../../../../src/storage/log-files/log-record.ts';
-import type { Chance } from '../types.ts';
+import type { Chance } from '../../../../src/lab/types.ts';
 import { DISK_NAMES } from './loop-disk.ts';
 
 /** All names of the node; the directory itself may be a mount point. */

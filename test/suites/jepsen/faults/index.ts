@@ -2,7 +2,7 @@
  * Faults of the disk and the clock of a node. docs/internals/scenarios.md describes how they work
  * with root and without.
  */
-import type { Nemesis } from '../types.ts';
+import type { Nemesis } from '../../../../src/lab/types.ts';
 import { clockDrift, clockJump } from './clock.ts';
 import { diskFull, ioError } from './failing-disk.ts';
 import { corruptByte, oldCopy, truncated, wipe } from './lost-data.ts';

@@ -8,7 +8,7 @@ import { rmSync, truncateSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { until } from '../../../integration/until.ts';
-import type { Chance, Fault, Lab, LabNode, Nemesis } from '../types.ts';
+import type { Chance, Fault, Lab, LabNode, Nemesis } from '../../../../src/lab/types.ts';
 import { expectEnds, mayLoseOne, outOf, shimOf, wellNodes, WITH_DAMAGED_STATE } from './equipment.ts';
 import { asidePath, copyDirectory, emptyDirectory, filesOf, flipBit, liveLog, positionMidLog } from './files.ts';
 import { metricOf } from './metric.ts';
@@ -168,8 +168,9 @@ export function truncatedFile(chance: Chance): (node: LabNode) => Damage {
 export function wiped(node: LabNode): Damage {
   emptyDirectory(node.dataDir);
   // With the `--replace` of an earlier fault, it would rightly take its own place again.
-  if (node.joins) node.becomeNew({ replaces: false });
-  return { what: 'wiped', codes: [node.joins ? 'ERR_MEMBER_EXISTS' : REPLACED] };
+  const at = node.args.indexOf('--replace');
+  if (at >= 0) node.args = node.args.toSpliced(at, 2);
+  return { what: 'wiped', codes: [node.args.includes('--join') ? 'ERR_MEMBER_EXISTS' : REPLACED] };
 }
 
 const always = async (): Promise<null> => await Promise.resolve(null);

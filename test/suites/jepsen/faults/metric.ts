@@ -1,6 +1,6 @@
 /** Reads a value of a node's /metrics. */
 import { callNode } from '../http-client.ts';
-import type { LabNode } from '../types.ts';
+import type { LabNode } from '../../../../src/lab/types.ts';
 
 const DEADLINE_MS = 2000;
 

@@ -2,7 +2,7 @@
  * Some or all nodes lose power at once: writes that were not synced are lost, completely or in
  * part.
  */
-import type { Lab, LabNode, Nemesis } from '../types.ts';
+import type { Lab, LabNode, Nemesis } from '../../../../src/lab/types.ts';
 import {
   acquireDisks,
   acquireShims,

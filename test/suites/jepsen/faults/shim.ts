@@ -23,7 +23,7 @@ import {
 import os from 'node:os';
 import path from 'node:path';
 
-import type { Chance } from '../types.ts';
+import type { Chance } from '../../../../src/lab/types.ts';
 import { buildShim, probeCompiler } from './compile.ts';
 
 // Layout of `struct control` in shim.c.

@@ -1,4 +1,4 @@
-import type { Nemesis } from '../types.ts';
+import type { Nemesis } from '../../../../src/lab/types.ts';
 import { acquireShims, releaseShims, requireShim, wellNodes } from './equipment.ts';
 import { probeShim } from './shim.ts';
 

@@ -1,6 +1,6 @@
 /** Starts nodes under a fault, and waits for their outcome. */
 import { until } from '../../../integration/until.ts';
-import type { LabNode } from '../types.ts';
+import { Violation, type LabNode } from '../../../../src/lab/types.ts';
 
 /**
  * - `ended`: the process ended, with the `ERR_X` of its last line
@@ -10,7 +10,7 @@ import type { LabNode } from '../types.ts';
 export type Start = { readonly kind: 'ended'; readonly code: string } | { readonly kind: 'ready' | 'pending' };
 
 /** The node broke a rule under a fault. */
-export class WrongUnderFault extends Error {
+export class WrongUnderFault extends Violation {
   override readonly name = 'WrongUnderFault';
 }
 

@@ -7,7 +7,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 
 import type { PersistentClient } from '../persistent-client.ts';
-import type { LabNode } from '../types.ts';
+import type { LabNode } from '../../../../src/lab/types.ts';
 import { writeTo } from './guarded-resource.ts';
 import type { SectionContext, SectionOperation, SectionReport, SectionTask } from './section.ts';
 

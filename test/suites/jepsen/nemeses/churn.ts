@@ -6,7 +6,7 @@ import { until } from '../../../integration/until.ts';
 import { expectEnds, mayLoseOne, outOf, wellNodes } from '../faults/equipment.ts';
 import { endsByItself, startAgain, WrongUnderFault } from '../faults/starting.ts';
 import { isVoterEverywhere, makeNew, membersAt, remove } from '../members.ts';
-import type { Fault, Lab, LabNode, Nemesis } from '../types.ts';
+import type { Fault, Lab, LabNode, Nemesis } from '../../../../src/lab/types.ts';
 
 const REMOVAL_TIMEOUT_MS = 20_000;
 const STOP_TIMEOUT_MS = 20_000;

@@ -1,7 +1,7 @@
 /** A cut that appears and disappears repeatedly. */
-import type { Fault, Lab, Nemesis } from '../types.ts';
-import { between, cut, leaderOrAny, names, others, shuffled } from './cut.ts';
-import { Repeated } from './repeated.ts';
+import type { Fault, Lab, Nemesis } from '../../../../src/lab/types.ts';
+import { between, cut, leaderOrAny, names, others, shuffled } from '../../../../src/lab/faults/cut.ts';
+import { Repeated } from '../../../../src/lab/faults/repeated.ts';
 
 export const flapping: Nemesis = {
   name: 'flapping',

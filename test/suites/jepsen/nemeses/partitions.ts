@@ -1,6 +1,6 @@
 /** Partitions of every shape. */
-import type { Nemesis } from '../types.ts';
-import { between, cut, leaderOrAny, names, others, shuffled, type Link } from './cut.ts';
+import type { Nemesis } from '../../../../src/lab/types.ts';
+import { between, cut, leaderOrAny, names, others, shuffled, type Link } from '../../../../src/lab/faults/cut.ts';
 
 const probe = async (): Promise<null> => await Promise.resolve(null);
 

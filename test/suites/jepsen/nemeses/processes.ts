@@ -1,7 +1,7 @@
 /** Faults of processes: killed, stopped gracefully, paused. */
 import { startAgain as startOne, WrongUnderFault } from '../faults/starting.ts';
-import type { Fault, Lab, LabNode, Nemesis } from '../types.ts';
-import { leaderOrAny, minority, names, shuffled } from './cut.ts';
+import type { Fault, Lab, LabNode, Nemesis } from '../../../../src/lab/types.ts';
+import { leaderOrAny, minority, names, shuffled } from '../../../../src/lab/faults/cut.ts';
 
 /** Counted from the end of the fault. */
 const STOP_TIMEOUT_MS = 60_000;

@@ -1,7 +1,7 @@
 /** Bad links: loss, delay, little bandwidth. */
-import type { NetworkAbilities } from '../networks/host-network.ts';
-import type { Chance, Fault, Lab, LabNode, LinkShape, Nemesis } from '../types.ts';
-import { leaderOrAny, names } from './cut.ts';
+import type { NetworkAbilities } from '../../../../src/lab/network/host-network.ts';
+import type { Chance, Fault, Lab, LabNode, LinkShape, Nemesis } from '../../../../src/lab/types.ts';
+import { leaderOrAny, names } from '../../../../src/lab/faults/cut.ts';
 
 export function slowNetwork(abilities: NetworkAbilities): Nemesis[] {
   return [

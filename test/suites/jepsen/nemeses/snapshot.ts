@@ -5,8 +5,8 @@
 import { setTimeout as delay } from 'node:timers/promises';
 
 import { callNode } from '../http-client.ts';
-import type { Fault, Lab, LabNode, Nemesis } from '../types.ts';
-import { between, cut, others } from './cut.ts';
+import type { Fault, Lab, LabNode, Nemesis } from '../../../../src/lab/types.ts';
+import { between, cut, others } from '../../../../src/lab/faults/cut.ts';
 import { startAgain } from './processes.ts';
 
 /** A few keys of its own, so that the log grows while the store stays small. */

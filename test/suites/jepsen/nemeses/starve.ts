@@ -3,8 +3,8 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, rmdirSync, writeFileS
 import path from 'node:path';
 
 import { isMakerDead, ownTag, TAG } from '../../../support/processes/owner.ts';
-import type { Nemesis } from '../types.ts';
-import { leaderOrAny } from './cut.ts';
+import type { Nemesis } from '../../../../src/lab/types.ts';
+import { leaderOrAny } from '../../../../src/lab/faults/cut.ts';
 
 const PERIOD_MICROSECONDS = 100_000;
 const ROOT = '/sys/fs/cgroup';

@@ -1,9 +1,9 @@
 /** Leaders that are deposed while they are paused, and continue in the belief that they lead. */
 import { setTimeout as delay } from 'node:timers/promises';
 
-import type { Nemesis } from '../types.ts';
-import { leaderOrAny } from './cut.ts';
-import { Repeated } from './repeated.ts';
+import type { Nemesis } from '../../../../src/lab/types.ts';
+import { leaderOrAny } from '../../../../src/lab/faults/cut.ts';
+import { Repeated } from '../../../../src/lab/faults/repeated.ts';
 
 export const stutter: Nemesis = {
   name: 'stutter',

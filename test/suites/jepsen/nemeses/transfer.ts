@@ -1,7 +1,7 @@
 /** Repeated transfers of leadership through the API, also during other faults. */
 import { callNode } from '../http-client.ts';
-import type { Lab, Nemesis } from '../types.ts';
-import { Repeated } from './repeated.ts';
+import type { Lab, Nemesis } from '../../../../src/lab/types.ts';
+import { Repeated } from '../../../../src/lab/faults/repeated.ts';
 
 const DEADLINE_MS = 3000;
 

@@ -1,7 +1,8 @@
 /** Chooses the network of a run, with the reason. */
-import type { HostNetwork, NetworkAbilities } from './host-network.ts';
+import type { HostNetwork, NetworkAbilities } from '../../../../src/lab/network/host-network.ts';
+import { PORTS } from '../../../support/processes/ports.ts';
 import { createNamespaces, probeNamespaces } from './namespaces.ts';
-import { createProxy, probeProxy } from './proxy.ts';
+import { createProxy, probeProxy } from '../../../../src/lab/network/proxy.ts';
 
 export const NETWORKS = ['auto', 'proxy', 'namespaces'] as const;
 export type NetworkChoice = (typeof NETWORKS)[number];
@@ -31,5 +32,5 @@ export async function findNetwork(choice: NetworkChoice): Promise<NetworkFound> 
 
 export async function makeNetwork(found: NetworkFound, count: number, seed: number): Promise<HostNetwork> {
   if (found.kind === 'namespaces') return await createNamespaces(count, found.abilities);
-  return await createProxy(count, seed);
+  return await createProxy(count, seed, PORTS);
 }

@@ -12,9 +12,9 @@ import { readdirSync } from 'node:fs';
 import os from 'node:os';
 
 import { isMakerDead, ownTag, TAG } from '../../../support/processes/owner.ts';
-import type { LabNode, LinkShape } from '../types.ts';
+import type { LabNode, LinkShape } from '../../../../src/lab/types.ts';
 import { command, commandNow, reasonWhyNot } from './command.ts';
-import type { HostNetwork, NetworkAbilities, Place } from './host-network.ts';
+import type { HostNetwork, NetworkAbilities, Place } from '../../../../src/lab/network/host-network.ts';
 
 /**
  * 198.18.0.0/15 is reserved for benchmarks (RFC 2544), so it does not collide with a real network.

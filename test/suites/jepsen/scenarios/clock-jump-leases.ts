@@ -1,6 +1,6 @@
 import { acquireShims, releaseShims, requireShim } from '../faults/equipment.ts';
 import { probeShim } from '../faults/shim.ts';
-import type { RealNode } from '../lab-node.ts';
+import type { LabNode } from '../../../../src/lab/types.ts';
 import { PersistentClient } from '../persistent-client.ts';
 import { EXPIRY_DELAY_MS, LeaseStory, MEASURING_MS } from './lease-story.ts';
 import type { Scenario } from './scenario.ts';
@@ -61,7 +61,7 @@ export const clockJumpLeases: Scenario = {
   },
 };
 
-async function jumpTo(stage: Stage, { whose }: Jump, leader: RealNode, offsetMs: number): Promise<void> {
+async function jumpTo(stage: Stage, { whose }: Jump, leader: LabNode, offsetMs: number): Promise<void> {
   for (const node of stage.lab.nodes) {
     if (whose === 'all' || (whose === 'leader') === (node === leader)) {
       (await requireShim(stage.lab, node)).moveClock(offsetMs);

@@ -1,7 +1,6 @@
 import { callNode } from '../http-client.ts';
-import type { RealNode } from '../lab-node.ts';
 import { PersistentClient, type Request, type Told } from '../persistent-client.ts';
-import type { LabNode } from '../types.ts';
+import type { LabNode } from '../../../../src/lab/types.ts';
 import { fill } from './filler.ts';
 import type { Scenario } from './scenario.ts';
 import { everywhere } from './scenario.ts';
@@ -148,7 +147,7 @@ async function attempt(target: LabNode, write: Write, deadlineMs: number): Promi
 async function again(
   stage: Stage,
   client: PersistentClient,
-  first: RealNode,
+  first: LabNode,
   writes: readonly Write[],
 ): Promise<number> {
   const answers = await Promise.all(
@@ -205,7 +204,7 @@ async function acquired(stage: Stage, client: PersistentClient, session: string)
 async function holds(
   stage: Stage,
   client: PersistentClient,
-  restored: RealNode,
+  restored: LabNode,
   session: string,
   token: number,
 ): Promise<void> {
@@ -225,7 +224,7 @@ async function holds(
 }
 
 /** Returns a follower that was away until the log that it needs was compacted. */
-async function behindSnapshot(stage: Stage): Promise<RealNode> {
+async function behindSnapshot(stage: Stage): Promise<LabNode> {
   const leader = await stage.leader();
   const away = stage.chance.pick(stage.followers(leader));
   const had = (await stage.metric(away, 'kvorum_raft_last_index')) ?? 0;

@@ -1,5 +1,5 @@
-import type { RealNode } from '../lab-node.ts';
-import { between } from '../nemeses/cut.ts';
+import type { LabNode } from '../../../../src/lab/types.ts';
+import { between } from '../../../../src/lab/faults/cut.ts';
 import type { Scenario } from './scenario.ts';
 import { everywhere } from './scenario.ts';
 
@@ -24,7 +24,7 @@ export const figure8: Scenario = {
     for (let round = 1; round <= ROUNDS; round++) {
       const key = `figure-8/${round}`;
       const open: Promise<unknown>[] = [];
-      const put = (node: RealNode, value: string): void => void open.push(recorder.put(node, key, value));
+      const put = (node: LabNode, value: string): void => void open.push(recorder.put(node, key, value));
 
       // (a) S1 leads, and its entry reaches one follower only.
       const s1 = await stage.leader();
@@ -37,7 +37,7 @@ export const figure8: Scenario = {
       const s5 = await stage.leaderOtherThan(s1);
       await stage.isolate(s5);
       put(s5, `of ${s5.name}`);
-      const logs = async (nodes: readonly RealNode[]): Promise<number> => {
+      const logs = async (nodes: readonly LabNode[]): Promise<number> => {
         const ends = await Promise.all(nodes.map(async (node) => await stage.metric(node, 'kvorum_raft_last_index')));
         return Math.max(...ends.map((end) => end ?? 0));
       };

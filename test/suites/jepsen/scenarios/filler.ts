@@ -1,6 +1,6 @@
 /** Writes that make the log grow while the store stays small: a few keys, again and again. */
 import { callNode } from '../http-client.ts';
-import type { RealNode } from '../lab-node.ts';
+import type { LabNode } from '../../../../src/lab/types.ts';
 import { FILLER_PREFIX } from '../nemeses/snapshot.ts';
 import type { Stage } from './stage.ts';
 
@@ -11,7 +11,7 @@ const WIDTH = 8;
 const DEADLINE_MS = 5000;
 
 /** Writes some MB through this node. */
-export async function fill(stage: Stage, node: RealNode, writes = WRITES): Promise<void> {
+export async function fill(stage: Stage, node: LabNode, writes = WRITES): Promise<void> {
   const numbers = Array.from({ length: writes }, (_, number) => number).values();
   const body = 'f'.repeat(BYTES);
   const writer = async (): Promise<void> => {

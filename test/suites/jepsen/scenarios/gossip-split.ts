@@ -1,7 +1,7 @@
 import { DEFAULT_SETTINGS } from '../../../../src/gossip/index.ts';
 import { membersAt } from '../members.ts';
-import { between } from '../nemeses/cut.ts';
-import type { LabNode } from '../types.ts';
+import { between } from '../../../../src/lab/faults/cut.ts';
+import type { LabNode } from '../../../../src/lab/types.ts';
 import type { Scenario } from './scenario.ts';
 import { everywhere } from './scenario.ts';
 import type { Stage } from './stage.ts';

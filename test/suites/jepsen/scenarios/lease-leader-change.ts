@@ -1,4 +1,4 @@
-import type { RealNode } from '../lab-node.ts';
+import type { LabNode } from '../../../../src/lab/types.ts';
 import { EXPIRY_DELAY_MS, LeaseStory, MEASURING_MS } from './lease-story.ts';
 import type { Scenario } from './scenario.ts';
 import { everywhere } from './scenario.ts';
@@ -66,7 +66,7 @@ async function lastsItsTtl(stage: Stage, trouble: Trouble, round: number): Promi
   if (trouble === 'kill') await old.kill('SIGKILL');
   else if (trouble === 'pause') old.pause();
   else await stage.isolate(old);
-  const next: RealNode = await stage.leaderOtherThan(old);
+  const next: LabNode = await stage.leaderOtherThan(old);
   const electedMs = performance.now();
   const there = await stage.until(async () => {
     const seen = await lease.isThere(next);

@@ -2,7 +2,7 @@
  * A key with a lease, and observations of its end: whether it was too early, and how late it was.
  */
 import { PersistentClient, type Request } from '../persistent-client.ts';
-import type { LabNode } from '../types.ts';
+import type { LabNode } from '../../../../src/lab/types.ts';
 import type { Stage } from './stage.ts';
 
 const POLL_MS = 25;

@@ -1,6 +1,6 @@
 import { expectEnds } from '../faults/equipment.ts';
 import { endsByItself, startAndSee } from '../faults/starting.ts';
-import type { RealNode } from '../lab-node.ts';
+import type { LabNode } from '../../../../src/lab/types.ts';
 import { askToRemove, isVoterEverywhere, makeNew, membersAt } from '../members.ts';
 import type { Scenario } from './scenario.ts';
 import { everywhere } from './scenario.ts';
@@ -92,14 +92,14 @@ async function removeWhileCutOff(stage: Stage): Promise<void> {
   await comesBack(stage, gone, before);
 }
 
-async function comesBack(stage: Stage, node: RealNode, before: string): Promise<void> {
+async function comesBack(stage: Stage, node: LabNode, before: string): Promise<void> {
   const start = await startAndSee(node, START_TIMEOUT_MS);
   stage.must(start.kind === 'ready', `${node.name} serves as a new node`);
   const voter = await stage.comes(async () => await isVoterEverywhere(stage.lab, node, before), START_TIMEOUT_MS);
   stage.must(voter, `${node.name} is a voter under a new identity`);
 }
 
-async function idOf(node: RealNode): Promise<string> {
+async function idOf(node: LabNode): Promise<string> {
   const member = (await membersAt(node))?.find(({ name }) => name === node.name);
   if (member === undefined) throw new Error(`${node.name} does not say who it is`);
   return member.id;

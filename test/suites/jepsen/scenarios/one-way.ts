@@ -1,4 +1,4 @@
-import type { LabNode } from '../types.ts';
+import type { LabNode } from '../../../../src/lab/types.ts';
 import type { Scenario } from './scenario.ts';
 import { everywhere } from './scenario.ts';
 

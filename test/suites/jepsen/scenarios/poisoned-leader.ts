@@ -11,7 +11,7 @@ import { POISONED } from '../faults/failing-disk.ts';
 import { hasDisk } from '../faults/loop-disk.ts';
 import { probeShim } from '../faults/shim.ts';
 import { endsByItself, lastErrorCode } from '../faults/starting.ts';
-import type { RealNode } from '../lab-node.ts';
+import type { LabNode } from '../../../../src/lab/types.ts';
 import type { Scenario } from './scenario.ts';
 import type { Stage } from './stage.ts';
 
@@ -23,7 +23,7 @@ interface Failure {
    * Breaks the disk. Returns functions that tell whether the node has hit the fault, and that end
    * it.
    */
-  break(stage: Stage, node: RealNode): Promise<{ met: () => boolean; mend: () => void }>;
+  break(stage: Stage, node: LabNode): Promise<{ met: () => boolean; mend: () => void }>;
 }
 
 const SHIM_FAILURES: readonly Failure[] = [

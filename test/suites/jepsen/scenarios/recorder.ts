@@ -1,7 +1,7 @@
 /** Runs single operations of a scenario in order, and records their history. */
 import { check, type Operation } from '../../../../src/checker/index.ts';
 import { ALWAYS, type KvClient } from '../kv-client.ts';
-import type { LabNode } from '../types.ts';
+import type { LabNode } from '../../../../src/lab/types.ts';
 
 export type Put = 'acknowledged' | 'refused' | 'unknown';
 /** `value`: value of the key, null if it does not exist. */

@@ -2,7 +2,7 @@
  * Scenario: one sequence of failures with real processes, and the conditions that must hold in the
  * end.
  */
-import type { Lab } from '../types.ts';
+import type { Lab } from '../../../../src/lab/types.ts';
 import type { Stage } from './stage.ts';
 
 export interface Scenario {

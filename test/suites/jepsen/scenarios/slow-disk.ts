@@ -1,7 +1,7 @@
 import { acquireShims, releaseShims, requireShim } from '../faults/equipment.ts';
 import { probeShim } from '../faults/shim.ts';
 import { starve } from '../nemeses/starve.ts';
-import type { LabNode } from '../types.ts';
+import type { LabNode } from '../../../../src/lab/types.ts';
 import type { Scenario } from './scenario.ts';
 import type { Stage } from './stage.ts';
 

@@ -1,9 +1,8 @@
 import { setTimeout as delay } from 'node:timers/promises';
 
 import { callNode } from '../http-client.ts';
-import type { RealNode } from '../lab-node.ts';
 import type { Entry } from '../kv-client.ts';
-import type { LabNode } from '../types.ts';
+import type { LabNode } from '../../../../src/lab/types.ts';
 import type { Scenario } from './scenario.ts';
 import { everywhere } from './scenario.ts';
 import type { Stage } from './stage.ts';
@@ -64,7 +63,7 @@ export const snapshotKilled: Scenario = {
   },
 };
 
-async function fill(stage: Stage, node: RealNode, generation: number, keys = KEYS): Promise<void> {
+async function fill(stage: Stage, node: LabNode, generation: number, keys = KEYS): Promise<void> {
   const numbers = Array.from({ length: keys }, (_, number) => number).values();
   const writer = async (): Promise<void> => {
     for (const number of numbers) {

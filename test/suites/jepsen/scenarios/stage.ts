@@ -14,11 +14,10 @@ import { WrongUnderFault } from '../faults/starting.ts';
 import { compareReplicas, findInLogs, waitUntilWhole } from '../final-checks.ts';
 import { callNode } from '../http-client.ts';
 import { KvClient } from '../kv-client.ts';
-import type { RealNode } from '../lab-node.ts';
 import type { RunningLab } from '../lab.ts';
-import { Load } from '../load.ts';
-import { between, others } from '../nemeses/cut.ts';
-import type { Chance, LabNode } from '../types.ts';
+import { Load } from '../../../../src/lab/run/load.ts';
+import { between, others } from '../../../../src/lab/faults/cut.ts';
+import type { Chance, LabNode } from '../../../../src/lab/types.ts';
 import { ContractError, RevisionLog } from '../revision-log.ts';
 import { chooseWorkloads } from '../workloads.ts';
 import { Recorder } from './recorder.ts';
@@ -135,13 +134,13 @@ export class Stage {
     await delay(ms, undefined, { signal: this.lab.signal });
   }
 
-  async leader(): Promise<RealNode> {
+  async leader(): Promise<LabNode> {
     return await this.lab.agreedLeader();
   }
 
   /** Waits for another leader that a majority of the nodes reports. */
-  async leaderOtherThan(node: LabNode, timeoutMs = 15_000): Promise<RealNode> {
-    const found = async (): Promise<RealNode | null> => {
+  async leaderOtherThan(node: LabNode, timeoutMs = 15_000): Promise<LabNode> {
+    const found = async (): Promise<LabNode | null> => {
       const leader = await this.lab.leader();
       return leader === null || leader.name === node.name ? null : leader;
     };
@@ -164,7 +163,7 @@ export class Stage {
     );
   }
 
-  followers(leader: LabNode): RealNode[] {
+  followers(leader: LabNode): LabNode[] {
     return this.lab.nodes.filter((node) => node.name !== leader.name && node.alive);
   }
 

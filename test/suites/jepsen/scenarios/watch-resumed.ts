@@ -1,5 +1,5 @@
 import { connect, KvorumError, type Client } from '../../../../src/client/index.ts';
-import type { RealNode } from '../lab-node.ts';
+import type { LabNode } from '../../../../src/lab/types.ts';
 import { fill } from './filler.ts';
 import type { Scenario } from './scenario.ts';
 import { everywhere } from './scenario.ts';
@@ -126,7 +126,7 @@ async function keepCompacting(
 
 /** A follower returns by snapshot, and its watchers continue without a gap. */
 async function snapshotInBetween(stage: Stage): Promise<void> {
-  const leader: RealNode = await stage.leader();
+  const leader: LabNode = await stage.leader();
   const away = stage.chance.pick(stage.followers(leader));
   const had = (await stage.metric(away, 'kvorum_raft_last_index')) ?? 0;
   await stage.isolate(away);

@@ -5,7 +5,7 @@
 import { check, type Operation } from '../../../../src/checker/index.ts';
 import type { Client } from '../../../../src/client/index.ts';
 import { ALWAYS } from '../kv-client.ts';
-import type { LabNode } from '../types.ts';
+import type { LabNode } from '../../../../src/lab/types.ts';
 import type { Stage } from './stage.ts';
 
 export interface Told {

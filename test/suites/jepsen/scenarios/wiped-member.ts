@@ -3,7 +3,7 @@ import { rmSync } from 'node:fs';
 import { expectEnds } from '../faults/equipment.ts';
 import { asidePath, copyDirectory, emptyDirectory } from '../faults/files.ts';
 import { startAndSee } from '../faults/starting.ts';
-import type { RealNode } from '../lab-node.ts';
+import type { LabNode } from '../../../../src/lab/types.ts';
 import { isVoterEverywhere, makeNew, membersAt } from '../members.ts';
 import type { Scenario } from './scenario.ts';
 import { everywhere } from './scenario.ts';
@@ -71,7 +71,7 @@ export const wipedMember: Scenario = {
 /**
  * Remedy for a lost disk: one command replaces the member, and its old identity becomes invalid.
  */
-async function isReplaced(stage: Stage, wiped: RealNode): Promise<void> {
+async function isReplaced(stage: Stage, wiped: LabNode): Promise<void> {
   const before = (await membersAt(wiped))?.find(({ name }) => name === wiped.name)?.id ?? null;
   stage.needs(before !== null, `${wiped.name} says who it is`);
   await wiped.kill('SIGKILL');

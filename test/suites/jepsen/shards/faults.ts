@@ -1,7 +1,7 @@
 /** Faults of the workers of the order service, and how faults follow each other. */
-import { shuffled } from '../nemeses/cut.ts';
+import { shuffled } from '../../../../src/lab/faults/cut.ts';
 import type { Stage } from '../scenarios/stage.ts';
-import type { Chance, Fault } from '../types.ts';
+import type { Chance, Fault } from '../../../../src/lab/types.ts';
 import type { Fleet } from './fleet.ts';
 import type { MapHistory } from './map-history.ts';
 import type { WorkerProcess } from './worker-process.ts';

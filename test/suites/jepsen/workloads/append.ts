@@ -4,7 +4,7 @@
  * that was lost or applied twice.
  */
 import type { Entry, KvClient } from '../kv-client.ts';
-import type { LabNode, Outcome, Workload } from '../types.ts';
+import type { LabNode, Outcome, Workload } from '../../../../src/lab/types.ts';
 
 const MAX_TRIES = 6;
 

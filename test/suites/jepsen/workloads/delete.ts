@@ -1,6 +1,6 @@
 /** Keys that are created only if they do not exist, and deleted with and without a condition. */
 import type { KvClient } from '../kv-client.ts';
-import type { Workload } from '../types.ts';
+import type { Workload } from '../../../../src/lab/types.ts';
 import { Knowledge, perform } from './register.ts';
 
 export function deletes(client: KvClient): Workload {

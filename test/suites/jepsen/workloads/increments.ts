@@ -11,7 +11,7 @@ import type { Operation } from '../../../../src/checker/index.ts';
 import type { KvClient, NotDone } from '../kv-client.ts';
 import { LibraryClients, outcomeOf } from '../library-clients.ts';
 import { PersistentClient, type Request } from '../persistent-client.ts';
-import type { Invocation, LabNode, Outcome, Workload } from '../types.ts';
+import type { Invocation, LabNode, Outcome, Workload } from '../../../../src/lab/types.ts';
 import { once, tallyOf } from './once-model.ts';
 
 const LIBRARY_CLIENTS = 6;

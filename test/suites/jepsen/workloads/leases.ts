@@ -9,7 +9,7 @@ import { KvorumError, type Lease } from '../../../../src/client/index.ts';
 import type { Operation } from '../../../../src/checker/index.ts';
 import { LibraryClients, outcomeOf } from '../library-clients.ts';
 import { PersistentClient, type Request, type Told } from '../persistent-client.ts';
-import type { ActingWorkload, LabNode, Scene } from '../types.ts';
+import type { ActingWorkload, LabNode, Scene } from '../../../../src/lab/types.ts';
 import { ContractError } from '../revision-log.ts';
 import { Lateness } from '../shards/lateness.ts';
 import { nowUs } from '../shards/records.ts';

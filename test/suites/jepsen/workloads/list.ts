@@ -3,7 +3,7 @@
  * revision, on any number of pages.
  */
 import { ALWAYS, type KvClient } from '../kv-client.ts';
-import type { Workload } from '../types.ts';
+import type { Workload } from '../../../../src/lab/types.ts';
 import { cut, type CutListing } from './cut-model.ts';
 
 const MEMBERS = 8;

@@ -11,7 +11,7 @@ import { HolderProcess } from '../locks/holder-process.ts';
 import { playRawSection } from '../locks/raw-section.ts';
 import { playSection, type SectionReport, type SectionTask } from '../locks/section.ts';
 import { PersistentClient } from '../persistent-client.ts';
-import type { ActingWorkload, Chance, Scene } from '../types.ts';
+import type { ActingWorkload, Chance, Scene } from '../../../../src/lab/types.ts';
 import { ContractError } from '../revision-log.ts';
 
 const HOLDER_PROCESSES = 2;

@@ -3,7 +3,7 @@
  * over the store.
  */
 import { ALWAYS, type KvClient } from '../kv-client.ts';
-import type { Workload } from '../types.ts';
+import type { Workload } from '../../../../src/lab/types.ts';
 import { ContractError } from '../revision-log.ts';
 
 const SIZES = [0, 0, 0, 100, 1000, 1000, 10_000, 60_000] as const;

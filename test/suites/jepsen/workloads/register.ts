@@ -5,7 +5,7 @@
  * Then a compare-and-set would fail without a reason, and the checker would find that.
  */
 import { ALWAYS, type Entry, type KvClient, type WriteResult } from '../kv-client.ts';
-import type { Invocation, LabNode, Outcome, Workload } from '../types.ts';
+import type { Invocation, LabNode, Outcome, Workload } from '../../../../src/lab/types.ts';
 
 export function register(client: KvClient): Workload {
   const known = new Knowledge();

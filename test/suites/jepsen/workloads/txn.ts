@@ -10,7 +10,7 @@ import type { Operation } from '../../../../src/checker/index.ts';
 import { type KvClient, type NotDone } from '../kv-client.ts';
 import { LibraryClients, outcomeOf } from '../library-clients.ts';
 import { PersistentClient } from '../persistent-client.ts';
-import type { Chance, Invocation, LabNode, Outcome, Workload } from '../types.ts';
+import type { Chance, Invocation, LabNode, Outcome, Workload } from '../../../../src/lab/types.ts';
 import { ContractError } from '../revision-log.ts';
 
 const LIBRARY_CLIENTS = 4;

@@ -10,7 +10,7 @@ import type { KvClient } from '../kv-client.ts';
 import { ALWAYS } from '../kv-client.ts';
 import { outcomeOf } from '../library-clients.ts';
 import { PersistentClient } from '../persistent-client.ts';
-import type { ActingWorkload, Chance, Scene } from '../types.ts';
+import type { ActingWorkload, Chance, Scene } from '../../../../src/lab/types.ts';
 import { ContractError } from '../revision-log.ts';
 
 const PREFIX = 'watch/';

@@ -3,7 +3,7 @@
  * stream: they arrive late or not for a while, but always complete and in order, because TCP
  * retransmits lost packets.
  */
-import type { Socket } from 'node:net';
+import net, { type Socket } from 'node:net';
 
 import type { Chance, LinkShape } from '../types.ts';
 
@@ -18,6 +18,39 @@ const MAX_LOSSES = 8;
 type Item =
   | { readonly type: 'data'; readonly bytes: Buffer; readonly dueAt: number }
   | { readonly type: 'end' | 'reset'; readonly dueAt: number };
+
+/**
+ * Connects an accepted, paused socket to a port of loopback. `joined` must call `set` of both
+ * pipes, there and back, and returns a function for the end of the connection. Returns the onward
+ * socket.
+ */
+export function relay(
+  socket: Socket,
+  port: number,
+  chance: Pick<Chance, 'float' | 'chance'>,
+  joined: (pipes: readonly [Pipe, Pipe]) => () => void,
+): Socket {
+  const onward = net.connect({ host: '127.0.0.1', port, allowHalfOpen: true, noDelay: true });
+  onward.pause();
+  onward.on('error', () => undefined);
+  const refused = (): void => void socket.resetAndDestroy();
+  onward.once('close', refused);
+  onward.once('connect', () => {
+    onward.off('close', refused);
+    if (socket.destroyed) {
+      onward.resetAndDestroy();
+      return;
+    }
+    const ended = joined([new Pipe(socket, onward, chance), new Pipe(onward, socket, chance)]);
+    let open = 2;
+    const closed = (): void => {
+      if (--open === 0) ended();
+    };
+    socket.once('close', closed);
+    onward.once('close', closed);
+  });
+  return onward;
+}
 
 export class Pipe {
   readonly #source: Socket;

@@ -4,7 +4,7 @@
  * or earlier if many have no answer. Each of these stays open for ever, and doubles the checker's
  * work.
  */
-import type { Chance } from './types.ts';
+import type { Chance } from '../types.ts';
 
 const MAX_UNKNOWN = 12;
 

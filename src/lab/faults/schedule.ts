@@ -4,18 +4,9 @@
  */
 import { setTimeout as delay } from 'node:timers/promises';
 
-import { WrongUnderFault } from './faults/starting.ts';
-import type { ListedNemesis } from './nemeses.ts';
-import type { Chance, Fault, Lab } from './types.ts';
-
-export interface FaultRecord {
-  readonly nemesis: string;
-  readonly what: string;
-  /** All times are in ms since the start of the load. */
-  readonly startMs: number;
-  readonly healMs: number;
-  readonly healedMs: number;
-}
+import { KvorumError, messageOf } from '../../errors.ts';
+import { Violation, type Chance, type Fault, type Lab, type ListedNemesis } from '../types.ts';
+import type { FaultLog } from './fault-log.ts';
 
 export interface Counted {
   injected: number;
@@ -23,40 +14,40 @@ export interface Counted {
   passed: number;
 }
 
-export interface ScheduleOptions {
+type Range = readonly [fromMs: number, toMs: number];
+
+export interface Pacing {
+  /** Null: one round, in which each nemesis has its turns. */
+  readonly totalMs: number | null;
+  /** Time before the first fault. */
+  readonly quietMs: number;
+  /** Length of a fault. */
+  readonly holdMs: Range;
+  /** Pause after a fault. */
+  readonly gapMs: Range;
+  /** Chance that a second fault overlaps the first. */
+  readonly pairChance: number;
+  /** Runs after the pause that follows a fault. */
+  readonly afterFault?: () => Promise<void>;
+}
+
+export interface ScheduleOptions extends Pacing {
   readonly lab: Lab;
   readonly nemeses: readonly ListedNemesis[];
   readonly chance: Chance;
-  readonly totalMs: number;
-  readonly nowMs: () => number;
+  readonly faults: FaultLog;
   readonly signal: AbortSignal;
+  /** Reports an error of an injection or a healing. */
+  readonly failed: (error: Error) => void;
 }
 
-const MAX_QUIET_MS = 5000;
-const MIN_HOLD_MS = 1500;
-/**
- * Lower bound for the maximum length of a fault, which is chosen so that each nemesis has its turn
- * if possible.
- */
-const SHORTEST_MAX_HOLD_MS = 5000;
-const LONGEST_MAX_HOLD_MS = 18_000;
-const MIN_GAP_MS = 1500;
-const MAX_GAP_MS = 4500;
-/** Time for the gap, the injection and the healing of a fault. */
-const AROUND_MS = 11_500;
-const PAIR_CHANCE = 0.5;
 /** Maximum number of turns of a nemesis that can do nothing. */
 const MAX_TURNS = 4;
 
 export class Schedule {
-  readonly faults: FaultRecord[] = [];
   readonly counts = new Map<string, Counted>();
-  /** Rules that a node broke under a fault. */
-  readonly violations: string[] = [];
-  /** Other errors during injecting or healing. */
-  readonly problems: string[] = [];
   readonly #options: ScheduleOptions;
-  /** Nemeses in random order, each once before one repeats. */
+  /** Nemeses in random order, which have not had their turn in this round. */
   #pending: ListedNemesis[] = [];
 
   constructor(options: ScheduleOptions) {
@@ -66,32 +57,37 @@ export class Schedule {
 
   /** Ends when the time is over and no fault is active. */
   async run(): Promise<void> {
-    const { chance, totalMs, nowMs, signal } = this.#options;
-    const endMs = nowMs() + totalMs;
-    const quietMs = Math.min(MAX_QUIET_MS, totalMs / 8);
+    const { chance, nemeses, totalMs, quietMs, holdMs: holds, gapMs: gaps, pairChance, signal } = this.#options;
+    const endMs = performance.now() + (totalMs ?? Infinity);
+    const leftMs = (): number => endMs - performance.now();
     await this.#wait(quietMs);
-    const turnMs = (totalMs * (1 + PAIR_CHANCE)) / Math.max(1, this.#options.nemeses.length);
-    const maxHoldMs = Math.min(LONGEST_MAX_HOLD_MS, Math.max(SHORTEST_MAX_HOLD_MS, 2 * (turnMs - AROUND_MS)));
-    while (!signal.aborted && nowMs() + MIN_HOLD_MS + MIN_GAP_MS < endMs && this.#options.nemeses.length > 0) {
+    this.#beginRound();
+    while (!signal.aborted && holds[0] + gaps[0] < leftMs()) {
+      if (this.#pending.length === 0 && (totalMs === null || nemeses.length === 0)) break;
       const first = this.#next();
-      const second = chance.chance(PAIR_CHANCE) ? this.#next(first) : null;
-      const left = Math.max(MIN_HOLD_MS, endMs - nowMs() - MIN_GAP_MS);
-      const holdMs = (): number => Math.min(left, chance.between(MIN_HOLD_MS, maxHoldMs));
+      const second = chance.chance(pairChance) ? this.#next(first) : null;
+      const left = Math.max(holds[0], leftMs() - gaps[0]);
+      const holdMs = (): number => Math.min(left, chance.between(...holds));
       const [firstMs, secondMs, laterMs] = [holdMs(), holdMs(), chance.between(0, 3000)];
       await Promise.all([
         this.#once(first, firstMs),
         ...(second === null ? [] : [this.#wait(Math.min(laterMs, left)).then(() => this.#once(second, secondMs))]),
       ]);
-      await this.#wait(Math.min(chance.between(MIN_GAP_MS, MAX_GAP_MS), Math.max(0, endMs - nowMs())));
+      await this.#wait(Math.min(chance.between(...gaps), leftMs()));
+      if (!signal.aborted) await this.#options.afterFault?.();
     }
-    await this.#wait(endMs - nowMs());
+    if (totalMs !== null) await this.#wait(leftMs());
+  }
+
+  #beginRound(): void {
+    this.#pending = this.#options.nemeses.flatMap((listed) => Array.from({ length: listed.turns ?? 1 }, () => listed));
   }
 
   async #once(listed: ListedNemesis, holdMs: number): Promise<void> {
     const { nemesis } = listed;
-    const { lab, nowMs, signal } = this.#options;
+    const { lab, faults, signal } = this.#options;
     if (signal.aborted) return;
-    const startMs = nowMs();
+    const startedAt = performance.now();
     let fault: Fault | null;
     try {
       fault = await nemesis.inject(lab);
@@ -107,15 +103,15 @@ export class Schedule {
       return;
     }
     lab.log(`${nemesis.name}: ${fault.what}`);
-    await this.#wait(holdMs);
-    const healMs = nowMs();
+    const logged = faults.add(nemesis.name, startedAt, fault);
+    await this.#wait(listed.holdMs ?? holdMs);
+    const healAt = performance.now();
     try {
-      await fault.heal();
-      lab.log(`${nemesis.name} over, ${((nowMs() - healMs) / 1000).toFixed(1)} s to heal`);
+      await logged.heal();
+      lab.log(`${nemesis.name} over, ${((performance.now() - healAt) / 1000).toFixed(1)} s to heal`);
     } catch (error) {
       this.#problem(`${nemesis.name} (${fault.what}) could not be healed`, error);
     }
-    this.faults.push({ nemesis: nemesis.name, what: fault.what, startMs, healMs, healedMs: nowMs() });
   }
 
   /**
@@ -125,20 +121,22 @@ export class Schedule {
   #next(): ListedNemesis;
   #next(beside: ListedNemesis): ListedNemesis | null;
   #next(beside?: ListedNemesis): ListedNemesis | null {
-    const { nemeses, chance } = this.#options;
-    if (this.#pending.length === 0) this.#pending = [...nemeses];
+    if (this.#pending.length === 0) this.#beginRound();
     const candidates = this.#pending.filter(
       ({ layer }) => beside === undefined || (layer === 'network') !== (beside.layer === 'network'),
     );
     if (candidates.length === 0) return null;
-    const chosen = chance.pick(candidates);
-    this.#pending = this.#pending.filter((one) => one !== chosen);
+    const firsts = candidates.filter(({ isFirst }) => isFirst === true);
+    const chosen = this.#options.chance.pick(firsts.length > 0 ? firsts : candidates);
+    this.#pending.splice(this.#pending.indexOf(chosen), 1);
     return chosen;
   }
 
   #problem(what: string, error: unknown): void {
-    const text = `${what}: ${error instanceof Error ? error.message : String(error)}`;
-    (error instanceof WrongUnderFault ? this.violations : this.problems).push(text);
+    const text = `${what}: ${messageOf(error)}`;
+    const failure = error instanceof Violation ? new Violation(text) : new Error(text, { cause: error });
+    // An error with a code is meant for the user of the lab, and says enough.
+    this.#options.failed(KvorumError.is(error) ? error : failure);
     this.#options.lab.log(text);
   }
 

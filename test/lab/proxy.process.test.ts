@@ -3,10 +3,11 @@ import { spawn, type ChildProcess } from 'node:child_process';
 import net from 'node:net';
 import { afterEach, expect, test, vi } from 'vitest';
 
-import { until } from '../../integration/until.ts';
-import { needs } from '../../support/needs.ts';
-import { createProxy, type ProxyNetwork } from './networks/proxy.ts';
-import type { LabNode } from './types.ts';
+import { until } from '../integration/until.ts';
+import { PORTS } from '../support/processes/ports.ts';
+import { needs } from '../support/needs.ts';
+import { createProxy, type ProxyNetwork } from '../../src/lab/network/proxy.ts';
+import type { LabNode } from '../../src/lab/types.ts';
 
 // Starts processes, which takes seconds on a busy machine.
 vi.setConfig({ testTimeout: 40_000 });
@@ -39,7 +40,7 @@ interface Stage {
 }
 
 async function stage(): Promise<Stage> {
-  const network = await createProxy(2, 1);
+  const network = await createProxy(2, 1, PORTS);
   cleanup.push(async () => await network.close());
   const [place, theirs] = network.places;
   if (place === undefined || theirs === undefined) throw new Error('a network of two has two places');

@@ -3,14 +3,15 @@
  * and a bounded rate. After an operation without an answer the client continues under a new name,
  * like Jepsen's processes, because the old operation is still open.
  */
+import { setMaxListeners } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
 
 import { HistoryFile } from './history-file.ts';
 import { KeyPool } from './key-pool.ts';
 import { Timeline } from './timeline.ts';
-import type { Operation } from '../../../src/checker/index.ts';
-import type { ActingWorkload, Chance, Invocation, LabNode, Outcome, Scene, Workload } from './types.ts';
-import { Random } from '../../../src/testing/random.ts';
+import type { Operation } from '../../checker/index.ts';
+import type { ActingWorkload, Chance, Invocation, LabNode, Outcome, Scene, Workload } from '../types.ts';
+import { Random } from '../../testing/random.ts';
 
 const HOME_SHARE = 0.9;
 const DEFAULT_KEYS_AT_ONCE = 5;
@@ -44,16 +45,16 @@ type Running = RunningOf<Workload> | RunningOf<ActingWorkload>;
 export interface WorkloadRecord {
   readonly workload: Workload | ActingWorkload;
   readonly history: HistoryFile;
-  readonly keys: number;
   readonly endings: Readonly<Record<Outcome['type'], number>>;
 }
 
 export class Load {
   readonly timeline = new Timeline();
+  /** `performance.now()` at time 0 of the histories. */
+  readonly startedAt = performance.now();
   readonly #options: LoadOptions;
   readonly #running: readonly Running[];
   readonly #chance: Random;
-  readonly #startMs = performance.now();
   readonly #stopping = new AbortController();
   /** Aborts calls under way, but only if the run has failed. */
   readonly #giveUp = new AbortController();
@@ -61,6 +62,8 @@ export class Load {
 
   constructor(options: LoadOptions) {
     this.#options = options;
+    // Each client waits on these signals.
+    setMaxListeners(0, this.#stopping.signal, this.#giveUp.signal);
     this.#chance = new Random(options.seed);
     this.#running = options.workloads.map((workload): Running => ({
       workload: workload as never,
@@ -76,7 +79,7 @@ export class Load {
    * and of the report.
    */
   nowMs(): number {
-    return performance.now() - this.#startMs;
+    return performance.now() - this.startedAt;
   }
 
   start(): void {
@@ -117,9 +120,7 @@ export class Load {
   }
 
   records(): WorkloadRecord[] {
-    return this.#running.map(({ workload, history, keys, endings }) => {
-      return { workload, history, keys: keys.names().length, endings };
-    });
+    return this.#running.map(({ workload, history, endings }) => ({ workload, history, endings }));
   }
 
   /** Closes the resources of the workloads, too. */

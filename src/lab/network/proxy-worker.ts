@@ -7,9 +7,9 @@ import net, { type Server, type Socket } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import { parentPort, workerData } from 'node:worker_threads';
 
-import { Random } from '../../../../src/testing/random.ts';
+import { Random } from '../../testing/random.ts';
 import type { LinkShape } from '../types.ts';
-import { Pipe } from './pipe.ts';
+import { relay, type Pipe } from './pipe.ts';
 import { ownerOf } from './socket-owner.ts';
 
 export interface ProxyPorts {
@@ -155,30 +155,11 @@ class Proxy {
   }
 
   #join(dialer: number, listener: number, socket: Socket): void {
-    const port = this.#ports[listener]?.nodePort ?? 0;
-    const onward = net.connect({ host: '127.0.0.1', port, allowHalfOpen: true, noDelay: true });
-    onward.pause();
-    onward.on('error', () => undefined);
-    onward.once('close', () => {
-      if (connection === null) socket.resetAndDestroy();
-    });
-    let connection: Connection | null = null;
-    onward.once('connect', () => {
-      if (socket.destroyed) {
-        onward.resetAndDestroy();
-        return;
-      }
-      const pipes = [new Pipe(socket, onward, this.#chance), new Pipe(onward, socket, this.#chance)] as const;
-      const made: Connection = { dialer, listener, pipes };
-      connection = made;
-      this.#connections.add(made);
-      let open = 2;
-      const closed = (): void => {
-        if (--open === 0) this.#connections.delete(made);
-      };
-      socket.once('close', closed);
-      onward.once('close', closed);
-      this.#treat(made);
+    relay(socket, this.#ports[listener]?.nodePort ?? 0, this.#chance, (pipes) => {
+      const connection: Connection = { dialer, listener, pipes };
+      this.#connections.add(connection);
+      this.#treat(connection);
+      return () => this.#connections.delete(connection);
     });
   }
 
@@ -194,6 +175,8 @@ class Proxy {
   }
 
   #dialerOf(listener: number, socket: Socket): number {
+    // Without /proc the dialer is unknown. The link of a node to itself has no faults.
+    if (process.platform !== 'linux') return listener;
     return ownerOf(socket.remotePort ?? 0, this.#ports[listener]?.proxyPort ?? 0, this.#pids);
   }
 }

@@ -4,7 +4,7 @@
  */
 import { closeSync, openSync, writeSync } from 'node:fs';
 
-import type { Operation } from '../../../src/checker/index.ts';
+import type { Operation } from '../../checker/index.ts';
 
 const FLUSH_LINES = 200;
 

@@ -32,7 +32,7 @@ const LEFT = 58;
 const RIGHT = 12;
 const TITLE = 20;
 /** Position of the names of the faults, which are written vertically. */
-const LABELS = 96;
+const LABELS = 120;
 const PLOT = 220;
 const BOTTOM = 46;
 const LABEL_WIDTH = 11;
@@ -129,7 +129,7 @@ function ticksOf(values: readonly number[], scale: 'linear' | 'log'): number[] {
 }
 
 function timeTicks(seconds: number): number[] {
-  const step = [5, 10, 20, 30, 60, 120, 300, 600].find((candidate) => seconds / candidate <= 12) ?? 1800;
+  const step = [1, 2, 5, 10, 20, 30, 60, 120, 300, 600].find((candidate) => seconds / candidate <= 12) ?? 1800;
   return Array.from({ length: Math.floor(seconds / step) + 1 }, (_, index) => index * step);
 }
 

@@ -1,6 +1,5 @@
 /** Result of a run, as written to verdict.json. */
-import type { FaultRecord } from './schedule.ts';
-import type { Second } from './timeline.ts';
+import type { FaultRecord } from '../faults/fault-log.ts';
 
 /**
  * - `violation`: a promise was broken
@@ -8,8 +7,6 @@ import type { Second } from './timeline.ts';
  * - `error`: the lab itself failed
  */
 export type RunVerdict = 'ok' | 'violation' | 'void' | 'error';
-
-export const EXIT_CODES: Readonly<Record<RunVerdict, number>> = { ok: 0, violation: 2, void: 1, error: 1 };
 
 export interface WorkloadResult {
   readonly name: string;
@@ -41,42 +38,22 @@ export interface NemesisResult {
   readonly passed: number;
 }
 
-export interface Versions {
-  readonly kvorum: string;
-  readonly commit: string;
-  readonly node: string;
-  readonly system: string;
-}
-
 export interface RunResult {
   readonly verdict: RunVerdict;
+  /** One plain sentence on what went wrong, or on what was shown. */
+  readonly summary: string;
   readonly violations: readonly string[];
   readonly voids: readonly string[];
   readonly errors: readonly string[];
   readonly seed: number;
-  /** Command that repeats the run. */
-  readonly command: string;
-  readonly nodes: number;
-  readonly network: { readonly kind: string; readonly why: string };
-  readonly versions: Versions;
   /** UTC. */
   readonly date: string;
   readonly loadMs: number;
-  /** Requested operations a second. */
-  readonly rate: number;
   readonly ok: number;
   readonly fail: number;
   readonly unknown: number;
-  readonly acknowledgedWrites: number;
-  /** Seconds without a fault, and their throughput. */
-  readonly quiet: { readonly seconds: number; readonly okPerSecond: number };
   readonly endings: Readonly<Record<string, number>>;
   readonly workloads: readonly WorkloadResult[];
   readonly nemeses: readonly NemesisResult[];
   readonly faults: readonly FaultRecord[];
-  readonly replicas: { readonly revision: number; readonly entries: number } | null;
-}
-
-export interface Measured {
-  readonly seconds: readonly Second[];
 }

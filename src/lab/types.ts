@@ -1,5 +1,6 @@
 /** Shared types of the fault lab: nodes, network, faults, workloads. */
-import type { Model, ModelName, Operation } from '../../../src/checker/index.ts';
+import type { Model, ModelName, Operation } from '../checker/index.ts';
+import type { NodeProcess } from './processes/node-process.ts';
 
 /** Random generator with the seed of the run. */
 export interface Chance {
@@ -11,39 +12,8 @@ export interface Chance {
   pick<T>(list: readonly T[]): T;
 }
 
-/** Real node process with its own data directory and peer address. */
-export interface LabNode {
-  readonly name: string;
-  /** Directory of its LevelDB, which may lie inside a mount that a fault controls. */
-  readonly dataDir: string;
-  /** Base URL of the HTTP API. Faults between peers do not affect it. */
-  readonly url: string;
-  readonly alive: boolean;
-  readonly paused: boolean;
-  /** Pid of the node process itself, not of a wrapper. Throws if the node is down. */
-  readonly pid: number;
-  /** Environment of its next starts; a shim sets LD_PRELOAD here. */
-  readonly env: Record<string, string>;
-  start(): void;
-  /** Resolves when the started node serves. Rejects if it ended or took too long. */
-  ready(): Promise<void>;
-  /** Resolves when the process has ended. Default SIGKILL. */
-  kill(signal?: NodeJS.Signals): Promise<void>;
-  pause(): void;
-  resume(): void;
-  /** Exit of the last process; null while it runs. */
-  readonly lastExit: { readonly code: number | null; readonly signal: NodeJS.Signals | null } | null;
-  /**
-   * From its next start on the node is a new one with the old name and address, which joins through
-   * the other nodes. The caller must empty its data directory. `replaces`: it replaces the member
-   * of its name.
-   */
-  becomeNew(options: { readonly replaces: boolean }): void;
-  /** It starts with `--join`, since `becomeNew`. */
-  readonly joins: boolean;
-  /** Log of all its starts. */
-  logs(): string;
-}
+/** Real node process. Faults between peers do not affect its `url`. */
+export type LabNode = NodeProcess;
 
 /**
  * Directed links between the peers. In both kinds of networks a blocked connection hangs, and
@@ -86,9 +56,25 @@ export interface Lab {
 export interface Fault {
   /** Description for the report, e.g. `n1 n2 | n3 n4 n5` or `n3 killed`. */
   readonly what: string;
+  /** Names of the processes in whose lanes the report draws the fault. Default: a common lane. */
+  readonly targets?: readonly string[];
+  /** `performance.now()` at its start, if the fault had to wait for its moment. */
+  readonly startedAt?: number;
+  /** Moments at which the fault had an effect. The list may grow until the fault is healed. */
+  readonly marks?: readonly Mark[];
   /** Ends the fault, and restores the affected nodes. */
   heal(): Promise<void>;
 }
+
+export interface Mark {
+  readonly target: string;
+  /** `performance.now()`. */
+  readonly at: number;
+  readonly text: string;
+}
+
+/** The system under test has broken a promise. Any other error is a failure of the test. */
+export class Violation extends Error {}
 
 export interface Nemesis {
   readonly name: string;
@@ -104,6 +90,26 @@ export interface Nemesis {
   dispose?(lab: Lab): Promise<void>;
   /** Injects one fault chosen by `lab.chance`; null if that is impossible now. */
   inject(lab: Lab): Promise<Fault | null>;
+}
+
+/**
+ * If two faults are active, one of them is a network fault, because faults of processes and
+ * machines would undo each other's work.
+ */
+export type Layer = 'network' | 'process' | 'machine';
+
+/** A nemesis with its place in a schedule. */
+export interface ListedNemesis {
+  readonly nemesis: Nemesis;
+  readonly layer: Layer;
+  /** Other names that select it. */
+  readonly groups?: readonly string[];
+  /** Number of turns in each round. Default 1. */
+  readonly turns?: number;
+  /** Its turns come first in each round, because it is the most likely to find something. */
+  readonly isFirst?: boolean;
+  /** Time from the injection to the healing. Default: a random time. */
+  readonly holdMs?: number;
 }
 
 /** One kind of client. A workload is one small file. */
@@ -135,6 +141,8 @@ export interface ActingWorkload {
   readonly name: string;
   readonly about: string;
   readonly model: ModelName | Model;
+  /** Value of each key at the start. */
+  readonly init?: unknown;
   /** Number of uses after which `KeyPool.take` replaces a key. */
   readonly operationsPerKey: number;
   /** Default 5. */

@@ -1,16 +1,8 @@
 /** Functions of a network that the lab itself needs, beside the faults. */
+import type { Place } from '../processes/process-cluster.ts';
 import type { LabNetwork, LabNode } from '../types.ts';
 
-/** Addresses of a node. All have the form HOST:PORT. */
-export interface Place {
-  /** Address that the other nodes dial, and the node's own one in `--initial-cluster`. */
-  readonly advertised: string;
-  /** `--listen`, if it differs. */
-  readonly listen: string;
-  readonly http: string;
-  /** Command prefix that starts the node in its place. */
-  readonly wrap: readonly string[];
-}
+export type { Place };
 
 /**
  * Faults that a kind of network can put on a link, beside cuts. null: supported; otherwise the

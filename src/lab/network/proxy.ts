@@ -5,17 +5,17 @@
  */
 import { Worker } from 'node:worker_threads';
 
-import { freePorts } from '../../../support/processes/ports.ts';
+import { PROXY_FILE } from '../package-files.ts';
+import type { PortPool } from '../processes/ports.ts';
 import type { LabNode, LinkShape } from '../types.ts';
 import type { HostNetwork, Place } from './host-network.ts';
 import type { ProxyAnswer, ProxyData, ProxyOrder } from './proxy-worker.ts';
 
-export async function createProxy(count: number, seed: number): Promise<ProxyNetwork> {
-  const ports = await freePorts(3 * count);
-  return new ProxyNetwork(count, ports, seed);
+export async function createProxy(count: number, seed: number, ports: PortPool): Promise<ProxyNetwork> {
+  return new ProxyNetwork(count, await ports.take(3 * count), seed);
 }
 
-/** Reason why it does not work here; null if it does. */
+/** Reason why it cannot cut or shape links here; null if it can. */
 export function probeProxy(): string | null {
   return process.platform === 'linux' ? null : `needs /proc of Linux, this is ${process.platform}`;
 }
@@ -44,7 +44,7 @@ export class ProxyNetwork implements HostNetwork {
       wrap: [],
     }));
     const workerData: ProxyData = { ports: own.map(({ proxyPort, nodePort }) => ({ proxyPort, nodePort })), seed };
-    this.#worker = new Worker(new URL('proxy-worker.ts', import.meta.url), { workerData, name: 'proxy', execArgv: [] });
+    this.#worker = new Worker(PROXY_FILE, { workerData, name: 'proxy', execArgv: [] });
     this.#worker.on('message', ({ order, error }: ProxyAnswer) => {
       const waiting = this.#waiting.get(order);
       this.#waiting.delete(order);
@@ -53,7 +53,7 @@ export class ProxyNetwork implements HostNetwork {
     });
     this.#worker.on('error', (error: Error) => {
       this.#failure = error;
-      for (const { reject } of this.#waiting.values()) reject(error);
+      for (const waiting of this.#waiting.values()) waiting.reject(error);
       this.#waiting.clear();
     });
   }
@@ -88,6 +88,7 @@ export class ProxyNetwork implements HostNetwork {
   }
 
   async close(): Promise<void> {
+    this.#failure ??= new Error('the network is closed');
     await this.#worker.terminate();
   }
 
@@ -106,8 +107,6 @@ export class ProxyNetwork implements HostNetwork {
     const number = ++this.#orders;
     await new Promise<void>((resolve, reject) => {
       this.#waiting.set(number, { resolve, reject });
-      // oxlint-disable-next-line unicorn/require-post-message-target-origin -- a thread, not a
-      // window
       this.#worker.postMessage({ order, number });
     });
   }

@@ -1,0 +1,146 @@
+/**
+ * Instance is one process of a user's service. Like a supervisor, it starts the program again if
+ * that exits by itself, which a service may do when it has lost a lock.
+ */
+import { once } from 'node:events';
+import net from 'node:net';
+import { setTimeout as delay } from 'node:timers/promises';
+
+import { showDuration } from '../../base/duration-text.ts';
+import { KvorumError } from '../../errors.ts';
+import type { Link } from '../network/link.ts';
+import { LabProcess, type Exit } from '../processes/lab-process.ts';
+import type { Mark } from '../types.ts';
+
+const POLL_MS = 25;
+const PROBE_TIMEOUT_MS = 2000;
+const RESTART_DELAY_MS = 250;
+
+export interface InstanceSpec {
+  readonly name: string;
+  readonly logFile: string;
+  readonly command: readonly string[];
+  readonly cwd: string | undefined;
+  readonly env: Readonly<Record<string, string>>;
+  readonly port: number;
+  /** Link from its callers. */
+  readonly front: Link;
+  /** Its links to the nodes, in the order of its endpoints. */
+  readonly links: readonly Link[];
+  readonly ready: string | false | undefined;
+  readonly startTimeoutMs: number;
+  readonly stopTimeoutMs: number;
+  /** After the abort, the program is not started again. */
+  readonly signal: AbortSignal;
+}
+
+export class Instance extends LabProcess {
+  readonly front: Link;
+  readonly links: readonly Link[];
+  /** Exits that the lab did not ask for. */
+  readonly crashes: Mark[] = [];
+  readonly #spec: InstanceSpec;
+  #isReady = false;
+  #wasEverReady = false;
+  #ignoresSigterm = false;
+
+  constructor(spec: InstanceSpec) {
+    super(spec.name, spec.logFile);
+    this.#spec = spec;
+    this.front = spec.front;
+    this.links = spec.links;
+    const endpoints = spec.links.map(({ url }) => url).join(',');
+    Object.assign(this.env, { HOST: '127.0.0.1', INSTANCE: spec.name }, spec.env);
+    Object.assign(this.env, { PORT: String(spec.port), KVORUM_ENDPOINTS: endpoints });
+  }
+
+  /** Whether a load balancer would send requests to it. */
+  get isServing(): boolean {
+    return this.#isReady && this.alive && !this.wasAskedToEnd;
+  }
+
+  start(): void {
+    const { command, cwd, signal } = this.#spec;
+    signal.throwIfAborted();
+    this.#isReady = false;
+    this.launch({ command, cwd, hasPipes: false, hasOwnGroup: true });
+    void this.exited.then((exit) => this.#supervise(exit));
+  }
+
+  async ready(): Promise<void> {
+    const { command, port, ready, startTimeoutMs, signal } = this.#spec;
+    const deadline = performance.now() + startTimeoutMs;
+    while (!this.alive || !(await this.#answers())) {
+      signal.throwIfAborted();
+      if (!this.alive) {
+        const how = exitText(await this.exited);
+        throw new KvorumError(
+          'ERR_CONFIG',
+          `${this.name} ${how} before it was ready: ${command.join(' ')}\n${this.logTail()}`,
+        );
+      }
+      if (performance.now() > deadline) {
+        const what = ready === undefined ? 'listen on' : `answer GET ${ready} with 2xx at`;
+        const message = `${this.name} did not ${what} 127.0.0.1:${port} within ${showDuration(startTimeoutMs)}. It must use the variable PORT; see also the options ready and startTimeout`;
+        throw new KvorumError('ERR_TIMEOUT', `${message}\n${this.logTail()}`);
+      }
+      await delay(POLL_MS);
+    }
+    this.#isReady = this.#wasEverReady = true;
+  }
+
+  /** Sends SIGTERM. If the program ignores it, kills the program; and rejects the first time. */
+  async stop(): Promise<void> {
+    if (!this.alive) return;
+    const { stopTimeoutMs } = this.#spec;
+    const wasReported = this.#ignoresSigterm;
+    const timer = setTimeout(
+      () => {
+        this.#ignoresSigterm = true;
+        void this.kill();
+      },
+      wasReported ? 0 : stopTimeoutMs,
+    );
+    await this.kill('SIGTERM');
+    clearTimeout(timer);
+    if (!this.#ignoresSigterm || wasReported) return;
+    const message = `${this.name} did not exit within ${showDuration(stopTimeoutMs)} of SIGTERM, and was killed`;
+    throw new KvorumError('ERR_TIMEOUT', `${message}\nLet it exit on SIGTERM, or raise the option stopTimeout.`);
+  }
+
+  async #answers(): Promise<boolean> {
+    const { port, ready } = this.#spec;
+    if (ready === false) return true;
+    const signal = AbortSignal.timeout(PROBE_TIMEOUT_MS);
+    try {
+      if (ready === undefined) {
+        const socket = net.connect({ host: '127.0.0.1', port });
+        await once(socket, 'connect', { signal }).finally(() => socket.destroy());
+        return true;
+      }
+      const response = await fetch(`http://127.0.0.1:${port}${ready}`, { signal });
+      await response.body?.cancel();
+      return response.ok;
+    } catch {
+      return false; // Not yet.
+    }
+  }
+
+  async #supervise(exit: Exit): Promise<void> {
+    const { signal } = this.#spec;
+    if (this.wasAskedToEnd || !this.#wasEverReady || signal.aborted) return;
+    this.crashes.push({ target: this.name, at: performance.now(), text: `${this.name} ${exitText(exit)} by itself` });
+    try {
+      await delay(RESTART_DELAY_MS, undefined, { signal });
+      if (!this.alive) this.start();
+      await this.ready();
+    } catch {
+      // The instance stays out of service, which the run reports when it waits for the recovery.
+    }
+  }
+}
+
+function exitText({ code, signal }: Exit): string {
+  if (code === null && signal === null) return 'could not be started';
+  return signal === null ? `exited with code ${code}` : `ended by ${signal}`;
+}
