@@ -9,22 +9,14 @@
  * The long entry itself needs no note: it has changed leases and locks before its first step ends.
  */
 import type { HolderRef } from '../lock/types.ts';
-import { decodeCommand, featureLevelOf, hasKind, kindsOf } from './command.ts';
+import { decodeCommand, featureLevelOf, hasKind } from './command.ts';
 import { faultOf } from './limits.ts';
 import type { Machine } from './machine.ts';
+import { COMMAND_KINDS, hasTrait, kindsWith } from './operations.ts';
 import type { AppliedEntry, CommandResult, Operation } from './types.ts';
 
-const GRANTS = kindsOf('leaseGrant', 'leaseGrantAs', 'lockAcquire', 'shardsJoin');
-/** Commands that keep or end a lease or a lock. Shard commands end only leases of shards. */
-const KEEPS_OR_ENDS = kindsOf(
-  'leaseRenew',
-  'leaseRevoke',
-  'leaseExpire',
-  'lockRelease',
-  'lockCancel',
-  'lockBreak',
-  'lockBreakHolder',
-);
+const GRANTS = kindsWith('grants');
+const KEEPS_OR_ENDS = new Set([COMMAND_KINDS.leaseRenew.kind, ...kindsWith('ends')]);
 
 export class Lookahead {
   readonly #machine: Machine;
@@ -78,13 +70,15 @@ export class Lookahead {
   }
 
   #noteEnds(operation: Operation): void {
+    if (!hasTrait(operation, 'ends')) return;
     const { leases } = this.#machine.coordinator;
     if (operation.type === 'leaseRevoke') this.#mayEnd.add(operation.lease);
     else if (operation.type === 'lockBreak') this.#mayBreak.add(operation.name);
     else if (operation.type === 'lockBreakHolder') this.#noteLeave(operation.name, { token: operation.token });
     else if (operation.type === 'lockRelease') this.#noteLeave(operation.name, operation.holder);
     else if (operation.type === 'lockCancel') this.#noteLeave(operation.name, { lease: operation.lease });
-    else if (operation.type === 'leaseExpire') {
+    else {
+      operation.type satisfies 'leaseExpire';
       // An expiry has no effect after a renewal that it has not counted.
       for (const { lease, counter } of operation.leases) {
         const least = (leases.recordOf(lease)?.counter ?? 0) + Number(this.#renewed.has(lease));

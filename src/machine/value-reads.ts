@@ -2,10 +2,12 @@
 import { allSteps } from '../kv/nested/check.ts';
 import type { NestedStep, NestedTxn } from '../kv/nested/types.ts';
 import type { ByteKey, TxnStep, ValueRead } from '../kv/types.ts';
+import { hasTrait } from './operations.ts';
 import type { Operation } from './types.ts';
 
 /** Includes both branches of a transaction, since earlier entries may change which one runs. */
 export function valueReadsOf(operation: Operation): readonly ValueRead[] {
+  if (!hasTrait(operation, 'keys')) return [];
   switch (operation.type) {
     case 'put':
     case 'delete':
@@ -19,7 +21,7 @@ export function valueReadsOf(operation: Operation): readonly ValueRead[] {
       ];
     case 'nestedTxn':
       return [...ofCompares(operation), ...allSteps(operation).flatMap(ofNestedStep)];
-    default:
+    case 'deleteRange':
       return [];
   }
 }

@@ -6,6 +6,7 @@ import type { NestedStep } from '../../kv/nested/types.ts';
 import type { ByteKey, Compare, TxnStep } from '../../kv/types.ts';
 import type { LockTable } from '../../lock/lock-table.ts';
 import type { HolderRef } from '../../lock/types.ts';
+import { hasTrait } from '../operations.ts';
 import type { Operation } from '../types.ts';
 import { ACCESS_KEY, rulesOf, type AccessPolicy, type Need, type Principal, type Role } from './policy.ts';
 
@@ -52,6 +53,7 @@ export interface LeaseUse {
 }
 
 export function leaseUsesOf(operation: Operation, locks: Pick<LockTable, 'holder'>): readonly LeaseUse[] {
+  if (!hasTrait(operation, 'lease')) return NO_USES;
   switch (operation.type) {
     case 'put':
       return operation.lease === null ? NO_USES : [{ lease: operation.lease, key: operation.key }];
@@ -75,8 +77,6 @@ export function leaseUsesOf(operation: Operation, locks: Pick<LockTable, 'holder
     // The lease of an instance ends when the instance has left.
     case 'shardsLeave':
       return [{ lease: operation.lease, key: null }];
-    default:
-      return NO_USES;
   }
 }
 

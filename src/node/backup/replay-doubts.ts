@@ -3,10 +3,12 @@
  * on the state may have another outcome than in the old cluster, so what it may write is uncertain.
  */
 import { allSteps } from '../../kv/nested/check.ts';
-import type { ByteKey, KeyRange } from '../../kv/types.ts';
+import type { NestedStep } from '../../kv/nested/types.ts';
+import type { ByteKey, KeyRange, TxnStep } from '../../kv/types.ts';
 import { ACCESS_KEY } from '../../machine/access/policy.ts';
 import { decodeCommand } from '../../machine/command.ts';
 import { nameOfRecord } from '../../machine/record-name.ts';
+import { hasTrait } from '../../machine/operations.ts';
 import { recordKey } from '../../machine/record-table.ts';
 import { TABLES } from '../../machine/tables.ts';
 import type { Operation } from '../../machine/types.ts';
@@ -36,7 +38,7 @@ export function followEntries(entries: Iterable<readonly Entry[]>, doubts: Doubt
       if (kind !== 'command') continue;
       const { operation, once } = decodeCommand(data);
       const mayDiffer = isAffected(ACCESS_KEY) || (once !== null && doubts.areResultsLost);
-      if (operation.type === 'counterAdd' && (mayDiffer || doubts.areResultsLost)) {
+      if (hasTrait(operation, 'counter') && (mayDiffer || doubts.areResultsLost)) {
         doubts.others.add(nameOfRecord(recordKey(TABLES.counters, operation.name)));
       }
       const isCertain = !mayDiffer && isUnconditional(operation);
@@ -61,7 +63,8 @@ function isUnconditional(operation: Operation): boolean {
 
 /** Returns the keys and ranges that an operation may write, in any of its branches. */
 function targetsOf(operation: Operation): readonly (ByteKey | KeyRange)[] {
-  const steps =
+  if (!hasTrait(operation, 'keys')) return [];
+  const steps: readonly (TxnStep | NestedStep)[] =
     operation.type === 'txn' || operation.type === 'shardsTxn'
       ? [...operation.then, ...operation.otherwise]
       : operation.type === 'nestedTxn'

@@ -1,7 +1,7 @@
 /** ProcessGroup has what the simulated processes of a cluster share: HTTP, files, crash points. */
 import type { DatabaseSync } from 'node:sqlite';
 
-import type { RequestName } from './transport-request.ts';
+import { isWrite } from './transport-request.ts';
 import { HttpNetwork } from './http-network.ts';
 import { DatabaseFiles } from './process-database.ts';
 import { SimPostgres } from './process-postgres.ts';
@@ -10,14 +10,6 @@ import type { ProcessSurroundings } from './process-runtime.ts';
 
 /** Time after which a process that was crashed at a crash point starts again. */
 const RESTART_MS = 1000;
-
-/** Requests that change the cluster. Renewals do not, since they are repeated for ever. */
-const WRITES: ReadonlySet<string> = new Set<RequestName>([
-  ...(['put', 'delete', 'deleteRange', 'txn', 'compact', 'leaseGrant', 'leaseRevoke'] as const),
-  ...(['lockAcquire', 'lockRelease', 'lockBreak', 'barrierEnter', 'counterAdd', 'counterDelete'] as const),
-  ...(['electionCampaign', 'electionProclaim', 'electionResign'] as const),
-  ...(['shardsCreate', 'shardsConfigure', 'shardsDelete', 'shardsJoin', 'shardsLeave', 'shardsMove'] as const),
-]);
 
 /** Process of the group. */
 interface GroupMember {
@@ -86,7 +78,7 @@ export class ProcessGroup {
 
   /** `method`: that of `TransportRequest`. */
   noteRequest(method: string, request: unknown): void {
-    if (!WRITES.has(method)) return;
+    if (!isWrite(method)) return;
     this.#effects++;
     if (!this.#isEffectNew) this.#lastEffect = null;
     this.#lastWrite = request;

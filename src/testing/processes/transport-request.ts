@@ -21,3 +21,54 @@ export function transportRequestOf(member: string, args: readonly unknown[]): Tr
   const request = argumentsByName(regularSpec(group, method), given);
   return { method: regularCallName(group, method) as RequestName, request };
 }
+
+/** Requests that change the cluster. Renewals do not, since they are repeated for ever. */
+const IS_WRITE: Readonly<Record<RequestName, boolean>> = {
+  put: true,
+  delete: true,
+  deleteRange: true,
+  txn: true,
+  compact: true,
+  leaseGrant: true,
+  leaseRevoke: true,
+  lockAcquire: true,
+  lockRelease: true,
+  lockBreak: true,
+  barrierEnter: true,
+  counterAdd: true,
+  counterDelete: true,
+  electionCampaign: true,
+  electionProclaim: true,
+  electionResign: true,
+  shardsCreate: true,
+  shardsConfigure: true,
+  shardsDelete: true,
+  shardsJoin: true,
+  shardsLeave: true,
+  shardsMove: true,
+  get: false,
+  list: false,
+  watch: false,
+  cluster: false,
+  members: false,
+  membersWatch: false,
+  upgrade: false,
+  leaseGet: false,
+  leaseList: false,
+  leaseRenew: false,
+  lockGet: false,
+  lockList: false,
+  lockRenew: false,
+  electionGet: false,
+  electionObserve: false,
+  barrierGet: false,
+  counterGet: false,
+  shardsList: false,
+  shardsGet: false,
+  shardsWatch: false,
+  shardsSync: false,
+};
+
+export function isWrite(method: string): boolean {
+  return IS_WRITE[method as RequestName];
+}
