@@ -347,6 +347,50 @@ describe('no false alarm', () => {
   });
 });
 
+describe('on hosts that are all busy', () => {
+  async function busyHosts(nodes: number) {
+    const random = new Random(nodes);
+    const jitter = (): number => 1 + (random.chance(0.03) ? 80 * random.float() : 0);
+    const hosts = await hostCluster({ nodes, delayMs: jitter, writeMs: jitter });
+    const leader = hosts.cluster.leader!;
+    await hosts.write(() => leader, 60_000, 250);
+    return { ...hosts, leader };
+  }
+
+  test('the members rarely probe each other', async () => {
+    const { cluster, leader, write } = await busyHosts(3);
+    const [one, other] = followersOf(cluster) as [SimNode, SimNode];
+    let frames = 0;
+    cluster.network.options.lose = (from, to, channel) => {
+      if (from === one.address && to === other.address && channel === 'client') frames++;
+      return false;
+    };
+    await write(() => leader, 240_000, 1000);
+    // A survey takes 40 frames a second.
+    expect(frames / 240).toBeLessThan(8);
+  });
+
+  test.each(['disk', 'link', 'starved'] as const)('a sick leader hands over within 10 s: %s', async (kind) => {
+    const { cluster, infect, leader, write } = await busyHosts(3);
+    infect(leader, kind, 1.5);
+    await write(() => leader, 10_000);
+    expect(cluster.leader).not.toBe(leader);
+  });
+
+  test('a leader whose disk stays as slow as it was at times hands over once the others are calm', async () => {
+    let writeMs: (name: string) => number = () => 2;
+    const { cluster, write } = await hostCluster({ writeMs: (name) => writeMs(name) });
+    const leader = cluster.leader!;
+    writeMs = () => 300;
+    await write(() => leader, 20_000, 250);
+    writeMs = () => 2;
+    await write(() => leader, 50_000, 250);
+    writeMs = (name) => (name === leader.name ? 300 : 2);
+    await write(() => leader, 20_000, 250);
+    expect(cluster.leader).not.toBe(leader);
+  });
+});
+
 test('a sickness that follows the lead doubles the wait for each handover', async () => {
   let leader: string | undefined;
   const { cluster, term } = await hostCluster({ delayMs: (...ends) => (ends.includes(leader!) ? 50 : 1) });

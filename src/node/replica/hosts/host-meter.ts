@@ -114,18 +114,18 @@ export class HostMeter {
   }
 
   /**
-   * Ends a second, and returns true if something has got worse. `others`: the other voters.
-   * `isCopying`: a snapshot is on its way, which fills a link and a disk.
+   * Ends a second. Returns the longest time that has risen, 0 for none, and Infinity if a voter has
+   * fallen silent. `isCopying`: a snapshot is on its way, which fills a link and a disk.
    */
-  endSecond(others: readonly NodeId[], isCopying: boolean): boolean {
+  endSecond(others: readonly NodeId[], isCopying: boolean): number {
     const { bytesWritten } = this.#store.stats();
     this.#load.record(isCopying ? Infinity : ((bytesWritten - this.#writtenBytes) / 2 ** 20) * MS_A_MIB);
     this.#writtenBytes = bytesWritten;
     this.#load.endSecond();
     this.#late.endSecond();
     this.#pause.record(0);
-    let isWorse = false;
-    for (const times of [this.#disk, this.#pause]) if (times.endSecond() && times.isRising) isWorse = true;
+    let riseMs = 0;
+    for (const times of [this.#disk, this.#pause]) if (times.endSecond()) riseMs = Math.max(riseMs, times.riseMs);
     for (const id of this.#links.keys()) if (!others.includes(id)) this.#links.delete(id);
     for (const id of others) {
       const link = this.#links.get(id);
@@ -138,9 +138,9 @@ export class HostMeter {
           isAsked: false,
           heartbeat: null,
         });
-      else if (endLinkSecond(link)) isWorse = true;
+      else riseMs = Math.max(riseMs, endLinkSecond(link));
     }
-    return isWorse;
+    return riseMs;
   }
 
   /** Something is slow or silent, be it for a long time. */
@@ -152,6 +152,12 @@ export class HostMeter {
   /** Time by which the disk and the pauses of this member delay a write, now or often. */
   get delayMs(): number {
     return Math.max(this.#disk.spread.high, this.#pause.spread.high, this.#late.latestHigh);
+  }
+
+  /** Time that the disk, a pause or a link has taken at times in the last minute. */
+  get earlierHighMs(): number {
+    const all = [this.#disk, this.#pause, ...Array.from(this.#links.values(), ({ times }) => times)];
+    return Math.max(...all.map(({ earlierHigh }) => earlierHigh));
   }
 
   /** Delay beyond the distance that half of the links have had at times in the last minute. */
@@ -173,17 +179,17 @@ export class HostMeter {
   }
 }
 
-/** Returns true if the link has got worse. */
-function endLinkSecond(link: Link): boolean {
+/** Returns the rise of the link: see `HostMeter.endSecond`. */
+function endLinkSecond(link: Link): number {
   const { isAsked, streak, times } = link;
   link.isAsked = false;
   link.askedSeconds = isAsked ? link.askedSeconds + 1 : 0;
   if (times.endSecond()) {
     link.streak = Math.max(streak, 0) + 1;
-    return times.isRising;
+    return times.riseMs;
   }
   // Between surveys, the times of a link get old.
   times.forgetOldest();
   link.streak = isAsked ? Math.min(streak, 0) - 1 : 0;
-  return link.streak === -2;
+  return link.streak === -2 ? Infinity : 0;
 }

@@ -54,7 +54,7 @@ export class WorstTimes {
     return this.#recent.at(-2) ?? 0;
   }
 
-  /** The second longest of the seconds before those that `isRising` judges. */
+  /** The second longest of the seconds before those that `riseMs` judges. */
   get earlierHigh(): number {
     return ascending(this.#seconds.slice(0, -RISING_SECONDS)).at(-2) ?? 0;
   }
@@ -64,12 +64,12 @@ export class WorstTimes {
     return Math.max(this.#open ?? 0, ...this.#seconds.slice(-2));
   }
 
-  /** Two of the last three seconds were much slower than the seconds before. */
-  get isRising(): boolean {
+  /** Time that two of the last three seconds have reached, if they were much slower; else 0. */
+  get riseMs(): number {
     const last = this.#seconds.slice(-RISING_SECONDS).filter((ms) => ms >= NOTICEABLE_MS);
-    if (last.length < 2) return false;
-    const limit = 2 * this.#low + NOTICEABLE_MS;
-    return last.filter((ms) => ms >= limit).length >= 2;
+    if (last.length < 2) return 0;
+    const ms = ascending(last).at(-2)!;
+    return ms >= 2 * this.#low + NOTICEABLE_MS ? ms : 0;
   }
 
   /** Seconds before the first sample count as 0. */
