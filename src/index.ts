@@ -40,6 +40,7 @@ export { ERRORS, KvorumError, type ErrorCode, type KvorumErrorOptions, type Outc
 export type { Condition, KeyEntry, KvEntry } from './kv/types.ts';
 export type {
   AnswerHead,
+  BackupOptions,
   CallOptions,
   ClusterEvent,
   ClusterInfo,

@@ -10,8 +10,8 @@ import { lossesText } from '../output/losses.ts';
 import { printable, printAnswer } from '../output/output.ts';
 import { keepOwner } from '../process/directory-owner.ts';
 import { filePath, flag, nodeName, text, type Parse } from '../parse.ts';
-import { OUTPUT_OPTION, endedLeasesText } from '../snapshot-input.ts';
-import { ABOVE_OPTION } from './snapshot-restore.ts';
+import { OUTPUT_OPTION, endedLeasesText, tokensText } from '../snapshot-input.ts';
+import { NEW_CLUSTER_OPTIONS } from './snapshot-restore.ts';
 
 const names: Parse<readonly string[]> = (value, context) =>
   text(value, context)
@@ -54,7 +54,7 @@ const OPTIONS = {
     fallback: undefined,
     callOnly: true,
   }),
-  ...ABOVE_OPTION,
+  ...NEW_CLUSTER_OPTIONS,
   ...OUTPUT_OPTION,
 } satisfies Options;
 
@@ -124,7 +124,8 @@ async function recoverFrom(dataDir: string, values: Values<typeof OPTIONS>): Pro
     console.error(damageText(survivor, found) + warnings(survivor, found));
     await confirm(survivor, values.yes);
     replacement = await DirectoryReplacement.ofData(dataDir);
-    const cluster = await recoverCluster(replacement, store, survivor, above, realPlatform, salvaged?.origin ?? null);
+    const choices = { above, endTokens: values.endTokens };
+    const cluster = await recoverCluster(replacement, store, survivor, choices, realPlatform, salvaged?.origin ?? null);
     await printAnswer(values, { dataDir, ...cluster, ...found }, recovered(survivor, cluster));
     return EXIT.ok;
   } finally {
@@ -193,10 +194,10 @@ async function confirm({ clusterId }: Survivor, given: string | undefined): Prom
 }
 
 function recovered({ name }: Survivor, cluster: NewCluster & { readonly kept: string | null }): string {
-  const { clusterId, revision, nextRevision, endedLeases, kept } = cluster;
+  const { clusterId, revision, nextRevision, endedLeases, kept, tokens } = cluster;
   return (
     `recovered revision ${revision} into the new cluster ${clusterId}; next revision ${nextRevision}; ` +
-    `${endedLeasesText(endedLeases)}\n` +
+    `${endedLeasesText(endedLeases)}\n${tokensText(tokens)}` +
     `the old data is in ${kept}/ of the data directory: delete it when you no longer need it\n` +
     `next: start ${name}, then let the other nodes join it with empty data directories\n`
   );

@@ -6,12 +6,13 @@ import { KEY_ENCODING_OPTION } from '../connection.ts';
 import { EXIT } from '../exit.ts';
 import { option, type Options } from '../options.ts';
 import { printableKey, printableValue, write, type JsonEntry } from '../output/output.ts';
-import { filePath, flag } from '../parse.ts';
+import { flag } from '../parse.ts';
 import { FILE, OUTPUT_OPTION, fromFile, refuseEtcdSnapshot } from '../snapshot-input.ts';
 
 const GET_OPTIONS = { ...KEY_ENCODING_OPTION, ...OUTPUT_OPTION } satisfies Options;
 
 interface Found {
+  readonly address: string;
   readonly revision: number;
   readonly keys: readonly KeyEntry[];
   readonly read: (key: KeyEntry) => KvEntry;
@@ -19,19 +20,23 @@ interface Found {
 
 /** Calls `use` with the keys of the file that `wants` accepts. */
 async function withKeys<T>(
-  path: string,
+  given: string,
   wants: (key: ByteKey) => boolean,
   use: (found: Found) => T | Promise<T>,
 ): Promise<T> {
   const { SnapshotKeys } = await import('../../src/node/backup/snapshot-keys.ts');
-  await refuseEtcdSnapshot(path);
-  const found = await fromFile(path, () => SnapshotKeys.open(path, wants));
-  try {
-    const { header, keys } = found;
-    return await use({ revision: header.revision, keys, read: (key) => found.entry(key) });
-  } finally {
-    await found.close();
-  }
+  const { findSnapshot, withLocalFile } = await import('../snapshot-address.ts');
+  const input = await findSnapshot(given);
+  return await withLocalFile(input, async (path) => {
+    await refuseEtcdSnapshot(path);
+    const found = await fromFile(input.address, () => SnapshotKeys.open(path, wants));
+    try {
+      const { header, keys } = found;
+      return await use({ address: input.address, revision: header.revision, keys, read: (key) => found.entry(key) });
+    } finally {
+      await found.close();
+    }
+  });
 }
 
 export const get: CommandDeclaration<typeof GET_OPTIONS> = {
@@ -48,13 +53,14 @@ export const get: CommandDeclaration<typeof GET_OPTIONS> = {
     const { entryJson } = await import('../../src/http/request/entry-json.ts');
     const { byteKeyOf } = await import('../stored-key.ts');
     const wanted = byteKeyOf(name, values.keyEncoding);
-    const path = filePath(given, { base: process.cwd() });
     const entry = await withKeys(
-      path,
+      given,
       (key) => key === wanted,
-      ({ keys: [key], read }) => (key === undefined ? null : read(key)),
+      ({ address, keys: [key], read }) => {
+        if (key !== undefined) return read(key);
+        throw new KvorumError('ERR_KEY_NOT_FOUND', `${address} does not have the key ${name}`);
+      },
     );
-    if (entry === null) throw new KvorumError('ERR_KEY_NOT_FOUND', `${path} does not have the key ${name}`);
     if (values.output === 'json') {
       await write(`${entryJson(entry)}\n`);
     } else {
@@ -87,10 +93,9 @@ export const ls: CommandDeclaration<typeof LS_OPTIONS> = {
     const { entryJson } = await import('../../src/http/request/entry-json.ts');
     const { byteKeyOf } = await import('../stored-key.ts');
     const prefix = start === '' ? '' : byteKeyOf(start, values.keyEncoding);
-    const path = filePath(given, { base: process.cwd() });
     const isJson = values.output === 'json';
     await withKeys(
-      path,
+      given,
       (key) => key.startsWith(prefix),
       async ({ revision, keys, read }) => {
         if (isJson) await write(`{"revision":${revision},"count":${keys.length},"entries":[`);

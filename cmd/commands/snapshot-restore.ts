@@ -7,19 +7,27 @@ import { keepOwner } from '../process/directory-owner.ts';
 import { EXIT } from '../exit.ts';
 import { option, type Options } from '../options.ts';
 import { printAnswer } from '../output/output.ts';
-import { filePath, hostPort, integer, members, nodeName, reachableAddress, showHostPort } from '../parse.ts';
-import { FILE, OUTPUT_OPTION, endedLeasesText, fromFile } from '../snapshot-input.ts';
+import { filePath, flag, hostPort, integer, members, nodeName, reachableAddress, showHostPort } from '../parse.ts';
+import { FILE, OUTPUT_OPTION, endedLeasesText, fromFile, tokensText } from '../snapshot-input.ts';
 
 /** 2^52, which leaves as many numbers for the new cluster. */
 const MAX_ABOVE = 2 ** 52;
 
-export const ABOVE_OPTION = {
+/** Options of the commands that make a new cluster from an old state. */
+export const NEW_CLUSTER_OPTIONS = {
   above: option({
     flags: '--above <n>',
     description: 'if the clock is wrong: the largest revision or fencing token, of locks and shards, so far',
     parse: integer(0, MAX_ABOVE),
     fallback: undefined,
     shown: 'the clock decides',
+    callOnly: true,
+  }),
+  endTokens: option({
+    flags: '--end-tokens',
+    description: 'refuse the access tokens of the old cluster, as after a theft, or for a copy',
+    parse: flag,
+    fallback: false,
     callOnly: true,
   }),
 } satisfies Options;
@@ -59,7 +67,7 @@ const OPTIONS = {
     fallback: undefined,
     shown: '--listen',
   }),
-  ...ABOVE_OPTION,
+  ...NEW_CLUSTER_OPTIONS,
   ...OUTPUT_OPTION,
 } satisfies Options;
 
@@ -67,21 +75,22 @@ export const restore: CommandDeclaration<typeof OPTIONS> = {
   name: 'restore',
   summary: 'start a new cluster from a snapshot',
   description:
-    'Create a cluster of one member from a snapshot, in an empty data directory. Then start the node with `kvorum start`,\n' +
-    'and let the other nodes join it, each with an empty data directory.\n' +
-    'All leases end. Revisions and fencing tokens continue above those of the old cluster.\n' +
+    'Create a cluster of one member from a snapshot, in an empty data directory. Run it on one member only.\n' +
+    'Then start all nodes: the others join with empty data directories.\n' +
+    'All leases end, and access tokens stay valid. Revisions and fencing tokens continue above those of the old cluster.\n' +
     'FILE may be a snapshot of etcd. Its keys, history, leases, users and roles are restored, without passwords.\n' +
     'A file that `etcdctl snapshot save` took from Kvorum loses its history and leases, like every snapshot of Kvorum.',
   args: [FILE],
   options: OPTIONS,
   examples: [
     ['kvorum snapshot restore backup.kvorum --data-dir /var/lib/kvorum', ''],
-    ['kvorum snapshot restore backup.kvorum --config /etc/kvorum.json', 'options as for `kvorum start`'],
+    ['kvorum snapshot restore s3://backups/kvorum --config /etc/kvorum.json', 'the newest backup'],
     ['kvorum snapshot restore etcd.db --data-dir /var/lib/kvorum', 'a file of `etcdctl snapshot save`'],
   ],
   run: async ({ args: [given = ''], values }) => {
-    const { name, listen, above = null } = values;
-    const file = filePath(given, { base: process.cwd() });
+    const { name, listen, above = null, endTokens } = values;
+    const input = await (await import('../snapshot-address.ts')).findSnapshot(given);
+    const { address: file } = input;
     const dataDir = values.dataDir ?? filePath(`.kvorum/${name}`, { base: process.cwd() });
     const { restoreSnapshot } = await import('../../src/node/backup/restore.ts');
     const { realPlatform } = await import('../../src/node/platform/real-platform.ts');
@@ -89,17 +98,22 @@ export const restore: CommandDeclaration<typeof OPTIONS> = {
     const address = listen === undefined ? (own ?? null) : showHostPort(listen);
     const { reachableOrNull } = await import('../../src/node/platform/addresses.ts');
     const advertise = values.advertise ?? reachableOrNull(own);
-    const options = { file, dataDir, name, listen: address, advertise, above };
+    const options = { dataDir, name, listen: address, advertise, above, endTokens };
     const { withEtcdSnapshot } = await import('../etcd-snapshot.ts');
-    const imported = await fromFile(file, () => withEtcdSnapshot(file, (etcd) => importEtcd(etcd, options)));
+    const imported =
+      input.path === null
+        ? null
+        : await fromFile(file, () => withEtcdSnapshot(file, (etcd) => importEtcd(etcd, options)));
     if (imported !== null) {
       for (const warning of imported.warnings) console.error(`kvorum: warning: ${warning}`);
       const { isOfKvorum, ...answer } = imported;
-      await printAnswer(values, { dataDir, ...answer }, isOfKvorum ? shown(answer) : shownImport(answer));
+      await printAnswer(values, { dataDir, ...answer }, isOfKvorum ? shown(answer, name) : shownImport(answer));
       return EXIT.ok;
     }
-    const cluster = await keepOwner(dataDir, () => fromFile(file, () => restoreSnapshot(options, realPlatform)));
-    await printAnswer(values, { dataDir, ...cluster }, shown(cluster));
+    const cluster = await keepOwner(dataDir, () =>
+      input.read((bytes) => restoreSnapshot(bytes, options, realPlatform)),
+    );
+    await printAnswer(values, { dataDir, file, ...cluster }, shown(cluster, name));
     return EXIT.ok;
   },
 };
@@ -139,10 +153,11 @@ function shownImport({ clusterId, revision, nextRevision, versions, leases, user
   );
 }
 
-function shown({ clusterId, revision, time, nextRevision, endedLeases }: NewCluster): string {
+function shown({ clusterId, revision, time, nextRevision, endedLeases, tokens }: NewCluster, name: string): string {
   const written = time === 0 ? '' : ` of ${new Date(time).toISOString()}`;
   return (
     `restored revision ${revision}${written} into the new cluster ${clusterId}; next revision ${nextRevision}; ` +
-    `${endedLeasesText(endedLeases)}\n`
+    `${endedLeasesText(endedLeases)}\n${tokensText(tokens)}` +
+    `next: start ${name}, and the other nodes with empty data directories. Do not restore on them: they join ${name}\n`
   );
 }

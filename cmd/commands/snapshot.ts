@@ -1,8 +1,7 @@
 /** `kvorum snapshot save | confirm | verify | restore | get | ls` */
-import { createReadStream } from 'node:fs';
-
 import { KvorumError, messageOf } from '../../src/errors.ts';
 import type { EtcdSnapshot } from '../../src/etcd/bolt/etcd-import.ts';
+import type { SnapshotTarget } from '../../src/node/backup/repository/repository.ts';
 import type { SnapshotHeader } from '../../src/storage/snapshot-file/snapshot-format.ts';
 import type { Connection } from '../client.ts';
 import type { CommandDeclaration, CommandGroup } from '../command.ts';
@@ -10,9 +9,9 @@ import { CLIENT_OPTIONS, connectionOf } from '../connection.ts';
 import { EXIT } from '../exit.ts';
 import type { Options } from '../options.ts';
 import { printAnswer } from '../output/output.ts';
-import { filePath, showMeasuredBytes } from '../parse.ts';
+import { showMeasuredBytes } from '../parse.ts';
+import type { SnapshotOutput } from '../snapshot-address.ts';
 import { FILE, OUTPUT_OPTION, fromFile } from '../snapshot-input.ts';
-import type { SnapshotTarget } from '../snapshot-target.ts';
 import { get, ls } from './snapshot-keys.ts';
 import { restore } from './snapshot-restore.ts';
 
@@ -34,21 +33,18 @@ const save: CommandDeclaration<typeof SAVE_OPTIONS> = {
     'The command writes FILE.part, which gets its final name when it is complete, checked and on disk.\n' +
     'It then counts as a backup. With -, only you know when it is stored: run `kvorum snapshot confirm` then.\n' +
     'The snapshot has all values in clear text, but no secret.',
-  args: [['<FILE>', 'where to write; - for standard output']],
+  args: [['<FILE>', 'a file, s3://BUCKET/NAME.kvorum, or -; a folder or prefix: its next backup']],
   options: SAVE_OPTIONS,
   examples: [
     ['kvorum snapshot save backup.kvorum', ''],
+    ['kvorum snapshot save s3://backups/kvorum', 'credentials from the AWS_* variables'],
     ['kvorum snapshot save - | age -r KEY > backup.age', 'encrypted; see `kvorum snapshot confirm`'],
   ],
   run: async ({ args: [given = ''], values }) => {
     const connection = connectionOf(values);
-    const { standardOutput, checkFileTarget, openFileTarget } = await import('../snapshot-target.ts');
-    const path = given === '-' ? null : filePath(given, { base: process.cwd() });
-    if (path !== null) await checkFileTarget(path);
-    const checked = await saveFromAny(connection, async () =>
-      path === null ? standardOutput : await openFileTarget(path),
-    );
-    if (path === null) {
+    const { findOutput } = await import('../snapshot-address.ts');
+    const checked = await saveFromAny(connection, await findOutput(given));
+    if (checked.file === null) {
       console.error(`kvorum: saved ${shown(checked)}`);
       console.error('kvorum: it counts as a backup after `kvorum snapshot confirm`');
       return EXIT.ok;
@@ -61,7 +57,7 @@ const save: CommandDeclaration<typeof SAVE_OPTIONS> = {
         `kvorum: warning: the file is complete, but not confirmed as a backup: ${messageOf(error)}; ${advice}`,
       );
     });
-    await printAnswer(values, { file: path, ...checked }, `saved ${shown(checked)} in ${path}\n`);
+    await printAnswer(values, checked, `saved ${shown(checked)} in ${checked.file}\n`);
     return EXIT.ok;
   },
 };
@@ -103,13 +99,16 @@ async function confirmAtAny(connection: Connection): Promise<void> {
  * Tries the endpoints, followers first, because the leader has more to do. Goes on to the next one
  * as long as nothing was written.
  */
-async function saveFromAny(connection: Connection, openTarget: () => Promise<SnapshotTarget>): Promise<Checked> {
+async function saveFromAny(
+  connection: Connection,
+  outputOf: (clusterId: string) => SnapshotOutput,
+): Promise<Checked & { readonly file: string | null }> {
   const { allViews } = await import('../output/cluster-view.ts');
   const { download } = await import('../download.ts');
   const views = await allViews(connection);
   const isLeader = ({ cluster }: (typeof views)[number]): number => Number(cluster.leader === cluster.name);
   const failures: unknown[] = [];
-  for (const { endpoint } of views.toSorted((a, b) => isLeader(a) - isLeader(b))) {
+  for (const { endpoint, cluster } of views.toSorted((a, b) => isLeader(a) - isLeader(b))) {
     let file: AsyncIterable<Uint8Array>;
     try {
       file = await download(connection, endpoint, '/v1/snapshot');
@@ -117,7 +116,8 @@ async function saveFromAny(connection: Connection, openTarget: () => Promise<Sna
       failures.push(error);
       continue;
     }
-    return await saveIn(await openTarget(), file);
+    const output = outputOf(cluster.clusterId);
+    return { file: output.address, ...(await saveIn(await output.open(), file)) };
   }
   throw failures[0];
 }
@@ -134,7 +134,9 @@ async function saveIn(target: SnapshotTarget, file: AsyncIterable<Uint8Array>): 
     await target.finish();
     return checked;
   } catch (error) {
-    await target.discard();
+    await target.discard().catch((cause: unknown) => {
+      console.error(`kvorum: warning: the incomplete part was not removed: ${messageOf(cause)}`);
+    });
     throw error;
   }
 }
@@ -157,8 +159,8 @@ async function checkEtcd(etcd: EtcdSnapshot, bytes: number) {
   return { format: 'etcd', revision: etcd.revision, hasChecksum: etcd.hasChecksum, bytes };
 }
 
-function shown({ revision, clusterId, time, bytes }: Checked): string {
-  const written = time === 0 ? '' : `, last command ${new Date(time).toISOString()}`;
+function shown({ revision, clusterId, time, leadMs = 0, bytes }: Checked): string {
+  const written = time === 0 ? '' : `, last command ${new Date(time - leadMs).toISOString()}`;
   return `revision ${revision} of cluster ${clusterId}${written}, ${showMeasuredBytes(bytes)}`;
 }
 
@@ -169,18 +171,23 @@ const verify: CommandDeclaration<typeof OUTPUT_OPTION> = {
     'Read the whole snapshot, and check it as a restore does. Exit code 1 if a byte or a record is damaged or missing.\nFILE may be a snapshot of etcd.',
   args: [FILE],
   options: OUTPUT_OPTION,
-  examples: [['kvorum snapshot verify backup.kvorum', '']],
+  examples: [
+    ['kvorum snapshot verify backup.kvorum', ''],
+    ['kvorum snapshot verify s3://backups/kvorum', 'the newest backup'],
+    ['age -d -i KEY backup.age | kvorum snapshot verify -', ''],
+  ],
   run: async ({ args: [given = ''], values }) => {
-    const path = filePath(given, { base: process.cwd() });
+    const input = await (await import('../snapshot-address.ts')).findSnapshot(given);
+    const { address: path } = input;
     const { withEtcdSnapshot } = await import('../etcd-snapshot.ts');
-    const etcd = await fromFile(path, () => withEtcdSnapshot(path, checkEtcd));
+    const etcd = input.path === null ? null : await fromFile(path, () => withEtcdSnapshot(path, checkEtcd));
     if (etcd !== null) {
       const verdict = etcd.hasChecksum ? 'is complete' : 'is readable, and has no SHA-256';
       const text = `${path} ${verdict}: revision ${etcd.revision} of etcd, ${showMeasuredBytes(etcd.bytes)}\n`;
       await printAnswer(values, { file: path, ...etcd }, text);
       return EXIT.ok;
     }
-    const checked = await fromFile(path, () => check(createReadStream(path)));
+    const checked = await input.read(check);
     await printAnswer(values, { file: path, ...checked }, `${path} is complete: ${shown(checked)}\n`);
     return EXIT.ok;
   },

@@ -4,6 +4,7 @@ import module from 'node:module';
 
 import type { HttpOptions, KvorumNode, Limits, NodeOptions, StoreOptions, Timing } from '../../src/api/kvorum-node.ts';
 import { KvorumError, messageOf } from '../../src/errors.ts';
+import { BACKUP_OPTIONS, backupOptions } from '../backup-options.ts';
 import { cellList } from '../cells-option.ts';
 import { CONFIG_OPTION, type CommandDeclaration, type Invocation } from '../command.ts';
 import { EXIT, exitCodeOfNode, reportError, UsageError, type ExitCode } from '../exit.ts';
@@ -241,6 +242,7 @@ const OPTIONS = {
   }),
   ...CONFIG_OPTION,
   ...JOIN_OPTIONS,
+  ...BACKUP_OPTIONS,
   memoryBudget: limit(
     '--memory-budget <size>',
     'memory that the node stays within',
@@ -507,6 +509,7 @@ function nodeOptions(values: StartValues): NodeOptions {
       keepLead: values.keepLead || undefined,
     }),
     ...joinOptions(values, process.env),
+    ...backupOptions(values),
     http: values.http === 'off' && tls === undefined ? false : httpOptions(values, tls, token),
     limits: defined<Partial<Limits>>({
       memoryBudgetBytes: values.memoryBudget,

@@ -1,16 +1,25 @@
 /** `kvorum undo KEY`, `kvorum undo --prefix P` */
-import os from 'node:os';
-import path from 'node:path';
-
+import { parseDuration } from '../../src/base/duration.ts';
 import { KvorumError } from '../../src/errors.ts';
 import type { KeyRange } from '../../src/kv/types.ts';
 import type { CommandDeclaration } from '../command.ts';
 import { CLIENT_OPTIONS, connectionOf, KEY_ENCODING_OPTION } from '../connection.ts';
-import { EXIT, UsageError } from '../exit.ts';
+import { EXIT, UsageError, type ExitCode } from '../exit.ts';
 import { option, type Options, type Values } from '../options.ts';
-import { filePath, flag, integer, moment, text } from '../parse.ts';
+import { flag, integer, moment, text, type Parse } from '../parse.ts';
 import { limitYoungGeneration } from '../process/young-generation.ts';
 import type { Past } from '../undo/undo-run.ts';
+
+/** A number without a unit is refused: it may be a revision, or seconds since 1970. */
+const timeOrAge: Parse<number | { readonly agoMs: number }> = (value, context) => {
+  const age = /^-?([\d.]+) ?([a-z]+)(?: ago)?$/u.exec(value.trim().toLowerCase());
+  const agoMs = age === null ? null : parseDuration(age[1]! + age[2]!);
+  try {
+    return agoMs === null ? moment(value, context) : { agoMs };
+  } catch (error) {
+    throw new Error(`${(error as Error).message}, or an age such as 10m`, { cause: error });
+  }
+};
 
 const OPTIONS = {
   prefix: option({
@@ -30,15 +39,15 @@ const OPTIONS = {
   }),
   time: option({
     flags: '--time <time>',
-    description: "as they were at this time of the cluster's clock, such as 2026-12-20T11:39:00Z",
-    parse: moment,
+    description: "as they were at this time of the cluster's clock, such as 2026-12-20T11:39:00Z; 10m: so long ago",
+    parse: timeOrAge,
     fallback: undefined,
     callOnly: true,
   }),
   snapshot: option({
     flags: '--snapshot <file>',
-    description: 'as they are in this file of `kvorum snapshot save`',
-    parse: filePath,
+    description: 'as they are in this snapshot; a folder or s3://BUCKET/PREFIX: in its newest backup',
+    parse: text,
     fallback: undefined,
     callOnly: true,
   }),
@@ -68,50 +77,58 @@ export const undo: CommandDeclaration<typeof OPTIONS> = {
   options: OPTIONS,
   examples: [
     ['kvorum undo --prefix config/ --revision 1200', 'bring back deleted keys'],
-    ['kvorum undo config/db --time 2026-12-20T11:39Z --overwrite', 'undo a put'],
+    ['kvorum undo config/db --time 10m --overwrite', 'undo the puts of the last ten minutes'],
     ['kvorum undo --all --snapshot backup.kvorum', 'if the history is gone'],
   ],
   run: async ({ args: [key], values, given }) => {
     const range = await rangeOf(key, values);
-    const past = await pastOf(values);
-    const folder = await workFolder();
-    const { withClient } = await import('../cluster-client.ts');
-    const { printAnswer } = await import('../output/output.ts');
-    const { progressLines, showCounts, showPlan } = await import('../output/undo-output.ts');
-    const { ask } = await import('../question.ts');
-    const { changesIn } = await import('../undo/undo-plan.ts');
-    const { runUndo } = await import('../undo/undo-run.ts');
-    limitYoungGeneration();
-    const isText = values.output === 'text';
-    const counts = await withClient(values, async (client) => {
-      // Wrong endpoints should fail as soon as with other commands.
-      const timeout = given.has('timeout') ? values.timeout : CLIENT_OPTIONS.timeout.fallback;
-      const { clusterId } = await client.cluster({ timeout });
-      return await runUndo({
-        client,
-        clusterId,
-        range,
-        past,
-        folder,
-        overwrite: values.overwrite,
-        progress: isText ? progressLines() : () => undefined,
-        confirm: async (plan, origin) => {
-          const changes = changesIn(plan.counts);
-          if (plan.pastKeys === 0 && changes === 0) {
-            throw new KvorumError('ERR_KEY_NOT_FOUND', `${origin} has no such key: go back to before the deletion`);
-          }
-          const asks = changes > 0 && !values.yes;
-          if (isText || (asks && process.stdin.isTTY)) console.error(showPlan(plan, origin));
-          if (asks && (await ask('Change these keys? Type yes: ')).toLowerCase() !== 'yes') {
-            throw new UsageError('the answer is not "yes": nothing was changed');
-          }
-        },
-      });
-    });
-    await printAnswer(values, counts, showCounts(counts));
-    return EXIT.ok;
+    return await withPast(values, (past) => undoTo(past, range, values, given));
   },
 };
+
+async function undoTo(
+  past: Past,
+  range: KeyRange,
+  values: Values<typeof OPTIONS>,
+  given: ReadonlyMap<string, string>,
+): Promise<ExitCode> {
+  const folder = (await import('../undo/work-folder.ts')).workFolder();
+  const { withClient } = await import('../cluster-client.ts');
+  const { printAnswer } = await import('../output/output.ts');
+  const { progressLines, showCounts, showPlan } = await import('../output/undo-output.ts');
+  const { ask } = await import('../question.ts');
+  const { changesIn } = await import('../undo/undo-plan.ts');
+  const { runUndo } = await import('../undo/undo-run.ts');
+  limitYoungGeneration();
+  const isText = values.output === 'text';
+  const counts = await withClient(values, async (client) => {
+    // Wrong endpoints should fail as soon as with other commands.
+    const timeout = given.has('timeout') ? values.timeout : CLIENT_OPTIONS.timeout.fallback;
+    const { clusterId } = await client.cluster({ timeout });
+    return await runUndo({
+      client,
+      clusterId,
+      range,
+      past,
+      folder,
+      overwrite: values.overwrite,
+      progress: isText ? progressLines() : () => undefined,
+      confirm: async (plan, origin) => {
+        const changes = changesIn(plan.counts);
+        if (plan.pastKeys === 0 && changes === 0) {
+          throw new KvorumError('ERR_KEY_NOT_FOUND', `${origin} has no such key: go back to before the deletion`);
+        }
+        const asks = changes > 0 && !values.yes;
+        if (isText || (asks && process.stdin.isTTY)) console.error(showPlan(plan, origin));
+        if (asks && (await ask('Change these keys? Type yes: ')).toLowerCase() !== 'yes') {
+          throw new UsageError('the answer is not "yes": nothing was changed');
+        }
+      },
+    });
+  });
+  await printAnswer(values, counts, showCounts(counts));
+  return EXIT.ok;
+}
 
 async function rangeOf(key: string | undefined, values: Values<typeof OPTIONS>): Promise<KeyRange> {
   const { prefix, all, keyEncoding } = values;
@@ -124,27 +141,24 @@ async function rangeOf(key: string | undefined, values: Values<typeof OPTIONS>):
   return { start, end: key === undefined ? prefixEnd(start) : `${start}\0` };
 }
 
-async function pastOf(values: Values<typeof OPTIONS>): Promise<Past> {
+/** Calls `use` with the past that the options name. A downloaded snapshot lasts until it ends. */
+async function withPast<T>(values: Values<typeof OPTIONS>, use: (past: Past) => Promise<T>): Promise<T> {
   const { revision, time, snapshot } = values;
   if ([revision, time, snapshot].filter((given) => given !== undefined).length !== 1) {
     throw new UsageError('give --revision, --time or --snapshot, and only one of them');
   }
-  if (revision !== undefined) return { revision };
+  if (revision !== undefined) return await use({ revision });
   if (time !== undefined) {
-    const { revisionAt } = await import('../undo/time-revision.ts');
+    const { revisionAt, timeAgo } = await import('../undo/time-revision.ts');
     const connection = connectionOf(values);
-    return { timeMs: time, findRevision: () => revisionAt(connection, time) };
+    const timeMs = typeof time === 'number' ? time : await timeAgo(connection, time.agoMs);
+    return await use({ timeMs, findRevision: () => revisionAt(connection, timeMs) });
   }
+  const { findSnapshot, withLocalFile } = await import('../snapshot-address.ts');
   const { refuseEtcdSnapshot } = await import('../snapshot-input.ts');
-  await refuseEtcdSnapshot(snapshot!);
-  return { snapshot: snapshot! };
-}
-
-/** Prefers the user's cache, since the temporary directory may be in memory. */
-async function workFolder(): Promise<string> {
-  const { firstWritable, inUserCache } = await import('../compile-cache.ts');
-  const parents = [inUserCache(process.env), path.join(os.tmpdir(), `kvorum-${process.getuid?.() ?? 'user'}`)];
-  const folder = firstWritable(parents.map((parent) => parent && path.join(parent, 'undo')));
-  if (folder !== null) return folder;
-  throw new KvorumError('ERR_CONFIG', 'an undo copies the keys to disk: name a writable directory in XDG_CACHE_HOME');
+  const input = await findSnapshot(snapshot!);
+  return await withLocalFile(input, async (file) => {
+    await refuseEtcdSnapshot(file);
+    return await use({ snapshot: file, address: input.address });
+  });
 }

@@ -159,6 +159,7 @@ function startArguments(
     ['--initial-cluster', peers.join(',')],
     cluster.cells === undefined ? [] : ['--cells', formatCells(urlsByCell(cluster))],
     ['--secret-file', cluster.secretFile],
+    ['--backup-to', 'off'],
     ['--log-level', options.logLevel],
     ['--log-format', 'json'],
     ['--output', 'json'],

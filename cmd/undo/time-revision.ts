@@ -1,6 +1,14 @@
 /** Finds the revision that was current at a time. */
 import { KvorumError } from '../../src/errors.ts';
-import { callJson, type Connection } from '../client.ts';
+import { call, callJson, type Connection } from '../client.ts';
+
+/** Returns the time that was `agoMs` before now, by the clock of a node. Tells how to repeat it. */
+export async function timeAgo(connection: Connection, agoMs: number): Promise<number> {
+  const { headers } = await call(connection, { method: 'GET', path: '/v1/cluster' });
+  const timeMs = Math.max(0, (Date.parse(headers.date ?? '') || Date.now()) - agoMs);
+  console.error(`kvorum: to repeat this undo later, give --time ${new Date(timeMs).toISOString()}`);
+  return timeMs;
+}
 
 /**
  * Asks one endpoint after the other, because each member remembers only the times since its start.
@@ -24,7 +32,7 @@ export async function revisionAt(connection: Connection, timeMs: number): Promis
   throw new KvorumError(
     'ERR_COMPACTED',
     `no node of --endpoints remembers the revision of ${new Date(timeMs).toISOString()}: a node of this release ` +
-      `knows the times since its start, for at least a day${failures.map(({ message }) => `; ${message}`).join('')}. ` +
+      `knows the times since its start or the last jump of the clock, for at least a day${failures.map(({ message }) => `; ${message}`).join('')}. ` +
       'Name the other members, give --revision, or take the keys from a backup with --snapshot FILE',
   );
 }

@@ -22,7 +22,7 @@ import { changesIn, planUndo, type Change, type Counts, type Plan } from './undo
 export type Past =
   | { readonly revision: number }
   | { readonly timeMs: number; readonly findRevision: () => Promise<number> }
-  | { readonly snapshot: string; readonly sortedBytes?: number };
+  | { readonly snapshot: string; readonly address?: string; readonly sortedBytes?: number };
 
 export interface UndoRequest {
   readonly client: Client;
@@ -77,13 +77,18 @@ async function readPast(request: UndoRequest, copy: Spool<KeyState>): Promise<st
   const { client, range, past, folder, progress } = request;
   const reading = (done: number, total: number): void => progress('reading', done, total);
   if ('snapshot' in past) {
-    const { snapshot: file, sortedBytes } = past;
+    const { snapshot: file, address = file, sortedBytes } = past;
     const checking = (done: number, total: number): void => progress('checking', done, total);
-    const { revision, clusterId, time } = await fromFile(file, () =>
+    const {
+      revision,
+      clusterId,
+      time,
+      leadMs = 0,
+    } = await fromFile(address, () =>
       readSnapshot({ file, range, folder, sortedBytes, checking, reading }, (state) => copy.add(state)),
     );
     const cluster = clusterId === request.clusterId ? '' : ` of another cluster, ${clusterId}`;
-    return `the snapshot of ${new Date(time).toISOString()} (revision ${revision}${cluster})`;
+    return `the snapshot of ${new Date(time - leadMs).toISOString()} (revision ${revision}${cluster})`;
   }
   const revision = 'revision' in past ? past.revision : await past.findRevision();
   try {

@@ -317,10 +317,10 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: kvorum }
             exp_annotations:
-              summary: 'No backup has been confirmed for 26 hours'
+              summary: 'No backup has been confirmed in time'
               description: >-
-                Check the backup job and its token. `kvorum snapshot save FILE` confirms its backup; any other job
-                must end with `kvorum snapshot confirm`.
+                Look for `backup failed` in the logs of the members. Without --backup-to, check your own job: after
+                any other way than `kvorum snapshot save`, it must end with `kvorum snapshot confirm`.
       - eval_time: 10m
         alertname: KvorumApplyLags
         exp_alerts:

@@ -174,14 +174,14 @@ groups:
           description: At 100 % the store accepts deletes only. Delete keys, or raise the quota.
 
       - alert: KvorumBackupTooOld
-        expr: max by (job, cell) (kvorum_finding{alert="KvorumBackupTooOld"})
+        expr: max by (job, cell, subject) (kvorum_finding{alert="KvorumBackupTooOld"})
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: 'No backup{{ with $labels.cell }} of cell {{ . }}{{ end }} has been confirmed for 26 hours'
+          summary: 'No backup{{ with $labels.cell }} of cell {{ . }}{{ end }} has been confirmed in time{{ with $labels.subject }}, reason: {{ . }}{{ end }}'
           description: >-
-            Check the backup job and its token. `kvorum snapshot save FILE` confirms its backup; any other job
-            must end with `kvorum snapshot confirm`.
+            Look for `backup failed` in the logs of the members. Without --backup-to, check your own job: after
+            any other way than `kvorum snapshot save`, it must end with `kvorum snapshot confirm`.
 
       - alert: KvorumCertificateExpires
         expr: kvorum_finding{alert="KvorumCertificateExpires"}

@@ -56,18 +56,18 @@ tests:
   - name: only one cell has a recent backup
     interval: 1m
     input_series:
-      - series: 'kvorum_finding{job="kvorum", cell="1", instance="b1", alert="KvorumBackupTooOld"}'
+      - series: 'kvorum_finding{job="kvorum", cell="1", instance="b1", alert="KvorumBackupTooOld", subject="full"}'
         values: '1x10'
     alert_rule_test:
       - eval_time: 10m
         alertname: KvorumBackupTooOld
         exp_alerts:
-          - exp_labels: { severity: warning, job: kvorum, cell: '1' }
+          - exp_labels: { severity: warning, job: kvorum, cell: '1', subject: full }
             exp_annotations:
-              summary: 'No backup of cell 1 has been confirmed for 26 hours'
+              summary: 'No backup of cell 1 has been confirmed in time, reason: full'
               description: >-
-                Check the backup job and its token. `kvorum snapshot save FILE` confirms its backup; any other job
-                must end with `kvorum snapshot confirm`.
+                Look for `backup failed` in the logs of the members. Without --backup-to, check your own job: after
+                any other way than `kvorum snapshot save`, it must end with `kvorum snapshot confirm`.
 
   - name: the instances of a service do not reach one cell
     interval: 1m

@@ -137,6 +137,16 @@ export interface HttpOptions {
 /** Some fields of T. Like every option, a field that is `undefined` counts as absent. */
 export type PartialOptions<T> = { readonly [K in keyof T]?: T[K] | undefined };
 
+/** Options of scheduled backups. One healthy member stores and verifies each backup. */
+export interface BackupOptions {
+  /** A folder, or `s3://BUCKET/PREFIX`. Server and credentials come from the `AWS_*` variables. */
+  readonly to: string;
+  /** Interval, in milliseconds or as text such as `'6h'`. Default `'1h'`. */
+  readonly every?: number | string | undefined;
+  /** Number of the scheduled backups of this cluster that are kept. Default 72. */
+  readonly keep?: number | undefined;
+}
+
 export interface NodeOptions {
   /**
    * Name of the node, unique in its cluster: at most 63 letters, digits, `-`, `_` or `.`. Default
@@ -224,6 +234,11 @@ export interface NodeOptions {
    * slow disk, processor or network hands over.
    */
   readonly keepLead?: boolean | undefined;
+  /**
+   * Scheduled backups; give all members the same. `false`: this cluster needs no backup, so
+   * `kvorum doctor` and the alerts ask for none. Default: no schedule.
+   */
+  readonly backup?: BackupOptions | false | undefined;
   /** Aborts the start. The start has no time limit: bootstrap waits for every first member. */
   readonly signal?: AbortSignal | undefined;
   /**

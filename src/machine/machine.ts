@@ -41,7 +41,7 @@ import {
   FIRST_FEATURE_LEVEL,
   featureLevelMessage,
 } from './feature-level.ts';
-import { numberOffset, shardNumberOf } from './first-number.ts';
+import { MAX_NUMBER, numberOffset, shardNumberOf } from './first-number.ts';
 import { faultOf, faultOfOnce } from './limits.ts';
 import { parseMembers, type AppliedMemberMap } from './members.ts';
 import { decodeMeta, encodeMeta, isMetaKey, metaKey, type MetaRecord } from './meta.ts';
@@ -94,6 +94,8 @@ export interface NextCluster {
   readonly committedRevision: number;
   /** Milliseconds since the epoch. */
   readonly timeMs: number;
+  /** Lead of the old cluster's state-machine time, which its shards count, over `timeMs`. */
+  readonly leadMs?: number;
   readonly featureLevel: number;
   /** Encoded configuration with the members of the new cluster. */
   readonly configuration: Uint8Array;
@@ -106,9 +108,10 @@ const NO_NEEDS: readonly Need[] = [];
 export class Machine {
   /** Key-value store. Read from it; write through `apply` only. */
   readonly kv: KvStore;
+  /** Not replicated: each member corrects these times by its own view of the clock. */
+  readonly revisionTimes = new RevisionTimes();
   readonly #coordinator: Coordinator;
   readonly #txnContext: TxnContext;
-  readonly #revisionTimes = new RevisionTimes();
   readonly #view: RecordView;
   readonly #group: GroupId | null;
   #restoredMeta: MetaRecord | null = null;
@@ -248,12 +251,12 @@ export class Machine {
 
   /** Time of a revision, ms; null if this process has not applied its command in the last day. */
   timeOfRevision(revision: number): number | null {
-    return this.#revisionTimes.timeOf(revision);
+    return this.revisionTimes.timeOf(revision);
   }
 
   /** Revision at the start of the second of `timeMs`; null if this replica does not know it. */
   revisionAt(timeMs: number): number | null {
-    return this.#revisionTimes.revisionAt(timeMs, this.kv.revision);
+    return this.revisionTimes.revisionAt(timeMs, this.kv.revision);
   }
 
   /** Rules of the access policy; null without one. */
@@ -323,7 +326,7 @@ export class Machine {
     while (this.#coordinator.isNumberTaken(command.operation, index + this.#numberOffset)) this.#numberOffset++;
     const at = { index: index + this.#numberOffset, time: this.#time };
     this.kv.tick(this.#time);
-    this.#revisionTimes.tick(this.#time, this.kv.revision);
+    this.revisionTimes.tick(this.#time, this.kv.revision);
     this.#coordinator.once.tick(this.#time);
     const hasPrincipals = this.#featureLevel >= ACCESS_FEATURE_LEVEL;
     const principal = hasPrincipals && command.principal !== null ? this.#principalOf(command.principal).name : null;
@@ -542,7 +545,8 @@ export class Machine {
    * that were written after `committedRevision` get new ones. All
    * leases end, so nobody holds a lock without knowing it. Returns their number.
    */
-  enterCluster({ above, committedRevision, timeMs, featureLevel, configuration, isImport }: NextCluster): number {
+  enterCluster(next: NextCluster): number {
+    const { above, committedRevision, timeMs, leadMs = 0, featureLevel, configuration, isImport } = next;
     invariant(this.#ready, 'the machine must be restored before it enters another cluster');
     invariant(above >= Math.max(this.appliedNumber, this.revision), 'no number is given twice');
     this.#time = Math.max(this.#time, timeMs);
@@ -556,7 +560,7 @@ export class Machine {
     this.kv.skipTo(above);
     const ended = this.#coordinator.endAll({ index: above, time: this.#time });
     this.kv.renewAfter(committedRevision);
-    this.#coordinator.shards.table.raiseNumber(shardNumberOf(above));
+    this.#coordinator.shards.table.raiseNumber(shardNumberOf(above + Math.min(MAX_NUMBER / 2, leadMs * 1000)));
     return ended;
   }
 
@@ -674,7 +678,7 @@ export class Machine {
       this.#appliedIndex = meta.appliedIndex;
       this.#appliedTerm = meta.appliedTerm;
       this.#time = meta.time;
-      this.#revisionTimes.beginAfter(meta.time);
+      this.revisionTimes.beginAfter(meta.time);
       this.#featureLevel = meta.featureLevel;
       this.#numberOffset = meta.numberOffset;
       if (meta.configurationData.length > 0) this.#configure(meta.configurationData);

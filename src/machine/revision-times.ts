@@ -12,20 +12,32 @@ const DROPPED_AT_ONCE = 3600;
 
 export class RevisionTimes {
   /** Revisions above that of a sample were written at its time or later. */
-  readonly #samples = new TimeSamples();
+  #samples = new TimeSamples();
   /** Invariant: each second in (seconds[i-1], seconds[i]] began with revisions[i]. */
-  readonly #seconds: number[] = [];
-  readonly #revisions: number[] = [];
+  #seconds: number[] = [];
+  #revisions: number[] = [];
   /** Last second whose revision is not known. */
   #unknownSecond = -1;
+  /** Lead of the times in the commands over the clock. */
+  #leadMs = 0;
 
   /** Notes that the state was loaded with all commands up to this time. */
   beginAfter(timeMs: number): void {
     this.#unknownSecond = Math.floor(timeMs / STEP_MS);
   }
 
-  /** Called before each write with the current revision. `timeMs` never decreases. */
-  tick(timeMs: number, revision: number): void {
+  /** Forgets all times up to `unknownUntilMs`, and subtracts `leadMs` from later stamps. */
+  restart(leadMs: number, unknownUntilMs: number): void {
+    this.#samples = new TimeSamples();
+    this.#seconds = [];
+    this.#revisions = [];
+    this.#leadMs = leadMs;
+    this.beginAfter(unknownUntilMs);
+  }
+
+  /** Called before each write with the current revision. `stampMs` never decreases. */
+  tick(stampMs: number, revision: number): void {
+    const timeMs = stampMs - this.#leadMs;
     const { last } = this.#samples;
     if (last?.number === revision) last.timeMs = timeMs;
     else if (last === undefined || timeMs - last.timeMs >= STEP_MS) this.#samples.add(revision, timeMs);

@@ -2,11 +2,14 @@
 import type { ClusterInfo } from '../api/kvorum-node.ts';
 import type { KvorumError } from '../errors.ts';
 import type { NodeId } from '../raft/types.ts';
+import { ACCESS_KEY } from '../machine/access/policy.ts';
 import { protocolWith } from '../transport/handshake/protocol-range.ts';
 import type { Channel } from '../transport/types.ts';
 import { KeptPolicy } from './api/access/kept-policy.ts';
 import { GroupApi } from './api/group-api.ts';
+import { BackupSchedule } from './backup/backup-schedule.ts';
 import { LastBackup } from './backup/last-backup.ts';
+import { openRepository } from './backup/repository/open-repository.ts';
 import { SnapshotExporter } from './backup/snapshot-exporter.ts';
 import { PeerDiscovery } from './dht/peer-discovery.ts';
 import { unhealthyMembers } from './cluster-info.ts';
@@ -18,13 +21,16 @@ import { StallMonitor } from './inspect/stall-monitor.ts';
 import { MemberManager } from './membership/member-manager.ts';
 import type { PeerHistory } from './peers/peer-history.ts';
 import type { PeerRuntime } from './peers/peer-runtime.ts';
+import type { BackupPlan } from './platform/backup-options.ts';
 import type { ClusterMap } from './platform/cluster-map.ts';
+import { tokenIssuersOf } from './platform/lineage.ts';
 import type { Platform } from './platform/platform.ts';
 import { AckedIndexRecorder } from './replica/acked-index-recorder.ts';
 import { HostMonitor } from './replica/hosts/host-monitor.ts';
 import { Repairer } from './replica/repair/repairer.ts';
 import { describeDifference, ReplicaComparison } from './replica/replica-comparison.ts';
 import type { Replica } from './replica/replica.ts';
+import { StateLead } from './replica/state-lead.ts';
 import { Transfer } from './replica/transfer.ts';
 import { VoterView } from './replica/voter-view.ts';
 
@@ -45,6 +51,9 @@ export interface JoinedNode {
   readonly inspector: Inspector;
   readonly exporter: SnapshotExporter;
   readonly lastBackup: LastBackup;
+  /** Null without the option `backup`. */
+  readonly backups: BackupSchedule | null;
+  readonly stateLead: StateLead;
   readonly health: HealthMonitor;
   readonly keptPolicy: KeptPolicy;
   readonly diskChecker: DiskChecker;
@@ -80,7 +89,7 @@ export interface JoinedNodeOptions {
 
 export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
   const { group, map, memory, replica, runtime } = options;
-  const { limits, logger, metadata, name, store: storeSettings, gossip, timing } = runtime.options;
+  const { backup, limits, logger, metadata, name, store: storeSettings, gossip, timing } = runtime.options;
   const context = runtime.context(map.clusterId, group, options.staged);
   const { env, identity, transport } = context;
   const { bootEpoch } = identity;
@@ -88,8 +97,16 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
     transport.send(to, channel, parts);
   const warn = (error: unknown, message: string): void => logger.warn({ node: name, err: error }, message);
   const isIn = (ids: readonly NodeId[]): boolean => ids.includes(identity.id);
+  const stateLead = new StateLead({
+    replica,
+    records: runtime.store.node,
+    wallTime: replica.clock.wallTime,
+    now: () => env.now(),
+    staged: options.staged,
+  });
   const inspector = new Inspector({
     ...context,
+    stateLead,
     replica,
     limits,
     lessor: () => services.lessor,
@@ -106,6 +123,7 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
     warn,
     timer: inspector.stats,
     clusterId: map.clusterId,
+    tokenIssuers: tokenIssuersOf(map.lineage),
     secrets: () => runtime.credentials.secrets,
     rules: () => keptPolicy.rules(),
     initialPolicy: runtime.options.initialPolicy,
@@ -178,12 +196,14 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
     }),
     exporter: new SnapshotExporter({
       env,
-      clusterId: map.clusterId,
+      cluster: () => ({ clusterId: map.clusterId, lineage: map.lineage, leadMs: stateLead.leadMs || undefined }),
       replica,
       state: runtime.store.group(group).state,
       confirm: (call) => services.confirm(call),
     }),
     lastBackup,
+    backups: backup === null || backup === false ? null : scheduleBackups(backup, options, () => joined),
+    stateLead,
     health: new HealthMonitor({
       logger,
       ...peers,
@@ -240,4 +260,33 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
     inspector,
   };
   return joined;
+}
+
+function scheduleBackups(plan: BackupPlan, options: JoinedNodeOptions, joined: () => JoinedNode): BackupSchedule {
+  const { map, replica, runtime } = options;
+  const { env, identity } = runtime;
+  return new BackupSchedule({
+    plan,
+    env,
+    name: runtime.options.name,
+    logger: runtime.options.logger,
+    wallTime: replica.clock.wallTime,
+    clusterId: map.clusterId,
+    ancestors: map.lineage?.ancestors ?? [],
+    turn: () => {
+      const { leader } = replica.softState;
+      if (!replica.caughtUp || replica.trust.mark !== null) return null;
+      if (leader === identity.id) return 0;
+      const followers = replica.machine.members.filter(({ id }) => id !== leader);
+      return followers.findIndex(({ id }) => id === identity.id) + 1 || null;
+    },
+    isEmpty: () => {
+      const { coordinator, kv } = replica.machine;
+      return coordinator.counterCount === 0 && kv.keyCount <= Number(kv.meta(ACCESS_KEY) !== null);
+    },
+    isAnotherAtWork: () => joined().health.isAnotherBackingUp(),
+    confirm: () => joined().health.confirmBackup(),
+    snapshot: () => joined().exporter.open({}),
+    open: (signal) => openRepository(plan.to, signal),
+  });
 }

@@ -14,6 +14,7 @@ import type { HostMonitor } from './replica/hosts/host-monitor.ts';
 import type { Replica } from './replica/replica.ts';
 import type { ReplicaComparison } from './replica/replica-comparison.ts';
 import type { GroupApi } from './api/group-api.ts';
+import type { ResolvedOptions } from './platform/options.ts';
 import { secretFingerprint } from './platform/secrets.ts';
 import { registerShardMetrics } from './api/shards/metrics.ts';
 
@@ -27,6 +28,7 @@ export interface MetricsSources {
   readonly hosts: HostMonitor;
   readonly inspector: Pick<Inspector, 'stats'>;
   readonly lastBackup: LastBackup;
+  readonly backup: ResolvedOptions['backup'];
   readonly replica: Replica;
   readonly services: GroupApi;
   readonly store: Store;
@@ -104,6 +106,11 @@ export function registerMetrics(registry: Registry, sources: MetricsSources): vo
   gauge('kvorum_last_backup_seconds', 'Time of the last backup that its writer has confirmed, 0 for none.', () =>
     Math.round(lastBackup.timeMs / 1000),
   );
+  const { backup } = sources;
+  if (backup !== null) {
+    const help = 'Interval of scheduled backups, 0 if the cluster needs none.';
+    metrics.gauge('kvorum_backup_interval_seconds', help, () => (backup === false ? 0 : backup.everyMs / 1000));
+  }
   const kv = () => replica.machine.kv;
   const coordinator = () => replica.machine.coordinator;
   gauge('kvorum_kv_bytes', 'Bytes of keys, values and history that count towards the quota.', () => kv().bytes);

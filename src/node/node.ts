@@ -495,12 +495,16 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
         this.#joined?.services.applied(effects, now);
         this.#joined?.inspector.recorder.applied(effects);
       },
-      entryApplied: (machine) => this.#joined?.comparison.entryApplied(machine),
+      entryApplied: (machine) => {
+        this.#joined?.comparison.entryApplied(machine);
+        this.#joined?.stateLead.entryApplied();
+      },
       isDisputed: () =>
         this.#joined?.comparison.isDisputed((id) => this.#joined?.repairer.standingOf(id) === 'trusted') === true,
       repairFailed: (error) => this.#joined?.repairer.failed(error),
       stateReplaced: () => {
         this.#joined?.comparison.stateReplaced();
+        this.#joined?.stateLead.stateReplaced();
         this.#joined?.services.stateReplaced();
         this.#joined?.inspector.recorder.stateReplaced();
       },
@@ -517,12 +521,14 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
 
   #registerMetrics(joined: JoinedNode): void {
     const { store, transport, links } = this.#runtime;
+    const { backup } = this.#options;
     const secrets = (): readonly string[] => this.#runtime.credentials.secrets;
     registerSecretUsers(this.registry, { secrets, transport, tokenUses: () => joined.services.access.tokenUses() });
-    registerMetrics(this.registry, { ...joined, store, transport, remote: this.#remote, secrets });
+    registerMetrics(this.registry, { ...joined, store, transport, remote: this.#remote, secrets, backup });
     registerGossipMetrics(this.registry, joined.discovery.gossip, { links, agents: this.#agents });
     joined.discovery.dht.register(this.registry);
     joined.health.register();
+    joined.backups?.register(this.registry);
   }
 
   #startBeats(joined: JoinedNode): void {
@@ -547,6 +553,8 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       if (replica.caughtUp) comparison.tick(env.now());
       this.#tickClock(replica);
       this.#checkClock(replica);
+      joined.stateLead.tick();
+      joined.backups?.tick();
       this.#checkBudget();
       this.#secrets.tick(env.now());
       this.#secrets.hangUpFormer(env.now(), (id) => replica.machine.members.some((member) => member.id === id));
@@ -622,6 +630,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
   #stopped(error: KvorumError): void {
     this.#failure = error;
     this.#joined?.hosts.close();
+    this.#joined?.backups?.close();
     this.#options.logger.error(
       { node: this.name, code: error.code, err: error },
       `the node has stopped: ${error.message}`,
@@ -652,6 +661,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     this.#joined?.services.close();
     this.#joined?.inspector.close();
     this.#joined?.health.close();
+    this.#joined?.backups?.close();
     this.#joined?.hosts.close();
     if (this.#failure === null) this.#joined?.keptPolicy.tick();
     this.#leaving.abort();

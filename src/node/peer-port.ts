@@ -13,6 +13,7 @@ import { isAgent, isClient } from './peers/peer-kinds.ts';
 import type { PeerRuntime } from './peers/peer-runtime.ts';
 import { ProcessConflicts } from './peers/process-conflicts.ts';
 import type { SecretUpdates } from './peers/secret-updates.ts';
+import { tokenIssuersOf } from './platform/lineage.ts';
 import type { RemoteServer } from './remote/server.ts';
 
 export interface PeerPortOptions {
@@ -60,6 +61,7 @@ export async function openPeerPort(options: PeerPortOptions): Promise<PeerPort> 
     runtime,
     groups: new Map([[group, store.group(group)]]),
     bootstrap: startup.bootstrap,
+    firstStart: startup.firstStart,
     joining: () => startup.joining,
     memory,
     conflicts: new ProcessConflicts({
@@ -93,6 +95,7 @@ export async function openPeerPort(options: PeerPortOptions): Promise<PeerPort> 
   await runtime.listen(
     {
       hello: () => admission.hello(),
+      tokenIssuers: () => tokenIssuersOf(startup.bootstrap.map?.lineage),
       admit: (hello, credential) => admission.admit(hello, credential),
       frame: (from, channel, frame, credential) => dispatcher.frame(from, channel, frame, credential),
       peer: (event) => dispatcher.peer(event),

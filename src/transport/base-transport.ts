@@ -311,6 +311,7 @@ export abstract class BaseTransport<L extends BaseLink> implements Transport {
       remoteId: id,
       wallTime,
       hello: () => handlers.hello(),
+      tokenIssuers: () => handlers.tokenIssuers?.() ?? [],
       admit: (hello, proved) => handlers.admit(hello, proved),
       refused: (refusal) => {
         if (role === 'listener' && !this.closing) handlers.refused?.({ ...refusal, host });

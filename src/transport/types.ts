@@ -190,6 +190,8 @@ export type AdmissionResult =
 export interface TransportHandlers {
   /** Returns the Hello of this node. Called at every handshake, since it may change. */
   hello(): Hello;
+  /** Returns the former clusters whose access tokens are valid at this node. Default: none. */
+  tokenIssuers?(): readonly string[];
   /**
    * Decides whether to admit a peer that has proved its credential. A refusal is sent to the peer
    * with its code and message.

@@ -24,7 +24,7 @@ export async function inProcess(
   args: readonly string[],
   environment: Readonly<Record<string, string>> = {},
   terminals: readonly ('stdout' | 'stderr')[] = [],
-  input = '',
+  input: string | Uint8Array = '',
 ): Promise<Ended> {
   const printed = { stdout: '', stderr: '' };
   const into = (name: 'stdout' | 'stderr') =>

@@ -4,7 +4,7 @@ import path from 'node:path';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 
 import { Metrics } from '../../src/node/health/metrics-text.ts';
-import { openFileTarget } from '../../cmd/snapshot-target.ts';
+import { openFileTarget } from '../../src/node/backup/repository/file-target.ts';
 import type { SnapshotSource } from '../../src/api/snapshot.ts';
 import { writeEtcdDatabase } from '../../src/etcd/bolt/etcd-export.ts';
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
@@ -112,20 +112,29 @@ describe('kvorum snapshot save', () => {
     expect((await readdir(directory)).filter((name) => name.endsWith('.part'))).toEqual([]);
   });
 
-  test('a directory in place of the file is refused before the download', async () => {
-    const taken = path.join(directory, 'taken');
-    await mkdir(taken);
-    const fake = await FakeNode.start();
-    try {
-      const { code, stderr } = await saveFrom(fake.url, taken);
-      expect([code, stderr]).toEqual([
-        2,
-        `kvorum: ERR_CONFIG: cannot write ${taken}: it is a directory; name a file in it\n`,
-      ]);
-      expect(fake.seen).toEqual([]);
-    } finally {
-      await fake.close();
-    }
+  test('a folder takes numbered backups, and stands for the newest', async () => {
+    const folder = path.join(directory, 'folder');
+    await mkdir(folder);
+    expect(await run('verify', folder)).toMatchObject({ code: 3, stderr: expect.stringContaining('no backup in') });
+    for (let i = 0; i < 2; i++) await saveFrom(node.url, folder);
+    const [older = '', newest = ''] = (await readdir(folder)).sort().map((name) => path.join(folder, name));
+    expect(path.basename(newest)).toMatch(new RegExp(`^000002-\\d{8}T\\d{6}Z-${node.clusterId}-manual\\.kvorum$`));
+    expect((await run('verify', folder)).stdout).toContain(`${newest} is complete`);
+    await writeFile(newest, 'damaged');
+    expect(await run('verify', folder)).toMatchObject({
+      code: 1,
+      stderr: expect.stringContaining(`before it is ${older}`),
+    });
+  });
+
+  test('`verify -` and `get -` read standard input', async () => {
+    const fromInput = async (bytes: Buffer, ...args: string[]) =>
+      await inProcess(['snapshot', ...args], { XDG_CACHE_HOME: directory }, [], bytes);
+    const bytes = await readFile(file);
+    expect((await fromInput(bytes, 'verify', '-')).stdout).toContain('standard input is complete');
+    expect((await fromInput(bytes.subarray(0, -1), 'verify', '-')).code).toBe(1);
+    expect((await fromInput(bytes, 'get', '-', 'config/a')).stdout).toBe('second');
+    expect(await readdir(path.join(directory, 'kvorum/undo'))).toEqual([]);
   });
 
   test('a snapshot that cannot get its name leaves no copy', async () => {
@@ -215,7 +224,9 @@ describe('kvorum snapshot restore', () => {
     snapshot.close();
     const { revision: seen } = await node.put('config/c', 'lost');
 
-    expect((await run('restore', saved, '--data-dir', dataDir, '--name', 'm2')).stdout).toMatch(/leases? ended\n$/u);
+    expect((await run('restore', saved, '--data-dir', dataDir, '--name', 'm2')).stdout).toMatch(
+      /leases? ended\nnext: start m2/u,
+    );
     const restored = await startNode({ name: 'm2', dataDir });
     try {
       expect((await restored.get('config/a')).entry?.version).toBe(2);

@@ -138,6 +138,16 @@ describe('--time', () => {
     expect(await textOf('t')).toBe('right');
   });
 
+  test('takes an age, and tells the time with which to repeat the command', async () => {
+    const before = Date.now();
+    const { code, stderr } = await run('undo', 't', '--time', '30d');
+    const timeMs = Date.parse(/give --time (\S+)/u.exec(stderr)![1]!) + 30 * 86_400_000;
+    expect(timeMs).toBeGreaterThan(before - 2000);
+    expect(timeMs).toBeLessThanOrEqual(Date.now());
+    expect(code).not.toBe(0);
+    expect((await run('undo', 't', '--time', '1200')).stderr).toContain('or an age such as 10m');
+  });
+
   test('a restarted member does not guess the revision of an earlier time', async () => {
     const dataDir = path.join(directory, 'restarted');
     const first = await startNode({ dataDir });

@@ -18,7 +18,7 @@ import { codeIn, readPage, tableRows } from './pages.ts';
 let node: KvorumNode;
 const directory = suiteDirectory();
 beforeAll(async () => {
-  node = await startNode({ dataDir: directory, http: { port: 0 } });
+  node = await startNode({ dataDir: `${directory}/n1`, http: { port: 0 }, backup: { to: `${directory}/backups` } });
 });
 afterAll(() => node.close());
 

@@ -5,12 +5,16 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestProject } from 'vitest/node';
 
+import { NO_AWS } from './s3/aws-variables.ts';
+
 const ROOT = join(import.meta.dirname, '../..');
 
 /** Returns the teardown, if one is needed. */
 export function setup({ config }: TestProject): (() => void) | undefined {
   // Workers and their child processes inherit the cache, which halves the time of their start.
   process.env['NODE_COMPILE_CACHE'] ??= join(ROOT, 'node_modules/.cache/tests');
+  for (const name of Object.keys(process.env)) if (name.startsWith('AWS_')) delete process.env[name];
+  Object.assign(process.env, NO_AWS);
   // Two test files that build the console at the same time would delete each other's files.
   execFileSync(process.execPath, [join(ROOT, 'scripts/build-console.ts')]);
   // This runs once for each project.

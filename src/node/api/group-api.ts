@@ -48,6 +48,8 @@ export interface GroupApiOptions {
   readonly timer?: CallTimer;
   readonly reportLoads: ReportLoads;
   readonly clusterId: string;
+  /** Other clusters whose access tokens are valid here. */
+  readonly tokenIssuers: readonly string[];
   /** Secrets that this node accepts. */
   readonly secrets: () => readonly string[];
   /** Returns the access policy in force; null without one. */
@@ -83,7 +85,8 @@ export class GroupApi implements Coordination {
     const gate = new AccessGate(options.rules, replica.clock.wallTime);
     const calls = new RequestHandler(replica, env, limits, options.timer, gate);
     const background = new RequestHandler(replica, env, limits, null, gate);
-    this.access = new AccessApi({ calls, gate, clusterId: options.clusterId, secrets: options.secrets });
+    const { clusterId, tokenIssuers, secrets } = options;
+    this.access = new AccessApi({ calls, gate, clusterId, tokenIssuers, secrets });
     this.#calls = calls;
     const leaderTerm = (): number | null => (replica.loading ? null : replica.leaderTerm);
     this.kv = new KvApi(calls);

@@ -35,7 +35,7 @@ export function originOfFile(reader: SnapshotReader): Origin {
     place === undefined
       ? corrupt(`the snapshot is damaged: ${why}`)
       : damagedAt(offsetOfRecord(...place, reader.bytes), why);
-  return { ...origin, records: restorable(origin, refuse) };
+  return { ...origin, cluster: reader.header, records: restorable(origin, refuse) };
 }
 
 /**

@@ -14,9 +14,11 @@ import { MAX_NUMBER, numberAt, numberOfToken } from '../../machine/first-number.
 import type { Machine } from '../../machine/machine.ts';
 import { EMPTY_CONFIGURATION, encodeConfiguration } from '../../raft/configuration.ts';
 import type { Configuration, Entry } from '../../raft/types.ts';
+import type { SnapshotHeader } from '../../storage/snapshot-file/snapshot-format.ts';
 import type { AppliedPosition, GroupStore, StateRecord, Store } from '../../storage/types.ts';
 import { makeClusterMap, stageClusterMap, withFeatureLevel, type ClusterMap } from '../platform/cluster-map.ts';
 import { commit, openIdentity } from '../platform/identity.ts';
+import { lineageAfter, stageFirstStart, type FirstStart } from '../platform/lineage.ts';
 import { loadMachine } from '../replica/load-machine.ts';
 
 /** The state to begin with. */
@@ -30,6 +32,8 @@ export interface Origin {
   readonly committed: number;
   /** True for the state of an etcd, whose history and leases stay. */
   readonly isImport?: boolean;
+  /** The cluster of the state. A file in etcd's format does not name it. */
+  readonly cluster?: Pick<SnapshotHeader, 'clusterId' | 'leadMs' | 'lineage'>;
 }
 
 export interface NewClusterOptions {
@@ -39,6 +43,10 @@ export interface NewClusterOptions {
   readonly address: string;
   /** Largest number that was ever given, if the clock cannot tell. Null: the clock is right. */
   readonly above: number | null;
+  /** True: the access tokens of the old cluster are refused. Default false. */
+  readonly endTokens?: boolean;
+  /** Default `restore`. */
+  readonly madeBy?: FirstStart;
   /** Returns the time in milliseconds since the epoch. Read after the state was copied. */
   readonly wallTime: () => number;
   readonly startId: string;
@@ -52,6 +60,8 @@ export interface NewCluster {
   readonly time: number;
   readonly nextRevision: number;
   readonly endedLeases: number;
+  /** What happens to the access tokens of the old cluster; null if it had no access policy. */
+  readonly tokens: 'kept' | 'ended' | null;
 }
 
 /** Tolerated difference between the clocks of the old cluster and of this machine. */
@@ -66,7 +76,8 @@ const FLUSH_BYTES = 4 * 1024 * 1024;
  */
 export async function createClusterFrom(store: Store, origin: Origin, options: NewClusterOptions): Promise<NewCluster> {
   const { group } = options;
-  const { isImport = false } = origin;
+  const { isImport = false, cluster } = origin;
+  const { leadMs = 0 } = cluster ?? {};
   const target = store.group(group);
   if (origin.position.index > 0) await copyState(store, target, origin);
   const machine = await loadMachine(target);
@@ -78,15 +89,18 @@ export async function createClusterFrom(store: Store, origin: Origin, options: N
     }
     await flush(store, target, machine);
   }
-  const { revision, time } = machine;
+  const { revision } = machine;
+  const time = machine.time - leadMs;
   const wallTime = options.wallTime();
-  const above = largestNumber(machine, wallTime, options.above);
-  const map = await createMember(store, options);
+  const above = largestNumber(machine, time, wallTime, options.above);
+  const map = await createMember(store, cluster, options);
+  const keepsTokens = (map.lineage?.tokenIssuers.length ?? 0) > 0;
   const configuration = configurationOf(map);
   const endedLeases = machine.enterCluster({
     above,
     committedRevision,
     timeMs: wallTime,
+    leadMs,
     featureLevel: FEATURE_LEVEL,
     configuration: encodeConfiguration(configuration),
     isImport,
@@ -102,7 +116,8 @@ export async function createClusterFrom(store: Store, origin: Origin, options: N
   target.log.setHardState({ term, vote: null, commit: index });
   target.log.setConfigurations([{ index, configuration }]);
   await commitAll(store);
-  return { clusterId: map.clusterId, revision, time, nextRevision: machine.revision + 1, endedLeases };
+  const tokens = machine.access === null ? null : keepsTokens ? 'kept' : 'ended';
+  return { clusterId: map.clusterId, revision, time, nextRevision: machine.revision + 1, endedLeases, tokens };
 }
 
 async function copyState(store: Store, { log, state }: GroupStore, { position, records }: Origin): Promise<void> {
@@ -117,11 +132,16 @@ async function copyState(store: Store, { log, state }: GroupStore, { position, r
 /** Creates the identity of the only member, and the map of its cluster. */
 async function createMember(
   store: Store,
-  { name, address, createKey, startId }: NewClusterOptions,
+  former: Origin['cluster'],
+  { name, address, createKey, startId, endTokens = false, madeBy = 'restore' }: NewClusterOptions,
 ): Promise<ClusterMap> {
   const { id, peerId } = await openIdentity(store, createKey, startId);
-  const map = withFeatureLevel(makeClusterMap([{ id, name, peerId, address }]), FEATURE_LEVEL);
+  const map = {
+    ...withFeatureLevel(makeClusterMap([{ id, name, peerId, address }]), FEATURE_LEVEL),
+    lineage: former === undefined ? { ancestors: [], tokenIssuers: [] } : lineageAfter(former, !endTokens),
+  };
   stageClusterMap(store, map);
+  stageFirstStart(store, madeBy);
   await commit(store);
   return map;
 }
@@ -130,23 +150,23 @@ function configurationOf({ clusterId, members }: ClusterMap): Configuration {
   return { ...EMPTY_CONFIGURATION, voters: members.map(({ id }) => id), context: { clusterId, members } };
 }
 
-/** Returns a number that the old cluster cannot have exceeded. */
-function largestNumber(machine: Machine, wallTime: number, above: number | null): number {
+/** Returns a number that the old cluster cannot have exceeded. `time`: of its last command. */
+function largestNumber(machine: Machine, time: number, wallTime: number, above: number | null): number {
   // Numbers count from 2026, so an earlier time is certainly wrong.
-  const isWrong = wallTime + CLOCK_TOLERANCE_MS < machine.time || numberAt(wallTime) === 0;
+  const isWrong = wallTime + CLOCK_TOLERANCE_MS < time || numberAt(wallTime) === 0;
   if (above === null && isWrong) {
     throw new KvorumError(
       'ERR_CONFIG',
       `the clock is wrong: it shows ${new Date(wallTime).toISOString()}, and the last command of the old cluster is ` +
-        `of ${new Date(machine.time).toISOString()}. Set the clock, or give the largest revision or fencing token, of ` +
+        `of ${new Date(time).toISOString()}. Set the clock, or give the largest revision or fencing token, of ` +
         'locks and of shards, that the old cluster may have reached',
     );
   }
   // Later than the old cluster's clock, and increasing with this one even within the tolerance.
-  const now = Math.max(wallTime + 2 * CLOCK_TOLERANCE_MS, machine.time + CLOCK_TOLERANCE_MS);
+  const now = Math.max(wallTime + 2 * CLOCK_TOLERANCE_MS, time + CLOCK_TOLERANCE_MS);
   // The numbers of a state can be ahead of the clock. Then the old cluster may have given one in
   // each microsecond since.
-  const since = machine.time === 0 ? 0 : Math.ceil((now - machine.time) * 1000);
+  const since = time === 0 ? 0 : Math.ceil((now - time) * 1000);
   const least = Math.max(numberAt(now), Math.max(machine.appliedNumber, machine.revision) + since);
   if (above === null) return least;
   // The same state may be restored again with the same `above`. The clock separates the numbers of

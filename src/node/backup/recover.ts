@@ -7,9 +7,11 @@ import type { Entry } from '../../raft/types.ts';
 import type { DirectoryReplacement } from '../../storage/directory/directory-replacement.ts';
 import type { GroupStore, StateRecord, StateSnapshot, Store } from '../../storage/types.ts';
 import { copyAddresses } from '../platform/addresses.ts';
+import { loadClusterMap } from '../platform/cluster-map.ts';
 import { loadSecret, stageSecret } from '../platform/join-records.ts';
 import type { Platform } from '../platform/platform.ts';
-import { createClusterFrom, type NewCluster, type Origin } from './new-cluster.ts';
+import { loadStateLead } from '../replica/state-lead.ts';
+import { createClusterFrom, type NewCluster, type NewClusterOptions, type Origin } from './new-cluster.ts';
 import { buildStore, GROUP, optionsOf } from './restore.ts';
 import type { Survivor } from './survivor.ts';
 
@@ -67,7 +69,7 @@ export async function recoverCluster(
   replacement: DirectoryReplacement,
   old: Store,
   { clusterId, name, address }: Survivor,
-  above: number | null,
+  choices: Pick<NewClusterOptions, 'above' | 'endTokens'>,
   platform: Platform,
   salvaged: Origin | null,
 ): Promise<NewCluster & { readonly kept: string | null }> {
@@ -75,8 +77,10 @@ export async function recoverCluster(
     const secret = loadSecret(old);
     if (secret !== null) stageSecret(store, secret);
     copyAddresses(old, store);
+    const former = { clusterId, lineage: loadClusterMap(old)?.lineage, leadMs: loadStateLead(old.node) };
+    const options = { ...optionsOf(platform), ...choices, name, address, madeBy: 'recover' } as const;
     const create = (origin: Origin): Promise<NewCluster> =>
-      createClusterFrom(store, origin, { ...optionsOf(platform), name, address, above });
+      createClusterFrom(store, { ...origin, cluster: former }, options);
     return await (salvaged === null ? withOriginOf(old, create) : create(salvaged));
   });
   const kept = await replacement.commit(`cluster-${clusterId}`);

@@ -1,5 +1,4 @@
 /** Restores a snapshot file into an empty data directory, as a cluster of one member. */
-import { createReadStream } from 'node:fs';
 import type { StoreContent } from '../../api/snapshot.ts';
 import { DirectoryReplacement } from '../../storage/directory/directory-replacement.ts';
 import { SnapshotReader } from '../../storage/snapshot-file/snapshot-reader.ts';
@@ -15,8 +14,7 @@ export const GROUP = 1;
 /** Address of a node that was given none. It announces the right one when it starts. */
 export const ANY_ADDRESS = '127.0.0.1:0';
 
-export interface RestoreOptions extends Pick<NewClusterOptions, 'name' | 'above'> {
-  readonly file: string;
+export interface RestoreOptions extends Pick<NewClusterOptions, 'name' | 'above' | 'endTokens'> {
   /** Empty or new directory. */
   readonly dataDir: string;
   /** HOST:PORT. Null: the node chooses when it starts. */
@@ -28,19 +26,18 @@ export interface RestoreOptions extends Pick<NewClusterOptions, 'name' | 'above'
  * Rejects as `originOfFile`, `DirectoryReplacement.ofEmpty` and `createClusterFrom`. Then the
  * directory is as it was.
  */
-export async function restoreSnapshot(options: RestoreOptions, platform: Platform): Promise<NewCluster> {
-  const stream = createReadStream(options.file);
-  try {
-    return await restoreFrom(originOfFile(await SnapshotReader.open(stream)), options, platform);
-  } finally {
-    stream.destroy();
-  }
+export async function restoreSnapshot(
+  file: AsyncIterable<Uint8Array>,
+  options: RestoreOptions,
+  platform: Platform,
+): Promise<NewCluster> {
+  return await restoreFrom(originOfFile(await SnapshotReader.open(file)), options, platform);
 }
 
 /** Restores a file in etcd's format. Rejects as `restoreSnapshot`. */
 export async function restoreContent(
   content: StoreContent & { readonly isOfKvorum: boolean },
-  options: Omit<RestoreOptions, 'file'>,
+  options: RestoreOptions,
   platform: Platform,
 ): Promise<NewCluster> {
   return { ...(await restoreFrom(originOfEtcdFile(content), options, platform)), revision: content.revision };
@@ -48,7 +45,7 @@ export async function restoreContent(
 
 async function restoreFrom(
   origin: Origin,
-  { dataDir, name, above, listen, advertise }: Omit<RestoreOptions, 'file'>,
+  { dataDir, listen, advertise, ...member }: RestoreOptions,
   platform: Platform,
 ): Promise<NewCluster> {
   const replacement = await DirectoryReplacement.ofEmpty(dataDir);
@@ -56,7 +53,7 @@ async function restoreFrom(
     const cluster = await buildStore(replacement, platform, async (store) => {
       if (listen !== null) stageAddresses(store, { listen, advertise });
       const address = advertise ?? listen ?? ANY_ADDRESS;
-      return await createClusterFrom(store, origin, { ...optionsOf(platform), name, above, address });
+      return await createClusterFrom(store, origin, { ...optionsOf(platform), ...member, address });
     });
     await replacement.commit(null);
     await replacement.finish();

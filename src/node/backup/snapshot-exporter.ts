@@ -5,6 +5,7 @@
 import { DEFAULT_TIMEOUT_MS } from '../../api/limits.ts';
 import { KvorumError } from '../../errors.ts';
 import { decodeMeta, isMetaKey, keyBeforeMeta } from '../../machine/meta.ts';
+import type { SnapshotHeader } from '../../storage/snapshot-file/snapshot-format.ts';
 import { snapshotFile } from '../../storage/snapshot-file/snapshot-writer.ts';
 import type { StateSnapshot, StateStore } from '../../storage/types.ts';
 import type { Environment } from '../platform/env.ts';
@@ -20,7 +21,8 @@ const LOOK_MS = 10;
 
 export interface SnapshotExporterOptions {
   readonly env: Environment;
-  readonly clusterId: string;
+  /** Returns the fields of the header that are not in the state. */
+  readonly cluster: () => Pick<SnapshotHeader, 'clusterId' | 'leadMs' | 'lineage'>;
   readonly replica: Pick<Replica, 'machine' | 'loading' | 'trust'> & {
     readonly damage: Pick<Replica['damage'], 'snapshotDamaged'>;
   };
@@ -99,8 +101,7 @@ export class SnapshotExporter {
         throw this.#report(new KvorumError('ERR_CORRUPT', 'the meta record of the state is missing'));
       const { time, featureLevel, kv } = decodeMeta(record.value);
       const { index, term, sum } = state.position;
-      const { clusterId } = this.#options;
-      const header = { clusterId, index, term, revision: kv.revision, time, featureLevel, sum };
+      const header = { ...this.#options.cluster(), index, term, revision: kv.revision, time, featureLevel, sum };
       return {
         revision: kv.revision,
         file: snapshotFile(header, state),

@@ -77,6 +77,15 @@ export class HealthMonitor {
     await this.#report(this.#linked(), null);
   }
 
+  /** Asks the other members. For one that is too busy to answer, its last report counts. */
+  async isAnotherBackingUp(): Promise<boolean> {
+    await this.#ask();
+    const freshMs = this.#options.env.now() - FRESH_MS;
+    return [...this.#reports.values()].some(
+      ({ atMs, metrics }) => atMs >= freshMs && metrics?.max('kvorum_backup_running') === 1,
+    );
+  }
+
   /** Registers `kvorum_finding`. A member reports its own problems, and those of the cluster. */
   register(): void {
     const { name, registry } = this.#options;

@@ -1,4 +1,5 @@
 /** Checks of what the members need: disks, quota, clocks, backups and open files. */
+import { BACKUP_FAILURES, type BackupFailure } from '../backup/repository/repository.ts';
 import { each, fail, secondsOf, warn, type Check, type Problem } from './problems.ts';
 import type { MemberVitals } from './vitals.ts';
 
@@ -7,8 +8,9 @@ const SLOW_SYNC_SECONDS = 0.1;
 const HUNG_WRITE_SECONDS = 5;
 const MAX_CLOCK_DIFFERENCE_SECONDS = 1;
 const MIN_OPEN_FILES = 4096;
-/** A day, and time for a backup that takes longer than the one before. */
-const MAX_BACKUP_HOURS = 26;
+/** Interval of backups without a schedule, and time for one that takes longer than the last. */
+const DEFAULT_BACKUP_HOURS = 24;
+const LATE_BACKUP_HOURS = 2;
 /** Correction of a clock that is no problem for the time of a backup. */
 const MAX_BACKUP_AHEAD_HOURS = 1;
 
@@ -74,18 +76,40 @@ export const checkBackup: Check = (facts) => {
     const seconds = node.metrics?.max('kvorum_last_backup_seconds') ?? null;
     return seconds === null ? [] : [seconds === 0 ? Infinity : (secondsOf(node, facts) - seconds) / 3600];
   });
-  if (reported.length === 0) return null;
-  const help = 'save one each day: `kvorum snapshot save FILE`; after any other way, run `kvorum snapshot confirm`';
-  const problem = (message: string, advice = help) => [warn(message, advice, 'KvorumBackupTooOld')];
+  const intervals = facts.nodes.map(({ metrics }) => metrics?.max('kvorum_backup_interval_seconds') ?? null);
+  const scheduled = intervals.flatMap((seconds) => (seconds === null || seconds === 0 ? [] : [seconds / 3600]));
+  if (reported.length === 0 || (scheduled.length === 0 && intervals.includes(0))) return null;
+  const everyHours = scheduled.length === 0 ? DEFAULT_BACKUP_HOURS : Math.min(...scheduled);
   const hours = Math.min(...reported);
+  // While another member makes the backups, a failure is only advice.
+  const failures = facts.nodes.flatMap((node) => backupFailures(node, hours > everyHours));
+  if (failures.length > 0) return failures;
+  const help =
+    scheduled.length === 0
+      ? 'start the members with --backup-to, or save one each day: `kvorum snapshot save FILE`'
+      : 'look for "backup" in the logs of the members, or save one now: `kvorum snapshot save FILE`';
+  const problem = (message: string, advice = help) => [warn(message, advice, 'KvorumBackupTooOld')];
   if (hours === Infinity) return problem('no backup has been confirmed');
   if (hours < -MAX_BACKUP_AHEAD_HOURS) {
     const message = `the time of the last backup is ${Math.ceil(-hours)} hours in the future: a clock is or was wrong`;
     return problem(message, `synchronize the clocks by NTP, then ${help}`);
   }
-  if (hours > MAX_BACKUP_HOURS) return problem(`the last backup is ${Math.floor(hours)} hours old`);
+  if (hours > everyHours + LATE_BACKUP_HOURS) return problem(`the last backup is ${Math.floor(hours)} hours old`);
   return `the last one is ${hours < 1 ? 'less than an hour' : `${Math.floor(hours)} h`} old`;
 };
+
+function backupFailures({ name, metrics }: MemberVitals, isOverdue: boolean): Problem[] {
+  return (metrics?.labels('kvorum_backup_failed') ?? []).map(({ reason = '' }) => {
+    const why = Object.hasOwn(BACKUP_FAILURES, reason) ? BACKUP_FAILURES[reason as BackupFailure] : reason;
+    const help = `the log of ${name} has the cause: look for "backup failed"`;
+    const problem = warn(
+      `${name}: the scheduled backup fails: ${why}`,
+      help,
+      isOverdue ? 'KvorumBackupTooOld' : undefined,
+    );
+    return { ...problem, subjects: [reason] };
+  });
+}
 
 export const checkLimits: Check = ({ nodes }) =>
   each(nodes, 'the nodes may open enough files', ({ metrics }) => {

@@ -4,6 +4,9 @@ import type { Metrics } from './metrics-text.ts';
 
 /** The checks can read no other metric, and members send each other no other. */
 const VITALS = [
+  'kvorum_backup_failed',
+  'kvorum_backup_interval_seconds',
+  'kvorum_backup_running',
   'kvorum_clock_seconds',
   'kvorum_credential_idle_seconds',
   'kvorum_credential_not_after_seconds',

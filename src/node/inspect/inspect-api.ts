@@ -6,6 +6,7 @@ import type { Space } from '../../shard/space.ts';
 import type { MemberRecord } from '../../machine/types.ts';
 import type { Environment } from '../platform/env.ts';
 import type { Replica } from '../replica/replica.ts';
+import type { StateLead } from '../replica/state-lead.ts';
 import { VisibleDetails } from '../api/access/visible-details.ts';
 import type { Lessor } from '../api/lessor.ts';
 import { ownerOfLease, principalOfLease } from '../api/lease-api.ts';
@@ -50,6 +51,7 @@ export interface InspectApiOptions {
   readonly replica: Replica;
   readonly calls: RequestHandler;
   readonly lessor: () => Lessor;
+  readonly stateLead: Pick<StateLead, 'check'>;
   readonly times: EntryTimes;
   readonly stats: NodeStats;
   readonly exchange: StatsExchange;
@@ -121,6 +123,7 @@ export class InspectApi implements Inspection {
     const { calls } = this.#options;
     checkCount('timeMs', timeMs);
     await calls.confirm(options);
+    this.#options.stateLead.check();
     return { revision: calls.machine.revisionAt(timeMs) };
   }
 

@@ -5,6 +5,7 @@ import type { Lessor } from '../api/lessor.ts';
 import { RequestHandler } from '../api/request-handler.ts';
 import type { NodeId } from '../../raft/types.ts';
 import type { Replica } from '../replica/replica.ts';
+import type { StateLead } from '../replica/state-lead.ts';
 import type { Limits } from '../../api/kvorum-node.ts';
 import { VERSION, versionsOf } from '../types/versions.ts';
 import { InspectApi } from './inspect-api.ts';
@@ -26,6 +27,7 @@ export interface InspectorOptions extends Pick<NodeContext, 'env' | 'identity' |
   readonly unhealthy: () => UnhealthyMembers;
   /** Recent requests by principal. */
   readonly requests: () => readonly RequestRate[];
+  readonly stateLead: Pick<StateLead, 'check'>;
   /** Interval of `tick`. */
   readonly tickMs: number;
 }
@@ -89,6 +91,7 @@ export class Inspector {
       replica,
       calls: new RequestHandler(replica, env, limits),
       lessor,
+      stateLead: options.stateLead,
       times: this.#times,
       stats: this.stats,
       exchange: this.exchange,

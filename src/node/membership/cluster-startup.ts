@@ -13,6 +13,7 @@ import type { Credentials } from '../platform/credentials.ts';
 import type { Environment } from '../platform/env.ts';
 import { stageFirstEntries } from '../replica/first-entry.ts';
 import type { Identity } from '../platform/identity.ts';
+import { FirstStartCheck } from './first-start-check.ts';
 import { JoinClient } from './join-client.ts';
 import type { ResolvedOptions } from '../platform/options.ts';
 
@@ -31,6 +32,7 @@ export interface ClusterStartupOptions {
 
 export class ClusterStartup {
   readonly bootstrap: Bootstrap;
+  readonly firstStart: FirstStartCheck;
   /** Set on a node that is to join a running cluster, or has joined one since it started. */
   joining: JoinClient | null = null;
   readonly #options: ClusterStartupOptions;
@@ -42,6 +44,7 @@ export class ClusterStartup {
     const { store, group, identity, env, credentials, featureLevel } = options;
     const { advertise, initialCluster, join, joins, listen, logger, name } = options.options;
     this.#tell = (message) => logger.info({ node: name }, message);
+    this.firstStart = new FirstStartCheck(options);
     this.bootstrap = new Bootstrap({
       store,
       identity,
@@ -75,7 +78,10 @@ export class ClusterStartup {
    */
   async enter(transport: Transport): Promise<ClusterMap> {
     const { bootstrap, joining } = this;
-    if (bootstrap.map !== null) return bootstrap.map;
+    if (bootstrap.map !== null) {
+      await this.firstStart.run(transport, bootstrap.map.clusterId);
+      return bootstrap.map;
+    }
     if (joining !== null) return this.#join(joining, transport);
     const addresses = Object.values(this.#options.options.initialCluster);
     // The address of a sole first member is unknown before it listens, if its port is 0.
@@ -140,11 +146,13 @@ export class ClusterStartup {
   /** `failure`: why a dial has reached no node. */
   dialled(address: string, id: NodeId | null, failure: DialFailure | null): void {
     this.bootstrap.dialled(address, id, failure);
+    this.firstStart.dialled(address, id, failure);
     this.joining?.dialled(address, id, failure);
   }
 
   peer(event: PeerEvent): void {
     this.bootstrap.peer(event);
+    this.firstStart.peer(event);
     this.joining?.peer(event);
   }
 

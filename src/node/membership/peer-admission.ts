@@ -9,6 +9,7 @@ import { isStartOfCopy, checkClient, checkHello, otherCopy } from './admission-r
 import { checkProtocol } from '../peers/protocol-check.ts';
 import type { Bootstrap } from './bootstrap.ts';
 import type { CopyReports } from '../peers/copy-reports.ts';
+import type { FirstStartCheck } from './first-start-check.ts';
 import type { JoinClient } from './join-client.ts';
 import { joinRoleOf } from './join-frames.ts';
 import type { AppliedMemberMap } from '../../machine/members.ts';
@@ -23,6 +24,7 @@ export interface PeerAdmissionOptions {
   /** Group number → store. */
   readonly groups: ReadonlyMap<number, GroupStore>;
   readonly bootstrap: Bootstrap;
+  readonly firstStart: Pick<FirstStartCheck, 'hello'>;
   /** Set on a node that is to join a running cluster. */
   readonly joining: () => JoinClient | null;
   readonly memory: PeerHistory;
@@ -65,6 +67,7 @@ export class PeerAdmission {
     const lastIndex = Object.fromEntries([...groups].map(([group, { log }]) => [group, log.lastIndex()]));
     return runtime.hello(clusterId, {
       bootstrap: bootstrap.facts(),
+      ...this.#options.firstStart.hello,
       lastIndex,
       starts: runtime.identity.starts,
       ...(clusterId === null && joining !== null ? { join: joining.role, role: joining.role } : {}),

@@ -5,6 +5,7 @@
 import { KvorumError } from '../../errors.ts';
 import { FIRST_FEATURE_LEVEL, parseFeatureLevel } from '../../machine/feature-level.ts';
 import type { MemberRecord } from '../../machine/types.ts';
+import { lineageIn, type Lineage } from '../../storage/snapshot-file/snapshot-format.ts';
 import type { Store } from '../../storage/types.ts';
 import { isU64 } from '../../transport/handshake/hello.ts';
 import { firstU64 } from '../../transport/libp2p/peer-id.ts';
@@ -20,6 +21,8 @@ export interface ClusterMap {
    * without feature levels see the same cluster.
    */
   readonly featureLevel?: number;
+  /** Absent for a cluster that began empty. The hash leaves it out, too. */
+  readonly lineage?: Lineage;
 }
 
 /** Makes the map. The order of `members` does not matter. */
@@ -49,7 +52,11 @@ export function parseClusterMap(value: unknown): ClusterMap | undefined {
   }
   if (new Set(records.map((record) => record.name)).size !== records.length) return undefined;
   const map = makeClusterMap(records);
-  return map.clusterId === clusterId ? withFeatureLevel(map, parseFeatureLevel(featureLevel)) : undefined;
+  if (map.clusterId !== clusterId) return undefined;
+  return {
+    ...withFeatureLevel(map, parseFeatureLevel(featureLevel)),
+    ...('lineage' in value && lineageIn(value.lineage)),
+  };
 }
 
 /** Returns the map with the feature level that its members agreed on. */

@@ -7,6 +7,7 @@ import { parsePolicy, type AccessPolicy } from '../../machine/access/policy.ts';
 import { isWildcardHost } from '../../base/hosts.ts';
 import type { Tracer } from '../../base/tracing.ts';
 import { isAddress as isPeerAddress, parseAddress } from '../../transport/address.ts';
+import { resolveBackup, type BackupPlan } from './backup-options.ts';
 import { defaultBudgetBytes, MIN_BUDGET_BYTES } from './machine/default-budget.ts';
 import { encodeMetadata } from './metadata.ts';
 import { checkSecrets } from './secrets.ts';
@@ -106,6 +107,8 @@ export interface ResolvedOptions {
   readonly store: Partial<StoreOptions>;
   readonly timing: Timing;
   readonly keepLead: boolean;
+  /** False: the cluster needs no backup. Null: no schedule. */
+  readonly backup: BackupPlan | false | null;
   readonly signal: AbortSignal | undefined;
   /** Encoded for gossip. */
   readonly metadata: Uint8Array;
@@ -173,6 +176,7 @@ const KNOWN: readonly (keyof NodeOptions)[] = [
   'store',
   'timing',
   'keepLead',
+  'backup',
   'signal',
   'metadata',
   'gossip',
@@ -225,9 +229,10 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
   numbers<{ watchProgressMs?: number }>('http', {}, { watchProgressMs: http?.watchProgressMs }, PROGRESS_BOUNDS);
   if (http?.tls?.clientCaFile !== undefined) checkClientCertificates(http, options);
   const httpAdvertise = http?.advertise === undefined ? {} : { advertise: resolveUrl(http.advertise) };
+  const dataDir = options.dataDir ?? join('.kvorum', name);
   return {
     name,
-    dataDir: options.dataDir ?? join('.kvorum', name),
+    dataDir,
     listen,
     initialCluster,
     join: addresses,
@@ -247,6 +252,7 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
     store: numbers<Partial<StoreOptions>>('store', {}, options.store, STORE_BOUNDS),
     timing,
     keepLead: options.keepLead ?? false,
+    backup: resolveBackup(options, dataDir),
     signal: options.signal,
     metadata: encodeMetadata(options.metadata ?? {}),
     gossip: resolveGossip(options.gossip),

@@ -29,6 +29,23 @@ export const COUNT_BYTES = 8;
 export const HASH_BYTES = 32;
 export const RECORD_HEAD_BYTES = 8;
 
+/** Ids of the clusters that had the state of a cluster before it, the oldest first. */
+export interface Lineage {
+  readonly ancestors: readonly string[];
+  /** Those whose access tokens are still valid. */
+  readonly tokenIssuers: readonly string[];
+}
+
+/** Returns `{ lineage }`, or nothing for any other value. */
+export function lineageIn(value: unknown): { readonly lineage?: Lineage } {
+  const { ancestors, tokenIssuers } = (value ?? {}) as Partial<Record<keyof Lineage, unknown>>;
+  return isIdList(ancestors) && isIdList(tokenIssuers) ? { lineage: { ancestors, tokenIssuers } } : {};
+}
+
+function isIdList(value: unknown): value is string[] {
+  return Array.isArray(value) && value.every((id) => typeof id === 'string');
+}
+
 /** First line of the file. */
 export interface SnapshotHeader {
   readonly clusterId: string;
@@ -42,6 +59,10 @@ export interface SnapshotHeader {
   readonly featureLevel: number;
   /** Sum of the records. Absent in the files of earlier releases. */
   readonly sum?: number | undefined;
+  /** Lead of `time` over the clock, after a clock that was ahead. Absent: none. */
+  readonly leadMs?: number | undefined;
+  /** Absent for a cluster that began empty. */
+  readonly lineage?: Lineage | undefined;
 }
 
 const BEGINNING = Buffer.from('{"kvorum":"snapshot","format":');
@@ -79,8 +100,9 @@ export function parseHeader(line: Uint8Array): SnapshotHeader {
   }
   const isValid = typeof clusterId === 'string' && NUMBERS.every((name) => Number.isSafeInteger(fields[name]));
   if (!isValid) throw damagedAt(0, 'its first line is incomplete');
-  const { index, term, revision, time, featureLevel, sum } = fields as unknown as SnapshotHeader;
-  return { clusterId, index, term, revision, time, featureLevel, ...(Number.isSafeInteger(sum) && { sum }) };
+  const { index, term, revision, time, featureLevel, sum, leadMs, lineage } = fields as unknown as SnapshotHeader;
+  const optional = { ...(Number.isSafeInteger(sum) && { sum }), ...(Number.isSafeInteger(leadMs) && { leadMs }) };
+  return { clusterId, index, term, revision, time, featureLevel, ...optional, ...lineageIn(lineage) };
 }
 
 export function encodeChunk(records: readonly StateRecord[]): Buffer {

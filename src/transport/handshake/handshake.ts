@@ -69,6 +69,8 @@ export interface HandshakeOptions {
   /** Milliseconds since the epoch, for the expiry of join tokens. */
   readonly wallTime: () => number;
   hello(): Hello;
+  /** See `TransportHandlers`. */
+  tokenIssuers?(): readonly string[];
   admit(hello: Hello, credential: PeerCredential): AdmissionResult;
   /** Called as soon as this side refuses the peer, whatever the peer does next. */
   refused?(refusal: Omit<PeerRefusal, 'host'>): void;
@@ -245,7 +247,7 @@ export class Handshake {
   /** Returns why a genuine access token is not accepted, or null. As strict as over HTTP. */
   #checkAccess({ clusterId, expiresMs }: AccessClaims): string | null {
     const own = this.#options.hello().clusterId;
-    if (own !== null && clusterId !== own)
+    if (own !== null && clusterId !== own && this.#options.tokenIssuers?.().includes(clusterId) !== true)
       return `the access token is for cluster ${clusterId}, this is cluster ${own}`;
     // This comparison also refuses the token if the clock returns NaN.
     if (expiresMs > this.#options.wallTime()) return null;

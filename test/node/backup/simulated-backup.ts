@@ -45,16 +45,23 @@ export async function originOf(file: Buffer): Promise<Origin & Pick<SnapshotRead
   const reader = await SnapshotReader.open(source());
   const { header } = reader;
   const { index, term } = header;
-  return { header, position: { index, term }, records: reader.chunks(), entries: [], committed: index };
+  return {
+    header,
+    position: { index, term },
+    cluster: header,
+    records: reader.chunks(),
+    entries: [],
+    committed: index,
+  };
 }
 
-/** Makes a new cluster in the simulated world of the old one, and starts its only node. */
-export async function begin(
+/** Returns a disk with a new cluster, as a restore writes it. */
+export async function restoreDisk(
   cluster: SimCluster,
   name: string,
   origin: Origin,
   above: number | null = null,
-): Promise<{ readonly node: SimNode; readonly founded: NewCluster }> {
+): Promise<{ readonly disk: MemoryDisk; readonly founded: NewCluster }> {
   const { time, random } = cluster;
   const disk = new MemoryDisk({ schedule: (task) => void time.schedule(0.3, task), now: () => time.now });
   const clock = time.process(() => random.float());
@@ -72,7 +79,17 @@ export async function begin(
     await store.close();
     return founded;
   });
-  const founded = await cluster.run(creating);
+  return { disk, founded: await cluster.run(creating) };
+}
+
+/** Makes a new cluster in the simulated world of the old one, and starts its only node. */
+export async function begin(
+  cluster: SimCluster,
+  name: string,
+  origin: Origin,
+  above: number | null = null,
+): Promise<{ readonly node: SimNode; readonly founded: NewCluster }> {
+  const { disk, founded } = await restoreDisk(cluster, name, origin, above);
   const node = addNode(cluster, name);
   node.copyFrom({ disk });
   void node.start();

@@ -10,7 +10,7 @@ test('a node that no longer writes its state refuses snapshots in time, again an
   const { state } = (await openMemoryStore()).group(1);
   const exporter = new SnapshotExporter({
     env,
-    clusterId: '77',
+    cluster: () => ({ clusterId: '77' }),
     state,
     replica: { loading: false, trust: trustOf(), machine: { appliedIndex: 5 } } as never,
     confirm: () => Promise.resolve(),

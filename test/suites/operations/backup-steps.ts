@@ -82,17 +82,17 @@ export const restore: Step = {
         throw new Error(`${name}: ${names[wrong]} is ${counters[wrong]}, not ${before[wrong]} to ${after[wrong]}`);
       }
     }
-    await renewsTokens(week, first);
+    await keepsTokens(week, first);
     await Promise.all(machines.map(async (machine) => await machine.stop()));
   },
 };
 
-/** Access tokens have the id of their cluster, so those of the old one end. */
-async function renewsTokens({ site, accessTokens }: Week, machine: Machine): Promise<void> {
+/** The new cluster accepts the access tokens of the old one, and its own. */
+async function keepsTokens({ site, accessTokens }: Week, machine: Machine): Promise<void> {
   for (const [name, old] of accessTokens) {
     const token = (await site.commandAt([machine], 'access', 'token', name)).trim();
     const statuses = [await site.statusWith(machine, old), await site.statusWith(machine, token)];
-    if (statuses.join() !== '401,200') {
+    if (statuses.join() !== '200,200') {
       throw new Error(`the old and the new token of ${name} are answered with ${statuses.join(' and ')}`);
     }
   }

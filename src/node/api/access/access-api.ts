@@ -22,7 +22,6 @@ import {
   newAccessToken,
   newTokenId,
   parseAccessToken,
-  UNFORMED_CLUSTER_ID,
   verifyAccessToken,
 } from '../../../transport/handshake/access-token.ts';
 import { currentCaller, runAs } from '../../platform/caller.ts';
@@ -64,6 +63,8 @@ export interface AccessApiOptions {
   readonly calls: RequestHandler;
   readonly gate: AccessGate;
   readonly clusterId: string;
+  /** Other clusters whose access tokens are valid here. Default: none. */
+  readonly tokenIssuers?: readonly string[];
   /** Secrets that this node accepts; the first one makes tokens. */
   readonly secrets: () => readonly string[];
 }
@@ -235,7 +236,7 @@ export class AccessApi implements NodeAccess {
   }
 
   authenticate(token: string): Caller | null {
-    const { calls, clusterId, gate, secrets } = this.#options;
+    const { calls, gate, secrets } = this.#options;
     const now = gate.now();
     const monotonicMs = calls.env.now();
     const known = this.#verified.get(token);
@@ -250,7 +251,7 @@ export class AccessApi implements NodeAccess {
       return this.#use(known, now);
     }
     const verified = verifyAccessToken(token, accepted);
-    if (verified === null || ![clusterId, UNFORMED_CLUSTER_ID].includes(verified.claims.clusterId)) return null;
+    if (verified === null || !this.#isIssuer(verified.claims.clusterId)) return null;
     const { name, id, expiresMs } = verified.claims;
     const found = { caller: { name, tokenId: id, expiresMs }, secret: accepted[verified.secret]!, checkAtMs };
     if (this.#verified.size >= MAX_VERIFIED) this.#verified.clear();
@@ -259,10 +260,14 @@ export class AccessApi implements NodeAccess {
   }
 
   authenticateLogin(token: string): Caller | null {
-    const { clusterId, secrets } = this.#options;
-    const claims = verifyAccessToken(token, secrets())?.claims;
-    if (claims?.clusterId !== clusterId || passwordIdOf(claims.id) === null) return null;
+    const claims = verifyAccessToken(token, this.#options.secrets())?.claims;
+    if (claims === undefined || !this.#isIssuer(claims.clusterId) || passwordIdOf(claims.id) === null) return null;
     return { name: claims.name, tokenId: claims.id };
+  }
+
+  #isIssuer(id: string): boolean {
+    const { clusterId, tokenIssuers = [] } = this.#options;
+    return id === clusterId || tokenIssuers.includes(id);
   }
 
   whyInvalid(token: string): string {
@@ -274,8 +279,8 @@ export class AccessApi implements NodeAccess {
     if (claims === undefined)
       return `the access token was not made with a secret that this node accepts, or was altered: ${advice}`;
     const what = `the token ${claims.id} of ${claims.name}`;
-    if (claims.clusterId !== clusterId)
-      return `${what} is for cluster ${claims.clusterId}, this is cluster ${clusterId}, as after a restore: ${advice}`;
+    if (!this.#isIssuer(claims.clusterId))
+      return `${what} is for cluster ${claims.clusterId}, this is cluster ${clusterId}, as after a restore with --end-tokens: ${advice}`;
     return `${what} expired at ${new Date(claims.expiresMs).toISOString()}: ${advice}`;
   }
 

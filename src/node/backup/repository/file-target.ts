@@ -1,30 +1,14 @@
-/** Destinations of `kvorum snapshot save`: a file, or standard output. */
+/** Writes a snapshot into a file, which never has its name while it is incomplete. */
 import { randomUUID } from 'node:crypto';
 import { open, rename, rm, stat, type FileHandle } from 'node:fs/promises';
 import { dirname } from 'node:path';
+import { messageOf, type KvorumError } from '../../../errors.ts';
+import { failure, type SnapshotTarget } from './repository.ts';
 
-import { KvorumError } from '../src/errors.ts';
-import { write } from './output/output.ts';
-
-export interface SnapshotTarget {
-  write(bytes: Uint8Array): Promise<void>;
-  /** The snapshot is complete and undamaged. */
-  finish(): Promise<void>;
-  discard(): Promise<void>;
-}
-
-export const standardOutput: SnapshotTarget = {
-  write,
-  finish: () => Promise.resolve(),
-  discard: () => Promise.resolve(),
-};
-
-/** Throws ERR_CONFIG if no file can get this name. The rename would fail after the download. */
-export async function checkFileTarget(path: string): Promise<void> {
-  const found = await stat(path).catch(() => null);
-  if (found?.isDirectory() === true) {
-    throw new KvorumError('ERR_CONFIG', `cannot write ${path}: it is a directory; name a file in it`);
-  }
+/** Describes an error of the file system. Its code is ERR_CONFIG. */
+export function fileFailure(verb: string, path: string, error: unknown): KvorumError {
+  const isFull = ['ENOSPC', 'EDQUOT', 'EFBIG'].includes((error as NodeJS.ErrnoException).code ?? '');
+  return failure(isFull ? 'full' : 'refused', `cannot ${verb} ${path}: ${messageOf(error)}`);
 }
 
 /**
@@ -38,7 +22,7 @@ export async function openFileTarget(path: string): Promise<SnapshotTarget> {
     try {
       return await action();
     } catch (error) {
-      throw new KvorumError('ERR_CONFIG', `cannot write ${part}: ${(error as Error).message}`, { cause: error });
+      throw fileFailure('write', part, error);
     }
   };
   const file = await written(async () => {

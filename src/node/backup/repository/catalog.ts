@@ -1,0 +1,104 @@
+/**
+ * Names of the backups in a repository, and the choice of the newest.
+ *
+ *     000042-20261220T113905Z-8439032774132724849.kvorum
+ *     number time             cluster
+ *
+ * A clock may be days off, so the number gives the order: a writer lists the repository, takes the
+ * next number, and only then its snapshot. The time is for people and for the schedule. A backup of
+ * `kvorum snapshot save` has `-manual` before its extension, and is never deleted.
+ *
+ * A scheduled backup gets a second file, with its SHA-256, after it was read back. A writer may die
+ * before that, so only a backup with this file takes the place of an older one.
+ */
+import { KvorumError } from '../../../errors.ts';
+import type { SnapshotHeader } from '../../../storage/snapshot-file/snapshot-format.ts';
+import { SnapshotReader } from '../../../storage/snapshot-file/snapshot-reader.ts';
+import type { Repository } from './repository.ts';
+
+const NAME = /^(\d{6,15})-(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z-(\d{1,20})(-manual)?\.kvorum$/u;
+
+/** End of the name of the file with the checksum, in the format of `sha256sum`. */
+export const CHECKSUM = '.sha256';
+
+export interface Backup {
+  readonly name: string;
+  readonly number: number;
+  /** Start of the backup, rounded down to a second. */
+  readonly timeMs: number;
+  readonly clusterId: string;
+  readonly isManual: boolean;
+}
+
+export interface ListedBackup extends Backup {
+  readonly isVerified: boolean;
+}
+
+/** Returns null for the name of any other file. */
+export function parseName(name: string): Backup | null {
+  const [, number, year, month, day, hour, minute, second, clusterId, manual] = NAME.exec(name) ?? [];
+  const timeMs = Date.parse(`${year}-${month}-${day}T${hour}:${minute}:${second}Z`);
+  if (clusterId === undefined || Number.isNaN(timeMs)) return null;
+  return { name, number: Number(number), timeMs, clusterId, isManual: manual !== undefined };
+}
+
+/** Returns the backup that follows all of `backups`. */
+export function nextBackup(backups: readonly Backup[], of: Omit<Backup, 'name' | 'number'>): Backup {
+  const number = String((backups.at(-1)?.number ?? 0) + 1).padStart(6, '0');
+  const time = new Date(of.timeMs).toISOString().replaceAll(/[:-]|\.\d+/gu, '');
+  return parseName(`${number}-${time}-${of.clusterId}${of.isManual ? '-manual' : ''}.kvorum`)!;
+}
+
+/** Returns the backups of all clusters, the oldest first. */
+export async function listBackups(repository: Repository): Promise<ListedBackup[]> {
+  const backups: Backup[] = [];
+  const checksums = new Set<string>();
+  for await (const name of repository.list()) {
+    const backup = parseName(name);
+    if (backup !== null) backups.push(backup);
+    else if (name.endsWith(`.kvorum${CHECKSUM}`)) checksums.add(name);
+  }
+  return backups
+    .map((backup) => ({ ...backup, isVerified: checksums.has(backup.name + CHECKSUM) }))
+    .sort((a, b) => a.number - b.number || a.timeMs - b.timeMs);
+}
+
+/**
+ * Returns the newest of `backups`, which is not empty. Rejects with ERR_CONFIG if they are of
+ * several clusters, unless the newest continues all others after a restore. Otherwise the backup of
+ * another cell, or of a cluster that began anew after the loss of all disks, would be restored.
+ */
+export async function newestBackup(repository: Repository, backups: readonly Backup[]): Promise<Backup> {
+  const newest = backups.at(-1)!;
+  const byCluster = new Map(backups.map((backup) => [backup.clusterId, backup]));
+  if (byCluster.size === 1) return newest;
+  const ancestors = (await headerOf(repository, newest.name)).lineage?.ancestors ?? [];
+  // An ancestor that still makes backups is alive, and the newer cluster is a copy for a drill.
+  const first = backups.find(({ clusterId }) => clusterId === newest.clusterId)!;
+  const isContinued = ({ clusterId, number }: Backup): boolean =>
+    ancestors.includes(clusterId) && number < first.number;
+  const rivals = [...byCluster.values()].filter((backup) => !isContinued(backup));
+  if (rivals.length === 1) return newest;
+  const lines = rivals.map(({ name, clusterId }) => `\n  ${repository.addressOf(name)} (cluster ${clusterId})`);
+  throw new KvorumError(
+    'ERR_CONFIG',
+    `${repository.addressOf('')} has backups of ${rivals.length} clusters. Name the newest of the right one:${lines.join('')}`,
+  );
+}
+
+function headerOf(repository: Repository, name: string): Promise<SnapshotHeader> {
+  return withFile(repository.read(name), async (file) => (await SnapshotReader.open(file)).header);
+}
+
+/** Calls `use`, and then closes the file, even if it was not read to its end. */
+export async function withFile<T>(
+  file: AsyncIterable<Uint8Array>,
+  use: (file: AsyncIterable<Uint8Array>) => Promise<T>,
+): Promise<T> {
+  const iterator = file[Symbol.asyncIterator]();
+  try {
+    return await use({ [Symbol.asyncIterator]: () => iterator });
+  } finally {
+    await iterator.return?.();
+  }
+}

@@ -1,0 +1,58 @@
+/** Backups in a folder. */
+import { createReadStream } from 'node:fs';
+import { mkdir, readdir, rm } from 'node:fs/promises';
+import path from 'node:path';
+import { fileFailure, openFileTarget } from './file-target.ts';
+import type { Leftover, Repository, SnapshotTarget } from './repository.ts';
+
+/** The two names that `openFileTarget` gives to an incomplete file. */
+const PART = /^(.+?)(?:\.[0-9a-f-]{36})?\.part$/u;
+
+export class FolderRepository implements Repository {
+  readonly #folder: string;
+
+  constructor(folder: string) {
+    this.#folder = folder;
+  }
+
+  addressOf(name: string): string {
+    return path.join(this.#folder, name);
+  }
+
+  async *list(): AsyncGenerator<string, void, undefined> {
+    try {
+      yield* await readdir(this.#folder);
+    } catch (error) {
+      // The first backup makes the folder.
+      if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw fileFailure('read', this.#folder, error);
+    }
+  }
+
+  async *read(name: string): AsyncGenerator<Uint8Array, void, undefined> {
+    try {
+      yield* createReadStream(this.addressOf(name)) as AsyncIterable<Uint8Array>;
+    } catch (error) {
+      throw fileFailure('read', this.addressOf(name), error);
+    }
+  }
+
+  async create(name: string): Promise<SnapshotTarget> {
+    await mkdir(this.#folder, { recursive: true, mode: 0o700 }).catch((error: unknown) => {
+      throw fileFailure('write', this.#folder, error);
+    });
+    return await openFileTarget(this.addressOf(name));
+  }
+
+  async delete(name: string): Promise<void> {
+    await rm(this.addressOf(name), { force: true }).catch((error: unknown) => {
+      throw fileFailure('delete', this.addressOf(name), error);
+    });
+  }
+
+  async *leftovers(): AsyncGenerator<Leftover, void, undefined> {
+    for await (const part of this.list()) {
+      const name = PART.exec(part)?.[1];
+      if (name !== undefined) yield { name, discard: () => this.delete(part) };
+    }
+  }
+}

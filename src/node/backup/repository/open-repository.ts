@@ -1,0 +1,9 @@
+/** Opens a repository. The code for S3 is loaded only for a bucket. */
+import type { BucketAddress } from '../../platform/backup-options.ts';
+import type { Repository } from './repository.ts';
+
+/** `signal` ends the requests to a bucket. Rejects with ERR_CONFIG for an invalid variable. */
+export async function openRepository(at: string | BucketAddress, signal?: AbortSignal): Promise<Repository> {
+  if (typeof at === 'string') return new (await import('./folder-repository.ts')).FolderRepository(at);
+  return new (await import('./bucket-repository.ts')).BucketRepository(at, process.env, signal);
+}

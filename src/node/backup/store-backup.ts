@@ -1,0 +1,101 @@
+/**
+ * The steps of one scheduled backup: store, read back, and delete older ones.
+ *
+ * The member verifies each record and their sum while it exports them. It does not rehearse the
+ * restore, as `kvorum snapshot save` does: that needs a second index of all keys, and the member
+ * itself runs on these records.
+ */
+import { createHash } from 'node:crypto';
+import { messageOf } from '../../errors.ts';
+import { CHECKSUM, parseName, type Backup, type ListedBackup } from './repository/catalog.ts';
+import { failure, type Repository } from './repository/repository.ts';
+
+export interface Progress {
+  /** Called after each step that has moved bytes or deleted a file. Throws to end the work. */
+  readonly step: () => void;
+  /** Reports a failure to remove a part, which the next backup repeats. */
+  readonly warn: (error: unknown) => void;
+}
+
+/** Resolves with its size when the file is stored and read back, and has its checksum file. */
+export async function storeBackup(
+  repository: Repository,
+  name: string,
+  file: AsyncIterable<Uint8Array>,
+  progress: Progress,
+): Promise<number> {
+  const { size, sha256 } = await write(repository, name, file, progress);
+  try {
+    const stored = createHash('sha256');
+    for await (const bytes of repository.read(name)) {
+      stored.update(bytes);
+      progress.step();
+    }
+    if (stored.digest('hex') !== sha256) {
+      throw failure('damaged', `${repository.addressOf(name)} differs from the snapshot that was written to it`);
+    }
+  } catch (error) {
+    // The file would be the newest backup, and each further attempt would add one.
+    await repository.delete(name).catch(progress.warn);
+    throw error;
+  }
+  await write(repository, name + CHECKSUM, [Buffer.from(`${sha256}  ${name}\n`)], progress);
+  return size;
+}
+
+async function write(
+  repository: Repository,
+  name: string,
+  file: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
+  { step, warn }: Progress,
+): Promise<{ readonly size: number; readonly sha256: string }> {
+  const hash = createHash('sha256');
+  let size = 0;
+  const target = await repository.create(name);
+  try {
+    for await (const bytes of file) {
+      hash.update(bytes);
+      size += bytes.length;
+      await target.write(bytes);
+      step();
+    }
+    await target.finish();
+  } catch (error) {
+    await target.discard().catch(warn);
+    throw error;
+  }
+  return { size, sha256: hash.digest('hex') };
+}
+
+/**
+ * Deletes each scheduled backup of this cluster that has `keep` verified ones after it, and what
+ * interrupted backups have left. `earlier`: the list before `latest` began.
+ */
+export async function dropOlder(
+  repository: Repository,
+  latest: Backup,
+  earlier: readonly ListedBackup[],
+  keep: number,
+  { step }: Progress,
+): Promise<void> {
+  const isOwn = (backup: Backup | null): boolean =>
+    backup?.clusterId === latest.clusterId && !backup.isManual && backup.number <= latest.number;
+  try {
+    let newer = 1;
+    for (const { name, isVerified } of earlier.filter(isOwn).toReversed()) {
+      if (newer < keep) {
+        newer += Number(isVerified);
+        continue;
+      }
+      await repository.delete(name + CHECKSUM);
+      await repository.delete(name);
+      step();
+    }
+    for await (const leftover of repository.leftovers()) {
+      if (isOwn(parseName(leftover.name.replace(CHECKSUM, '')))) await leftover.discard();
+      step();
+    }
+  } catch (error) {
+    throw failure('cleanup', `the backup is stored, but older files were not deleted: ${messageOf(error)}`);
+  }
+}
