@@ -433,7 +433,10 @@ export const ARGUMENTS: { readonly [K in keyof ArgumentTypes]: Codec<ArgumentTyp
     decode: (fields, at) => (typeof fields[at] === 'string' ? fields[at] : undefined),
   },
   // Undefined: 1.
-  delta: { encode: (given: unknown = 1) => [given], decode: (fields, at) => number(fields[at], 'delta') },
+  delta: {
+    encode: (given: unknown) => [given === undefined ? 1 : given],
+    decode: (fields, at) => number(fields[at], 'delta'),
+  },
   holder: {
     encode: (given) => ['lease' in given ? given.lease : given.token],
     decode: (fields, at) => holder(fields[at]),
