@@ -82,6 +82,8 @@ function viewOf<T extends object>(target: T, path: string, calls: Calls, groups:
     if (Object.hasOwn(groups, name)) return viewOf(value as object, `${path}.${name}`, groups[name]!, {});
     if (typeof value !== 'function' || name === 'constructor') return value;
     const method = value.bind(target) as Call;
+    // `await using` of Node.js 24 refuses a bound function.
+    if (name === String(Symbol.asyncDispose)) return () => method();
     if (!Object.hasOwn(calls, name)) return method;
     const [call, row] = [`${path}.${name}`, calls[name]!];
     return withCheck(call, HAS_BYTES.test(call) ? withCopies(name, method, row[0]) : method, row);

@@ -74,6 +74,15 @@ test.for([
   vi.useRealTimers();
 });
 
+test('`await using` closes a node', async () => {
+  const node = await start();
+  {
+    await using used = node;
+    await used.put('a', 'b');
+  }
+  await expect(node.get('a')).rejects.toMatchObject({ code: 'ERR_CLOSED' });
+});
+
 test('workers of node:cluster get ports of their own, or an error', { timeout: 120_000 }, async () => {
   const folder = testDirectory();
   writeFileSync(
