@@ -147,6 +147,11 @@ export class KvorumError extends Error {
     return ERRORS[this.code].retryable;
   }
 
+  /** @internal Makes `instanceof` accept the errors of another copy, as Nest's `@Catch` needs. */
+  static override [Symbol.hasInstance](value: unknown): boolean {
+    return this === KvorumError ? KvorumError.is(value) : super[Symbol.hasInstance](value);
+  }
+
   /**
    * Whether `error` is a KvorumError, even of another copy of this package, and has the given
    * `code`, if any.

@@ -33,7 +33,7 @@ import type { Host } from './transport/host.ts';
 import { runOptions } from './calls/run-options.ts';
 import type { Lease, LeaseOptions } from './locks/lease.ts';
 import { Locks } from './locks/lock.ts';
-import type { Lock, LockOptions, SemaphoreOptions } from './locks/lock.ts';
+import type { Lock, LockOptions, LockSet, SemaphoreOptions } from './locks/lock.ts';
 import { Members } from './members.ts';
 import type {
   CallOptions,
@@ -368,6 +368,12 @@ export class Client<V = string, I = V> implements AsyncDisposable {
   }
 
   /**
+   * Acquires the locks of up to 128 names, or none of them. Callers never deadlock, in whatever
+   * order they list the names. `wait` and `timeout` count for the whole call. Rejects as for one
+   * name.
+   */
+  lock(names: readonly string[], options?: LockOptions): Promise<LockSet>;
+  /**
    * Acquires a lock. Resolves with the lock, which is renewed until it is released or lost. Rejects
    * with ERR_LOCK_HELD (`details.holder`) if the lock is still held when `wait` is over. Rejects
    * with ERR_LOCK_LOST if the lock was granted and lost before the client could return it.
@@ -378,10 +384,14 @@ export class Client<V = string, I = V> implements AsyncDisposable {
    * @example
    * await using lock = await client.lock('orders/42', { ttl: '15s', wait: '5s', signal });
    */
-  lock(name: string, options: LockOptions = {}): Promise<Lock> {
-    return withLockRuntime(({ acquireLock }) => acquireLock(this.#context, name, options, undefined));
+  lock(name: string, options?: LockOptions): Promise<Lock>;
+  lock(name: string | readonly string[], options: LockOptions = {}): Promise<Lock | LockSet> {
+    return withLockRuntime(({ acquireLocks }) => acquireLocks(this.#context, name, options));
   }
 
+  /** Runs `work` while holding the locks of all names: see `lock`. */
+  withLock<T>(names: readonly string[], work: (locks: LockSet) => T | Promise<T>): Promise<T>;
+  withLock<T>(names: readonly string[], options: LockOptions, work: (locks: LockSet) => T | Promise<T>): Promise<T>;
   /**
    * Runs `work` while holding a lock, and releases the lock afterwards, also if `work` throws.
    * Resolves with the result of `work`. Rejects as `lock` does, or with the error of `work`.
@@ -395,9 +405,11 @@ export class Client<V = string, I = V> implements AsyncDisposable {
    */
   withLock<T>(name: string, work: (lock: Lock) => T | Promise<T>): Promise<T>;
   withLock<T>(name: string, options: LockOptions, work: (lock: Lock) => T | Promise<T>): Promise<T>;
-  withLock<T>(name: string, ...more: WithHold<LockOptions, Lock, T>): Promise<T> {
+  withLock<T>(name: string | readonly string[], ...more: WithHold<LockOptions, never, T>): Promise<T> {
     const [options, work] = more.length === 1 ? [{}, more[0]] : more;
-    return withLockRuntime(({ whileHeld }) => whileHeld(() => this.lock(name, options), work));
+    return withLockRuntime(({ whileHeld }) =>
+      whileHeld(() => this.lock(name as string, options) as Promise<never>, work),
+    );
   }
 
   /**

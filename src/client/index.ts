@@ -85,7 +85,7 @@ export type { ObserveOptions, Subscription } from './calls/subscription.ts';
 export type { Lease, LeaseOptions } from './locks/lease.ts';
 export type { AcquireOptions } from './locks/acquire-options.ts';
 export type { Hold } from './locks/hold.ts';
-export type { Lock, LockOptions, Locks, SemaphoreOptions } from './locks/lock.ts';
+export type { Lock, LockOptions, Locks, LockSet, SemaphoreOptions } from './locks/lock.ts';
 export { checkFence, claimFence, FENCE_SQL } from './locks/fence.ts';
 export type { PostgresDatabase, SqliteDatabase, TokenHolder } from './locks/fence.ts';
 export type { CampaignOptions, Election } from './locks/election.ts';

@@ -1,6 +1,6 @@
 /** ServiceConnection has the clients of a service: one for its cluster, or one for each cell. */
-import { Client, connect, connectCells } from '../client/index.ts';
-import type { CellEndpoints, ConnectOptions } from '../client/index.ts';
+import { connect, connectCells } from '../client/index.ts';
+import type { CellEndpoints, Client, ConnectOptions } from '../client/index.ts';
 import { parseCells } from '../client/cells/cell-list.ts';
 import { isCells } from '../client/cells/cells.ts';
 import { fromEnvironment } from '../client/from-environment.ts';
@@ -104,11 +104,16 @@ export class ServiceConnection {
   }
 
   #connectCluster(cluster: string | readonly string[] | Client): OpenClients {
-    if (cluster instanceof Client) return borrowed([cluster]);
+    if (isClient(cluster)) return borrowed([cluster]);
     const read = fromEnvironment(this.#connectOptions, cluster);
     const client = connect(read.endpoints, read.options);
     return { clients: [client], close: () => client.close() };
   }
+}
+
+/** Also accepts a client of the package `kvorum-client`, which has a class of its own. */
+function isClient(cluster: unknown): cluster is Client {
+  return typeof (cluster as Partial<Client> | null)?.withLock === 'function';
 }
 
 function borrowed(clients: readonly Client[]): OpenClients {

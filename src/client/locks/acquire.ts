@@ -3,7 +3,7 @@
  * the grant by a lease. Each grant has a fencing token.
  */
 import { DEFAULT_TTL_MS, MAX_WAIT_MS } from '../../api/call-table/client-limits.ts';
-import { invalidOption, invariant, KvorumError } from '../../errors.ts';
+import { invalidOption, KvorumError } from '../../errors.ts';
 import type { Grant, GrantRequest } from '../transport/api.ts';
 import { Backoff } from '../calls/backoff.ts';
 import type { RunOptions } from '../calls/caller.ts';
@@ -12,11 +12,13 @@ import { durationMs } from '../duration.ts';
 import type { AcquireOptions } from './acquire-options.ts';
 import { HoldHandle } from './hold.ts';
 import type { Hold, HoldParts } from './hold.ts';
-import { releaseOrExpire, LeaseHandle, openLease, undoUnanswered } from './lease.ts';
+import { isLeaseHandle, openLease, releaseOrExpire, undoUnanswered, type LeaseHandle } from './lease.ts';
 import { runOptions } from '../calls/run-options.ts';
 import type { LockLease } from './holds.ts';
 import type { CallOptions } from '../options.ts';
 import { isTransient } from '../calls/retry.ts';
+import type { LockSet } from './lock.ts';
+import { LockSetHandle } from './lock-set.ts';
 import { ownerOf } from './owner.ts';
 import { Tenancy } from './tenancy.ts';
 import type { GrantCalls, HoldCalls } from './tenancy.ts';
@@ -83,7 +85,7 @@ async function whileOpen<T>(
  * Runs `work` while holding a lock, and releases the lock afterwards, also if `work` throws.
  * Resolves with the result of `work`.
  */
-export async function whileHeld<H extends Hold, T>(
+export async function whileHeld<H extends Hold | LockSet, T>(
   hold: () => Promise<H>,
   work: (held: H) => T | Promise<T>,
 ): Promise<T> {
@@ -93,8 +95,7 @@ export async function whileHeld<H extends Hold, T>(
   const held = await hold();
   let result: T;
   try {
-    invariant(held instanceof HoldHandle, 'the client makes all its handles');
-    result = await HoldHandle.run(held, () => work(held));
+    result = await HoldHandle.run(held instanceof LockSetHandle ? new Set(held.locks) : [held], () => work(held));
   } catch (error) {
     // The error of `work` matters more than that of the release: the lock ends with its lease.
     await held.close().catch(() => undefined);
@@ -126,12 +127,12 @@ async function acquireFresh(
   tenancy.granted(grant);
   const { ttlMs } = grant;
   const { lease, once } = options;
-  const holder = ownLease ?? (lease instanceof LeaseHandle ? lease : null);
+  const holder = ownLease ?? (isLeaseHandle(lease) ? lease : null);
   // The TTL of an existing lease counts from its own last renewal. That time is unknown if the
   // caller passed an id, or if an earlier request with the same idempotency key may have made the
   // lease.
   const isNew = lease === undefined && typeof once !== 'object';
-  const since = holder?.sentAt ?? (isNew ? sentAt : -Infinity);
+  const since = holder === null ? (isNew ? sentAt : -Infinity) : context.leaseNow() - holder.ageMs;
   // A lease handle renews itself, and the lock is held no longer than its deadline.
   const isFresh = holder !== null || context.leaseNow() - since < ttlMs * (1 - FRESH);
   // The answer to an idempotency key may name a grant that has ended long ago, and a side lease
@@ -146,7 +147,7 @@ async function acquireFresh(
   } catch (error) {
     const released = tenancy.release(grant, context.leaseNow() + ttlMs);
     addCleanup(Promise.allSettled([released]).then(() => ownLease?.close()));
-    if (!KvorumError.is(error)) throw error;
+    if (!KvorumError.is(error) || error === tenancy.options.signal?.reason) throw error;
     throw new KvorumError(
       'ERR_LOCK_LOST',
       `${calls.what} was lost before the client could return it: ${error.message}`,

@@ -1,5 +1,5 @@
 /** The handle of a held lock, permit or leadership, and the drain of the work under it. */
-import { KvorumError } from '../../errors.ts';
+import { invariant, KvorumError } from '../../errors.ts';
 import type { Grant } from '../transport/api.ts';
 import type { ClientContext } from '../client-context.ts';
 import { within } from '../environment.ts';
@@ -74,6 +74,8 @@ export class HoldHandle implements Hold {
   readonly #drainable: Drainable;
   /** Resolves when the function under the lock has ended. Null while none runs. */
   #work: Promise<void> | null = null;
+  /** All locks of its set, itself included. */
+  #set: readonly HoldHandle[] = [];
   #draining: Promise<boolean> | null = null;
   #closing: Promise<void> | null = null;
   #isReleased = false;
@@ -111,19 +113,33 @@ export class HoldHandle implements Hold {
     if (this.#leases.some((lease) => lease.signal.aborted)) this.#onLeaseLost();
   }
 
-  /** Runs the function of `withLock` or `withElection`, unless the lock has already ended. */
-  static async run<T>(hold: HoldHandle, work: () => T | Promise<T>): Promise<T> {
-    hold.#tenancy.refuseIfClosing();
-    hold.guard();
+  /** Runs the function of `withLock` or `withElection`, unless one of its locks has ended. */
+  static async run<T>(held: Iterable<unknown>, work: () => T | Promise<T>): Promise<T> {
+    const holds = Array.from(held, (hold) => {
+      invariant(hold instanceof HoldHandle, 'the client makes all its handles');
+      hold.#tenancy.refuseIfClosing();
+      hold.guard();
+      return hold;
+    });
     const { promise, resolve } = Promise.withResolvers<void>();
-    hold.#work = promise;
-    hold.#tenancy.list('add', hold.#grant, hold.#drainable);
+    for (const hold of holds) {
+      hold.#work = promise;
+      hold.#tenancy.list('add', hold.#grant, hold.#drainable);
+    }
     try {
       return await work();
     } finally {
-      hold.#work = null;
+      for (const hold of holds) hold.#work = null;
       resolve();
     }
+  }
+
+  /**
+   * Makes `holds` a set: when one of them is lost, the others are no longer renewed. They are not
+   * released, because their holder may need time to stop.
+   */
+  static link(holds: readonly HoldHandle[]): void {
+    for (const hold of holds) hold.#set = holds;
   }
 
   protected get context(): ClientContext {
@@ -158,6 +174,7 @@ export class HoldHandle implements Hold {
   #onEnd(): void {
     this.#ignoreLeases();
     if (this.#isReleased) return;
+    for (const other of this.#set) other.#life.end(this.#life.signal.reason as KvorumError);
     this.#context.untrack(this);
     // A program need not close a lost handle, so its lease must end by itself.
     this.#ownLease?.expire();

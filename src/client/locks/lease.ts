@@ -7,6 +7,7 @@ import type { ClientContext, AddCleanup } from '../client-context.ts';
 import { durationMs } from '../duration.ts';
 import type { Duration } from '../duration.ts';
 import { within } from '../environment.ts';
+import { sharedState } from '../shared-state.ts';
 import { drainAll } from './holds.ts';
 import { EXPIRY_DELAY_MS, KeepAlive } from './keep-alive.ts';
 import { ownerOf } from './owner.ts';
@@ -60,6 +61,17 @@ export interface Lease extends AsyncDisposable {
   close(): Promise<void>;
 }
 
+/**
+ * Handles of all copies of the client. Locks use `context` and `ageMs` of such a handle, so a change
+ * of those needs a new name here.
+ */
+const handles = sharedState('leaseHandles', () => new WeakSet<object>());
+
+/** Whether a client in this process renews the lease. */
+export function isLeaseHandle(lease: object | string | null | undefined): lease is LeaseHandle {
+  return handles.has(lease as object);
+}
+
 export class LeaseHandle implements Lease {
   readonly id: string;
   readonly #context: ClientContext;
@@ -83,6 +95,7 @@ export class LeaseHandle implements Lease {
         if (!this.#isClosing) this.#forget();
       },
     });
+    handles.add(this);
     context.track(this);
     context.holds.leases.set(id, this);
   }
@@ -95,9 +108,9 @@ export class LeaseHandle implements Lease {
     return this.#life.ttlMs;
   }
 
-  /** Time at which the last acknowledged renewal was sent (`leaseNow`). */
-  get sentAt(): number {
-    return this.#life.sentAt;
+  /** Time since the last acknowledged renewal was sent. Other clients have other clocks. */
+  get ageMs(): number {
+    return this.#context.leaseNow() - this.#life.sentAt;
   }
 
   get signal(): AbortSignal {

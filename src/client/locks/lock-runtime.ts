@@ -6,8 +6,9 @@ import type { CallOptions } from '../options.ts';
 import { acquire } from './acquire.ts';
 import type { AcquireOptions } from './acquire-options.ts';
 import { HoldHandle } from './hold.ts';
-import type { Lock, LockOptions } from './lock.ts';
+import type { Lock, LockOptions, LockSet } from './lock.ts';
 import { announceLockRequest } from './lock-requests.ts';
+import { acquireSet } from './lock-set.ts';
 import type { HoldCalls } from './tenancy.ts';
 import type { Term } from './term.ts';
 
@@ -21,12 +22,23 @@ class LockHandle extends HoldHandle implements Lock {
   }
 }
 
+/** Acquires one lock, or a set of locks for a list of names. */
+export function acquireLocks(
+  context: ClientContext,
+  names: string | readonly string[],
+  options: LockOptions,
+): Promise<Lock | LockSet> {
+  const acquireOne = (name: string, given: LockOptions): Promise<LockHandle> =>
+    acquireLock(context, name, given, undefined);
+  return Array.isArray(names) ? acquireSet(context, names, options, acquireOne) : acquireOne(names as string, options);
+}
+
 export async function acquireLock(
   context: ClientContext,
   name: string,
   { mode, delay, ...options }: LockOptions,
   permits: number | undefined,
-): Promise<Lock> {
+): Promise<LockHandle> {
   const delayMs = delay === undefined ? undefined : durationMs('delay', delay);
   const calls: HoldCalls = {
     what: `${permits === undefined ? 'lock' : 'semaphore'} ${JSON.stringify(name)}`,

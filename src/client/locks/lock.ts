@@ -43,6 +43,32 @@ export interface Lock extends Hold {
   release(): Promise<void>;
 }
 
+/**
+ * Several held locks, from `client.lock` or `client.withLock` with a list of names. If one of them
+ * is lost, the set is lost: the client stops renewing the others.
+ *
+ * @example
+ * await client.withLock(['accounts/7', 'accounts/3'], { wait: '5s' }, async ({ locks }) => {
+ *   for (const lock of locks) await claimFence(pool, lock);
+ * });
+ */
+export interface LockSet extends AsyncDisposable {
+  /** Lock of each name, in the order in which the names were given. */
+  readonly locks: readonly Lock[];
+  /** Fencing token of each name. */
+  readonly tokens: Readonly<Record<string, number>>;
+  /** Aborts as soon as the signal of one of the locks does, with the same reason. */
+  readonly signal: AbortSignal;
+  /** Throws ERR_LOCK_LOST if one of the locks may be lost, or was released. */
+  guard(): void;
+  /** Returns the least `remaining()` of the locks. */
+  remaining(): number;
+  /** Releases all locks. May be repeated, also after the set was lost. */
+  release(): Promise<void>;
+  /** The same as `release`. */
+  close(): Promise<void>;
+}
+
 /** Inspects and breaks locks, semaphores, elections and barriers of all clients. */
 export class Locks {
   readonly #context: ClientContext;

@@ -17,7 +17,7 @@ import type { AcquireOptions } from './acquire-options.ts';
 import { GrantClaims, type GrantClaim } from './grant-claims.ts';
 import type { Drainable, Holds, LockLease } from './holds.ts';
 import { EXPIRY_DELAY_MS } from './keep-alive.ts';
-import { LeaseHandle, releaseOrExpire } from './lease.ts';
+import { isLeaseHandle, releaseOrExpire } from './lease.ts';
 
 export interface GrantCalls {
   /** Name in messages, such as `lock "orders/42"`. */
@@ -63,7 +63,7 @@ export class Tenancy {
     this.lease = typeof lease === 'object' ? lease : (own ?? null);
     this.#context = context;
     this.#leaseId = typeof lease === 'object' ? lease.id : lease;
-    this.#home = this.lease instanceof LeaseHandle ? this.lease.context.holds : context.holds;
+    this.#home = isLeaseHandle(this.lease) ? this.lease.context.holds : context.holds;
     this.#ttlMs = this.lease?.ttlMs ?? DEFAULT_TTL_MS;
     let isFurther = false;
     if (this.#leaseId !== undefined) {
@@ -136,7 +136,9 @@ export class Tenancy {
 
   /** Ends an acquisition that has failed. */
   fail(error: unknown): void {
-    const isUntouched = KvorumError.is(error) && error.outcome === 'none' && !this.isInherited && !this.hasSpentGrant;
+    // The reason of an abort, such as the loss of another lock, says nothing about this request.
+    const isRefused = KvorumError.is(error) && error.outcome === 'none' && error !== this.options.signal?.reason;
+    const isUntouched = isRefused && !this.isInherited && !this.hasSpentGrant;
     if (isUntouched) this.#claim?.drop();
     else this.#leave(0);
     // The caller may repeat its idempotency key.
@@ -204,7 +206,7 @@ export class Tenancy {
 
   async #sweep(claim: GrantClaim): Promise<boolean> {
     // The lease may outlive the client of the caller, and may belong to another scope.
-    const { caller } = this.lease instanceof LeaseHandle ? this.lease.context.root : this.#context.root;
+    const { caller } = isLeaseHandle(this.lease) ? this.lease.context.root : this.#context.root;
     const name = this.#context.scope + this.calls.name;
     if (caller.closing !== null || this.lease?.signal.aborted === true) return true;
     try {

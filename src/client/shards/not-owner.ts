@@ -4,6 +4,7 @@
  * come from the instance itself, never from an error that the user's own code lets through.
  */
 import { KvorumError } from '../../errors.ts';
+import { sharedState } from '../shared-state.ts';
 
 export const OWNER_HEADER = 'Kvorum-Owner';
 
@@ -82,7 +83,7 @@ function headerOf(headers: unknown, lowerName: string): string | null {
 }
 
 /** Errors that the user's function has thrown after `run` had started it. */
-const escaped = new WeakSet<object>();
+const escaped = sharedState('errorsAfterEffect', () => new WeakSet<object>());
 
 /**
  * Marks an error that ends a call which `run` has started. The call may have had an effect, so no
