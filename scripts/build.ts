@@ -6,6 +6,7 @@ import { execFileSync } from 'node:child_process';
 import { existsSync, globSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 
+import { bundleClient, copyClientTypes } from './client-bundle.ts';
 import { publishedDeclarations } from './declarations.ts';
 import { bundleLab } from './lab-bundle.ts';
 
@@ -19,6 +20,8 @@ for (const file of globSync('**/*.d.ts', { cwd: dist }).map((name) => join(dist,
   writeFileSync(file, publishedDeclarations(readFileSync(file, 'utf8')));
 }
 await bundleLab();
+await bundleClient(join(dist, 'client'), 'cjs', true);
+copyClientTypes(join(dist, 'client'));
 for (const script of ['bundle-command.ts', 'build-console.ts']) {
   execFileSync(process.execPath, [join(root, 'scripts', script)], { stdio: 'inherit' });
 }

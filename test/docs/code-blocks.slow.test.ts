@@ -29,8 +29,11 @@ declare const lab: import('kvorum/lab').FaultLab;
 declare const z: typeof import('zod').z;
 `;
 
-/** Errors that a fragment may have: `return`, undeclared names, and names declared twice. */
-const OF_FRAGMENTS = new Set([1108, 2304, 2451, 2503, 2552, 2582, 2593, 18_004]);
+/**
+ * Errors that a fragment may have: `return`, undeclared names, names declared twice, and imports
+ * without an extension, as CommonJS projects write them.
+ */
+const OF_FRAGMENTS = new Set([1108, 2304, 2451, 2503, 2552, 2582, 2593, 2834, 2835, 18_004]);
 const MISSING_MODULE = 2307;
 
 interface Block {
@@ -64,8 +67,10 @@ function errorsIn(blocks: readonly Block[]): string[] {
     const code = block.code.replaceAll('…', 'omitted()');
     return { ...block, code, file: write(at === 0 ? 'context.d.ts' : `${at}.mts`, code) };
   });
+  const entryPoints = [...ENTRY_POINTS, { specifier: 'kvorum-client', file: 'src/client/index.ts' }];
   const compilerOptions = {
-    paths: Object.fromEntries(ENTRY_POINTS.map(({ specifier, file }) => [specifier, [path.join(ROOT, file)]])),
+    paths: Object.fromEntries(entryPoints.map(({ specifier, file }) => [specifier, [path.join(ROOT, file)]])),
+    experimentalDecorators: true,
     strict: true,
     noImplicitAny: false,
     useUnknownInCatchVariables: false,

@@ -29,3 +29,14 @@ test('an import in the example of a comment loads no types of Node.js', () => {
   const comment = ['/**', " * import { DatabaseSync } from 'node:sqlite';", ' */'];
   expect(lines(...comment)).toEqual(comment);
 });
+
+test('a file with ErrorOptions loads their library', () => {
+  const line = 'constructor(options?: ErrorOptions);';
+  expect(lines(line)).toEqual(['/// <reference lib="es2022.error" />', line]);
+});
+
+test('a class has only its public members, so that its copies are compatible', () => {
+  const open = ['/** Open. */', 'open(): void;'];
+  const hidden = ['#private;', '/**', ' * Hidden.', ' */', 'protected begin(): void;', 'protected readonly at: 1;'];
+  expect(lines('class A {', ...open, ...hidden, '}')).toEqual(['class A {', ...open, '}']);
+});

@@ -121,7 +121,7 @@ export async function* follow<M, T>(
  * An iteration that `close`, its signal or the end of its client can stop. It then ends without an
  * error.
  */
-export class Subscription<T> implements AsyncIterableIterator<T, undefined>, AsyncDisposable {
+export class Subscription<T> implements AsyncIterableIterator<T>, AsyncDisposable {
   readonly #context: ClientContext;
   readonly #controller = new AbortController();
   readonly #signal: AbortSignal | undefined;

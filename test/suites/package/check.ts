@@ -6,10 +6,14 @@
  * optional dependencies, and the last commit from a git URL. It also runs publint and attw, and
  * measures the size of the installation. Needs the npm registry, and takes some minutes.
  *
- * With `--quick`, as in `.ci/run`, it only packs, installs with npm, and runs on this Node.
+ * It does the like for `kvorum-client` (small-client.ts), and runs the samples for frameworks with
+ * both packages (samples.ts).
+ *
+ * With `--quick`, as in `.ci/run`, it only packs, installs with npm, runs on this Node, and runs
+ * publint and attw. With the argument `samples` or `types`, it only packs and runs that step.
  */
 import { spawnSync } from 'node:child_process';
-import { lstatSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { delimiter, dirname, join } from 'node:path';
 import { parseArgs } from 'node:util';
 
@@ -17,8 +21,10 @@ import { BUN, DENO } from '../../integration/runtimes/runtimes.ts';
 import { canRun } from '../../support/needs.ts';
 import { checkGeneratedClient } from './generated-client.ts';
 import { checkNewestLibp2p } from './newest-libp2p.ts';
+import { checkSamples } from './samples.ts';
+import { checkSmallClient, packClient } from './small-client.ts';
 import { checkTypes } from './types.ts';
-import { folder, makeProject, root, run, step, TIMEOUT_MS } from './workspace.ts';
+import { folder, makeProject, root, run, step, TIMEOUT_MS, weigh } from './workspace.ts';
 
 const OLDEST_NODE = '22.18.0';
 const NEWEST_NODE = '26';
@@ -27,13 +33,17 @@ const REFUSED_NODE = '20.19.0';
 const bin = join(root, 'node_modules', '.bin');
 
 try {
-  const { values } = parseArgs({ options: { quick: { type: 'boolean', default: false } } });
-  check(values.quick);
+  const { values, positionals } = parseArgs({
+    options: { quick: { type: 'boolean', default: false } },
+    allowPositionals: true,
+  });
+  await check(values.quick, positionals[0]);
 } finally {
   rmSync(folder, { recursive: true, force: true });
 }
 
-function check(isQuick: boolean): void {
+async function check(isQuick: boolean, only: string | undefined): Promise<void> {
+  if (![undefined, 'samples', 'types'].includes(only)) throw new Error(`${only} is no step: give samples or types`);
   step('pack');
   const packed = JSON.parse(run('npm', ['pack', '--json', '--pack-destination', folder], root)) as
     | { filename: string; size: number; unpackedSize: number; files: { path: string }[] }[]
@@ -46,7 +56,7 @@ function check(isQuick: boolean): void {
     .filter(
       (path) =>
         /node_modules|^docs\/(?:adr|internals)\//.test(path) ||
-        !/^(?:dist\/(?:src|cmd|console)\/|(?:docs|examples|ops)\/|package\.json$|[A-Z]+(?:\.md)?$)/.test(path),
+        !/^(?:dist\/(?:src|client|cmd|console)\/|(?:docs|examples|ops)\/|package\.json$|[A-Z]+(?:\.md)?$)/.test(path),
     );
   if (strays.length > 0) throw new Error(`the package has files that it should not: ${strays.join(', ')}`);
   for (const needed of [
@@ -62,18 +72,24 @@ function check(isQuick: boolean): void {
     if (!pack.files.some(({ path }) => path === needed)) throw new Error(`the package lacks ${needed}`);
   }
 
+  const clientTarball = packClient();
+  if (only === 'samples') return checkSamples(tarball, clientTarball);
+  if (only === 'types') return checkTypes(tarball, clientTarball);
+
   step('install in an empty project');
   const project = makeProject('project');
   run('npm', ['install', '--no-audit', '--no-fund', tarball], project);
 
   writePrograms(project);
   tryOn(process.execPath, project);
-  if (isQuick) return;
+  checkSmallClient(clientTarball, project);
 
-  step('publint');
-  run(join(bin, 'publint'), ['run', tarball, '--strict'], root);
-  step('attw');
+  step('publint and attw');
+  for (const each of [tarball, clientTarball]) run(join(bin, 'publint'), ['run', each, '--strict'], root);
+  run(join(bin, 'attw'), [clientTarball], root);
+  if (isQuick) return;
   run(join(bin, 'attw'), [tarball, '--profile', 'esm-only'], root);
+  run(join(bin, 'attw'), [tarball, '--entrypoints', 'client'], root);
 
   for (const node of [installNode(OLDEST_NODE), installNode(NEWEST_NODE)]) {
     tryOn(node, project);
@@ -84,7 +100,8 @@ function check(isQuick: boolean): void {
 
   tryOnOtherRuntimes(project);
 
-  checkTypes(tarball);
+  checkTypes(tarball, clientTarball);
+  await checkSamples(tarball, clientTarball);
   checkNewestLibp2p(tarball);
   checkGeneratedClient(tarball);
 
@@ -243,14 +260,4 @@ function tryOnOtherRuntimes(project: string): void {
 function runTests(node: string, files: string, variables: NodeJS.ProcessEnv = {}): void {
   const env = { ...process.env, ...variables, PATH: `${dirname(node)}${delimiter}${process.env['PATH'] ?? ''}` };
   run(join(bin, 'vitest'), ['run', files], root, env);
-}
-
-function weigh(project: string): { bytes: number; packages: number } {
-  const modules = join(project, 'node_modules');
-  const bytes = readdirSync(modules, { recursive: true, encoding: 'utf8' }).reduce(
-    (sum, name) => sum + lstatSync(join(modules, name)).blocks * 512,
-    0,
-  );
-  // The first line is the project itself.
-  return { bytes, packages: run('npm', ['ls', '--all', '--parseable'], project).trim().split('\n').length - 1 };
 }

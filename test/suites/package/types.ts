@@ -7,9 +7,8 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 
-import { makeProject, root, run, step } from './workspace.ts';
+import { INSTALL, makeProject, root, run, step } from './workspace.ts';
 
-const INSTALL = ['install', '--no-audit', '--no-fund', '--ignore-scripts'];
 const OPTIONS = ['--ignoreConfig', '--noEmit', '--strict', '--module', 'nodenext'];
 
 const PROGRAM = `import { startNode, type KvorumNode } from 'kvorum';
@@ -52,11 +51,38 @@ export { simCluster } from 'kvorum/testing';
 `;
 const COMMONJS_OPTIONS = ['--noEmit', '--strict', '--skipLibCheck', '--module', 'commonjs', '--target', 'es2022'];
 
-export function checkTypes(tarball: string): void {
+/** Uses the small package alone, in a project that checks all declarations. */
+const SMALL_PROGRAM = `import { connect, KvorumError, type LockSet } from 'kvorum-client';
+export async function transfer(): Promise<number | undefined> {
+  const set: LockSet = await connect().lock(['a', 'b']);
+  // @ts-expect-error: each name has its own token
+  set.token;
+  return connect().withLock('a', (lock) => lock.token).catch((error) => (error instanceof KvorumError ? error.status : 0));
+}
+`;
+
+/** Passes the values of each package to the other. */
+const MIXED_PROGRAM = `import * as small from 'kvorum-client';
+import * as full from 'kvorum/client';
+export async function mix(): Promise<small.KvorumError> {
+  const [ours, theirs]: [full.Client, small.Client] = [small.connect(), full.connect()];
+  const lock: full.Lock = await theirs.lock('a', { lease: await ours.lease() });
+  await ours.with(small.json<number>()).txn({ if: [small.token('a').is(lock.token)], then: [small.put('k', 1)] });
+  return new full.KvorumError('ERR_LOCK_HELD', 'held');
+}
+`;
+const MIXED_KIT_PROGRAM = `import { connect } from 'kvorum-client';
+import { service } from 'kvorum/kit';
+export { startNode } from 'kvorum';
+export const orders = service('orders', { cluster: connect() });
+`;
+const ES2021_OPTIONS = ['--noEmit', '--strict', '--target', 'es2021', '--lib', 'es2021', '--types', 'node'];
+
+export function checkTypes(tarball: string, clientTarball: string): void {
   const compilers = newestVersions(2).map((version) => ({ version, program: installCompiler(version) }));
   step('install for the checks of types');
   const project = makeProject('types-project');
-  run('npm', [...INSTALL, tarball, 'zod'], project);
+  run('npm', [...INSTALL, tarball, clientTarball, 'zod'], project);
   const write = (name: string, code: string): string => {
     writeFileSync(join(project, `${name}.mts`), code);
     return `${name}.mts`;
@@ -75,6 +101,8 @@ export function checkTypes(tarball: string): void {
 
   run('npm', [...INSTALL, '@types/node'], project);
   compile('with @types/node', program, testProgram, write('node-types', NODE_TYPES_PROGRAM));
+  const mixed = [write('small', SMALL_PROGRAM), write('mixed', MIXED_PROGRAM), write('mixed-kit', MIXED_KIT_PROGRAM)];
+  compile('both packages', ...mixed);
   compile('with @types/node, for browsers', write('browser', BROWSER_PROGRAM));
   const withoutDom = ['--types', 'node', '--target', 'es2023', '--lib', 'es2023'];
   compile('with @types/node in `types`, without the DOM', ...withoutDom, program);
@@ -84,6 +112,20 @@ export function checkTypes(tarball: string): void {
   step('TypeScript 5.9: module commonjs');
   writeFileSync(join(project, 'commonjs.ts'), COMMONJS_PROGRAM);
   run(olderCompiler, [...COMMONJS_OPTIONS, 'commonjs.ts'], project);
+
+  step('TypeScript 5.9: lib es2021, as ES modules and as CommonJS');
+  writeFileSync(join(project, 'small.cts'), SMALL_PROGRAM);
+  writeFileSync(join(project, 'mixed.cts'), MIXED_PROGRAM);
+  run(olderCompiler, [...ES2021_OPTIONS, '--module', 'node16', ...mixed, 'small.cts', 'mixed.cts'], project);
+
+  const oldestCompiler = installCompiler('5.4');
+  step('TypeScript 5.4: kvorum-client with module commonjs');
+  const browserTypes = ['--lib', 'es2021,dom', '--typeRoots', 'none'];
+  run(
+    oldestCompiler,
+    ['--noEmit', '--strict', '--target', 'es2021', '--module', 'commonjs', ...browserTypes, 'small.cts'],
+    project,
+  );
 }
 
 /** Returns the newest minor versions of TypeScript, such as '7.1'. */

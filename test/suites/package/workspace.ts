@@ -1,10 +1,11 @@
 /** Temporary projects of the package test, and the programs that run in them. */
 import { execFileSync } from 'node:child_process';
-import { mkdirSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
+import { lstatSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
 export const TIMEOUT_MS = 300_000;
+export const INSTALL = ['install', '--no-audit', '--no-fund', '--ignore-scripts'];
 export const root = join(import.meta.dirname, '../../..');
 /** Folder of all projects, which check.ts removes. */
 export const folder = mkdtempSync(join(tmpdir(), 'kvorum-package-'));
@@ -49,4 +50,15 @@ export function run(
     console.error((error as { stdout?: string }).stdout ?? '', readFileSync(errors, 'utf8'));
     throw error;
   }
+}
+
+/** Returns the bytes on disk, and the number of the packages that a project has installed. */
+export function weigh(project: string): { bytes: number; packages: number } {
+  const modules = join(project, 'node_modules');
+  const bytes = readdirSync(modules, { recursive: true, encoding: 'utf8' }).reduce(
+    (sum, name) => sum + lstatSync(join(modules, name)).blocks * 512,
+    0,
+  );
+  // The first line is the project itself.
+  return { bytes, packages: run('npm', ['ls', '--all', '--parseable'], project).trim().split('\n').length - 1 };
 }

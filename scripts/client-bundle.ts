@@ -1,0 +1,57 @@
+/**
+ * Bundles the built client (dist/src/client) for two uses: as CommonJS for `require('kvorum/client')`
+ * in loaders without ES modules, such as Jest's, and as the package `kvorum-client` (ADR 0061).
+ */
+import { cpSync, readFileSync, writeFileSync } from 'node:fs';
+import { dirname, join, relative } from 'node:path';
+
+import { build } from 'rolldown';
+
+const SOURCES = join(import.meta.dirname, '..', 'dist', 'src');
+const CLIENT = join(SOURCES, 'client');
+/** The only import of the client that leads to other packages: the code for `kvorum://`. */
+const STREAMS = '../stream/open.js';
+const IMPORT = /(?:from|import\(?)\s*['"](\.{1,2}\/[^'"]+)\.js['"]/g;
+
+/**
+ * Writes `index.cjs`, or `index.js` with its parts, into `folder`. With `hasStreams`, the bundle
+ * loads the code for `kvorum://` from the package around it; otherwise it refuses such endpoints.
+ */
+export async function bundleClient(folder: string, format: 'cjs' | 'esm', hasStreams: boolean): Promise<void> {
+  const streams = hasStreams
+    ? { id: relative(folder, join(CLIENT, 'stream', 'open.js')).replaceAll('\\', '/'), external: true }
+    : join(CLIENT, 'stream', 'browser.js');
+  const { output } = await build({
+    input: join(CLIENT, 'index.js'),
+    platform: 'neutral',
+    tsconfig: false,
+    makeAbsoluteExternalsRelative: false,
+    plugins: [{ name: 'streams', resolveId: (source) => (source === STREAMS ? streams : null) }],
+    output: {
+      dir: folder,
+      format,
+      comments: false,
+      ...(format === 'esm'
+        ? { chunkFileNames: 'parts/[name].js' }
+        : // Jest refuses `import()`, and every load after the end of a test.
+          { entryFileNames: 'index.cjs', codeSplitting: false, strict: true }),
+    },
+  });
+  const needed = output.flatMap((file) => (file.type === 'chunk' ? [...file.imports, ...file.moduleIds] : []));
+  const foreign = needed.filter((id) => /^node:|node_modules[\\/]/u.test(id.replace(SOURCES, '')));
+  if (foreign.length > 0) throw new Error(`the client must load no other package: ${foreign.join(', ')}`);
+}
+
+/**
+ * Copies the declarations of the client to `folder`/types, marked as CommonJS. TypeScript lets both
+ * kinds of module import those.
+ */
+export function copyClientTypes(folder: string): void {
+  const files = new Set([join(CLIENT, 'index.d.ts')]);
+  for (const file of files) {
+    cpSync(file, join(folder, 'types', relative(SOURCES, file)));
+    for (const [, path] of readFileSync(file, 'utf8').matchAll(IMPORT)) files.add(join(dirname(file), `${path}.d.ts`));
+  }
+  writeFileSync(join(folder, 'types', 'package.json'), '{ "type": "commonjs" }\n');
+  writeFileSync(join(folder, 'index.d.cts'), "export * from './types/client/index.js';\n");
+}
