@@ -1,6 +1,6 @@
 /**
- * Bundles the built client (dist/src/client) for two uses: as CommonJS for `require('kvorum/client')`
- * in loaders without ES modules, such as Jest's, and as the package `kvorum-client` (ADR 0061).
+ * Bundles the built client for two uses: as CommonJS for `require('kvorum/client')` in loaders
+ * without ES modules, such as Jest's, and as the package `kvorum-client` (ADR 0061).
  */
 import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';

@@ -62,8 +62,8 @@ export interface Lease extends AsyncDisposable {
 }
 
 /**
- * Handles of all copies of the client. Locks use `context` and `ageMs` of such a handle, so a change
- * of those needs a new name here.
+ * Handles of all copies of the client. Locks use `context` and `ageMs` of such a handle, so a
+ * change of those needs a new name here.
  */
 const handles = sharedState('leaseHandles', () => new WeakSet<object>());
 

@@ -1,7 +1,7 @@
 /**
- * Runs the samples of docs/your-service.md with the packed packages: Fastify, a serverless function,
- * the starters of NestJS with their Jest, and a production build of Next.js. The first line of a
- * sample names its file. Only the time of the cron job is changed, to every second.
+ * Runs the samples of docs/your-service.md with the packed packages: Fastify, a serverless
+ * function, the starters of NestJS with their Jest, and a production build of Next.js. The first
+ * line of a sample names its file. Only the time of the cron job is changed, to every second.
  */
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
@@ -227,7 +227,7 @@ function start(args: readonly string[], cwd: string, env: NodeJS.ProcessEnv): Ru
   return { stop, [Symbol.asyncDispose]: stop };
 }
 
-/** Repeats `check` until it resolves with true. A rejection counts as false until the time is over. */
+/** Repeats `check` until it resolves with true. A rejection counts as false. */
 async function until(what: string, check: () => Promise<boolean>): Promise<void> {
   const deadline = performance.now() + TIMEOUT_MS;
   let cause: unknown;

@@ -20,7 +20,7 @@ const BODY = `
 const REQUIRED = `const assert = require('node:assert/strict');
 const { connect, KvorumError } = require('kvorum-client');`;
 
-/** Name, flags of Node.js, and text. Without `require` of ES modules, Node.js takes what Jest takes. */
+/** Name, flags of Node.js, and text. With the flag, Node.js loads the file that Jest loads. */
 const PROGRAMS = [
   [
     'esm.mjs',
