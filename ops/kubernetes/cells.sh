@@ -5,8 +5,9 @@
 #   kubectl wait --for=condition=Ready --timeout=5m pod --selector app.kubernetes.io/part-of=kvorum-cells
 #   kubectl exec kvorum-cell0-0 -- kvorum cells init
 #
-# Cell 2 is the StatefulSet kvorum-cell2. All cells use the secret `kvorum` of kvorum.yaml. Services
-# get KVORUM_CELLS with `envFrom: [{ configMapRef: { name: kvorum-cells } }]`.
+# Cell 2 is the StatefulSet kvorum-cell2, with the options of the secret kvorum-cell2-options. All
+# cells use the secret `kvorum` of kvorum.yaml.
+# Services get KVORUM_CELLS with `envFrom: [{ configMapRef: { name: kvorum-cells } }]`.
 #
 # The number of cells is fixed at the first `kvorum cells init`: see docs/cells.md.
 set -eu
@@ -31,8 +32,9 @@ while [ "$cell" -lt "$cells" ]; do
     -e "s/\\{ app: kvorum/{ app: $name/" \
     -e "s/kvorum-([0-9])/$name-\\1/g" \
     -e "s/\\.kvorum:/.$name:/g" \
-    -e 's/^( *)args: \[start\]$/&\
-\1envFrom: [{ configMapRef: { name: kvorum-cells } }]/' \
+    -e "s/kvorum-options/$name-options/" \
+    -e 's/^( *)envFrom:$/&\
+\1  - configMapRef: { name: kvorum-cells }/' \
     "$(dirname "$0")/kvorum.yaml"
   echo ---
   endpoints="$endpoints${endpoints:+;}http://$name-0.$name:7101,http://$name-1.$name:7101,http://$name-2.$name:7101"

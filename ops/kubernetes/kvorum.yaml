@@ -6,6 +6,7 @@
 #
 # The first three pods form the cluster, and all others join it. docs/deployment.md has all tasks.
 #
+# - Backups, access policy: options in the secret `kvorum-options`, such as KVORUM_BACKUP_TO.
 # - Change: applying this file restarts no pod. Run `sh rollout.sh` after it.
 # - Scale down: `kvorum member remove kvorum-4`, lower `replicas`, `kubectl delete pvc data-kvorum-4`.
 # - Cells: cells.sh prints this manifest once for each cell.
@@ -84,6 +85,8 @@ spec:
           imagePullPolicy: IfNotPresent
           args: [start]
           workingDir: /tmp
+          envFrom:
+            - secretRef: { name: kvorum-options, optional: true }
           env:
             - name: KVORUM_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }

@@ -20,6 +20,9 @@ spec:
       imagePullPolicy: IfNotPresent
       command: [sleep, infinity]
       workingDir: /tmp
+      # For the bucket with the backups.
+      envFrom:
+        - secretRef: { name: kvorum-options, optional: true }
       env:
         # The same value as in kvorum.yaml.
         - { name: KVORUM_DATA_DIR, value: /data/node }

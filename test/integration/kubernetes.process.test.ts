@@ -88,10 +88,11 @@ function environmentOf(pod: number): Record<string, string> {
   );
 }
 
-function start(pod: number): void {
+/** `options`: content of the secret `kvorum-options`. */
+function start(pod: number, options: Readonly<Record<string, string>> = {}): void {
   mount(pod);
   const child = spawn(process.execPath, [ENTRY, ...spec.containers[0]!.args], {
-    env: cleanEnvironment(environmentOf(pod)),
+    env: cleanEnvironment({ ...options, ...environmentOf(pod) }),
     stdio: ['ignore', 'ignore', 'pipe'],
   });
   child.stderr.setEncoding('utf8').on('data', (text: string) => {
@@ -187,6 +188,39 @@ test('pods with new volumes join any recovered member, and no pod warns of the m
   for (const pod of [0, 1, 2]) expect(await (await call(pod, 'GET', '/v1/kv/a')).text()).toBe('value');
   await until(async () => (await voters()).length === 3, { what: 'three voters' });
   expect(log).not.toContain('other users');
+});
+
+test('pods get their policy and their backups from options, and join the pod that has restored one', async () => {
+  const policy = { enforce: true, principals: { root: { roles: ['admin'] }, orders: { write: ['orders/'] } } };
+  writeFileSync(path.join(directory, 'access.json'), JSON.stringify(policy));
+  const backups = path.join(directory, 'backups');
+  mkdirSync(backups);
+  const options = {
+    KVORUM_INITIAL_POLICY: local('/secrets/access.json', 0),
+    KVORUM_BACKUP_TO: backups,
+    KVORUM_BACKUP_EVERY: '1s',
+  };
+  for (const pod of [0, 1, 2]) start(pod, options);
+  await ready(0, 1, 2);
+  const issued = await kvorum(['access', 'token', 'orders'], {
+    env: { ...options, ...environmentOf(0), KVORUM_ENDPOINTS: url(0) },
+  });
+  expect(issued.code, issued.stderr).toBe(0);
+  const headers = { authorization: `Bearer ${issued.stdout.trim()}` };
+  expect((await retryingFetch(`${url(0)}/v1/kv/orders/1`, { method: 'PUT', headers, body: 'paid' })).status).toBe(200);
+  await until(async () => (await kvorum(['snapshot', 'get', backups, 'orders/1'])).code === 0, { what: 'a backup' });
+
+  for (const pod of [0, 1, 2]) await kill(pod);
+  for (const pod of [0, 1, 2]) rmSync(volumeOf(pod), { recursive: true });
+  // The maintenance pod has no other variables.
+  const env = { ...options, KVORUM_DATA_DIR: environmentOf(2)['KVORUM_DATA_DIR']! };
+  const restored = await kvorum(['snapshot', 'restore', backups, '--name', 'kvorum-2'], { env });
+  expect(restored.code, restored.stderr).toBe(0);
+  for (const pod of [0, 1, 2]) start(pod, options);
+  await ready(0, 1, 2);
+  for (const pod of [0, 1, 2]) {
+    expect(await (await retryingFetch(`${url(pod)}/v1/kv/orders/1`, { headers })).text()).toBe('paid');
+  }
 });
 
 test('a pod whose data is in the root of its volume does not start without that data', async () => {

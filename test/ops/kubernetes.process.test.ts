@@ -62,6 +62,21 @@ test('a field that does not exist is found', MODELS, () => {
   expect(check([wrong])).toContain(`'"publishNotReady"' does not exist in type`);
 });
 
+test('the manifest applies to the StatefulSet of an earlier release, and restarts no pod', () => {
+  expect(resources.find(({ kind }) => kind === 'StatefulSet')).toMatchObject({
+    spec: {
+      // Kubernetes refuses a change of these.
+      serviceName: 'kvorum',
+      podManagementPolicy: 'Parallel',
+      selector: { matchLabels: { app: 'kvorum' } },
+      volumeClaimTemplates: [{ metadata: { name: 'data' }, spec: { resources: { requests: { storage: '10Gi' } } } }],
+      // Without this field, `kubectl apply` would scale to 1.
+      replicas: 3,
+      updateStrategy: { type: 'OnDelete', rollingUpdate: null },
+    },
+  });
+});
+
 test('each cell has names of its own, and shares only the image, the secret and the ConfigMap', () => {
   const printed = resourcesOf(printCells('2').stdout);
   expect(printed.map(({ kind }) => kind).join(' ')).toBe(
@@ -103,7 +118,7 @@ case "$*" in
   'get pvc '*) test -f "pvc/$3" ;;
   'delete pvc --selector app=kvorum --field-selector metadata.name!='*)
     find pvc -type f ! -name "\${6#*!=}" -delete ;;
-  'scale '* | 'wait --for=delete '* | 'cp '* | 'exec --stdin --tty '*) ;;
+  'scale '* | 'apply --filename kvorum.yaml' | 'wait --for=delete '* | 'exec --stdin --tty '*) ;;
   *) echo "unexpected: kubectl $*" >&2; exit 1 ;;
 esac
 `;

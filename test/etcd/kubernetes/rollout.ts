@@ -102,6 +102,13 @@ export async function checkRollouts(plane: ControlPlane, bin: string, directory:
   await assertBlocked(wrong, /gave up .* 2 of 3 pods are ready/u, ['kvorum-2']);
   await assertRolled(APPLY, ['kvorum-2']);
 
+  // The steps for a damaged volume.
+  const uidOfVolume = (): Promise<string> =>
+    shell('kubectl get pvc data-kvorum-1 -o jsonpath={.metadata.uid}').output();
+  const damaged = await uidOfVolume();
+  await assertRolled('kubectl delete pvc/data-kvorum-1 pod/kvorum-1', ['kvorum-1']);
+  assert.notEqual(await uidOfVolume(), damaged);
+
   // As in a restore. No pod is ready before a majority runs, so all must start at once.
   await shell(
     'kubectl scale statefulset kvorum --replicas=0; kubectl wait --for=delete pod --selector app=kvorum',
