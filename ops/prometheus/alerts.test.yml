@@ -320,7 +320,7 @@ tests:
               summary: 'No backup has been confirmed in time'
               description: >-
                 Look for `backup failed` in the logs of the members. Without --backup-to, check your own job: after
-                any other way than `kvorum snapshot save`, it must end with `kvorum snapshot confirm`.
+                any other way than `kvorum snapshot save FILE`, it must end with `kvorum snapshot confirm`.
       - eval_time: 10m
         alertname: KvorumApplyLags
         exp_alerts:

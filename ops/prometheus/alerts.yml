@@ -181,7 +181,7 @@ groups:
           summary: 'No backup{{ with $labels.cell }} of cell {{ . }}{{ end }} has been confirmed in time{{ with $labels.subject }}, reason: {{ . }}{{ end }}'
           description: >-
             Look for `backup failed` in the logs of the members. Without --backup-to, check your own job: after
-            any other way than `kvorum snapshot save`, it must end with `kvorum snapshot confirm`.
+            any other way than `kvorum snapshot save FILE`, it must end with `kvorum snapshot confirm`.
 
       - alert: KvorumCertificateExpires
         expr: kvorum_finding{alert="KvorumCertificateExpires"}

@@ -67,7 +67,7 @@ tests:
               summary: 'No backup of cell 1 has been confirmed in time, reason: full'
               description: >-
                 Look for `backup failed` in the logs of the members. Without --backup-to, check your own job: after
-                any other way than `kvorum snapshot save`, it must end with `kvorum snapshot confirm`.
+                any other way than `kvorum snapshot save FILE`, it must end with `kvorum snapshot confirm`.
 
   - name: the instances of a service do not reach one cell
     interval: 1m
