@@ -11,14 +11,14 @@ import { relay, type Pipe } from './pipe.ts';
 
 /** Enough for the head of a message, and the ids at the start of its body. */
 const READ_BYTES = 4096;
-const REQUEST_LINE = /^([A-Z]{3,7}) (\/[^ ?]*)\S* HTTP\/1\./u;
+const REQUEST_LINE = /^([A-Z]{3,7}) (\/[^ ?]*)(\S*) HTTP\/1\./u;
 const STATUS_LINE = /^HTTP\/1\.\d ([2-5]\d\d)/mu;
 
 /** A request with its answer, as far as they have arrived. */
 export interface Exchange {
   readonly link: Link;
   readonly method: string;
-  /** Without the query, and not decoded. */
+  /** Without the query, and percent-encoded: a slash in a name is `%2F`. */
   readonly path: string;
   /** The first bytes of each, head included. */
   request: string;
@@ -103,8 +103,9 @@ export class Link {
     let exchange: Exchange | null = null;
     socket.on('data', (bytes: Buffer) => {
       const text = bytes.toString('latin1', 0, READ_BYTES);
-      const [, method, path] = REQUEST_LINE.exec(text) ?? [];
-      if (method !== undefined && path !== undefined) {
+      const [, method, sent = '', query = ''] = REQUEST_LINE.exec(text) ?? [];
+      if (method !== undefined) {
+        const path = query.includes('nameEncoding=tilde') ? sent.replaceAll('~1', '%2F').replaceAll('~0', '~') : sent;
         exchange = { link: this, method, path, request: '', answer: '', status: null, drop };
       }
       if (exchange === null || exchange.request.length >= READ_BYTES) return;

@@ -26,7 +26,7 @@ const VIEW_TIMEOUT_MS = 1000;
 export interface Place {
   /** Address that the other nodes dial, and the node's own one in `--initial-cluster`. */
   readonly advertised: string;
-  /** `--listen`, if it differs. */
+  /** `--listen`. */
   readonly listen: string;
   readonly http: string;
   /** Command prefix that starts the node in its place, such as a network namespace. */
@@ -101,7 +101,7 @@ export class ProcessCluster<Node extends NodeProcess = NodeProcess> {
       mkdirSync(path.dirname(dataDir), { recursive: true });
       const args = [
         ...startArguments({ name, dataDir, http, members, secretFile }),
-        ...(listen === advertised ? [] : ['--listen', listen]),
+        ...(typeof where === 'number' ? [] : ['--listen', listen]),
         ...(options.args ?? []),
       ];
       this.add({

@@ -145,8 +145,12 @@ export class ServiceRun {
     await this.#awaitService(last === undefined ? 'without any fault' : `after ${last.what}`);
     if (run.signal.aborted) return;
     this.#hasFoundViolation = this.#isWrongAlready();
-    if (this.#hasFoundViolation) run.abort();
-    else this.#clients.changeKey();
+    if (this.#hasFoundViolation) return run.abort();
+    this.#clients.changeKey();
+    // A fault must not hit a holder of the old key, for which no successor would come.
+    const { pending } = this.#clients;
+    const old = [...pending];
+    await holdsWithin(this.#plan.timeoutMs, run.signal, () => !old.some((operation) => pending.has(operation)));
   }
 
   /** Waits until all instances serve, and each client has succeeded with a new operation. */

@@ -58,9 +58,7 @@ export async function remove(lab: Lab, node: LabNode, timeoutMs: number): Promis
 export function becomeNew(lab: Lab, node: LabNode, { replaces }: { readonly replaces: boolean }): void {
   const join = lab.nodes.filter((other) => other !== node).map(({ peerAddress }) => peerAddress);
   const args = joinArguments(node.args, join, replaces ? node.name : null);
-  // Without the member list, the node does not know its addresses.
-  const listen = args.includes('--listen') ? [] : ['--listen', node.peerAddress];
-  node.args = [...args, ...listen, ...(args.includes('--advertise') ? [] : ['--advertise', node.peerAddress])];
+  node.args = args.includes('--advertise') ? args : [...args, '--advertise', node.peerAddress];
 }
 
 /** The node must be down. From its next start on it is a new node with an empty disk. */

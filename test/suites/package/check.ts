@@ -7,7 +7,7 @@
  * measures the size of the installation. Needs the npm registry, and takes some minutes.
  *
  * It does the like for `kvorum-client` (small-client.ts), and runs the samples for frameworks with
- * both packages (samples.ts).
+ * both packages (samples.ts), and the fault lab as a user without root (lab.ts).
  *
  * With `--quick`, as in `.ci/run`, it only packs, installs with npm, runs on this Node, and runs
  * publint and attw. With the argument `samples` or `types`, it only packs and runs that step.
@@ -20,6 +20,7 @@ import { parseArgs } from 'node:util';
 import { BUN, DENO } from '../../integration/runtimes/runtimes.ts';
 import { canRun } from '../../support/needs.ts';
 import { checkGeneratedClient } from './generated-client.ts';
+import { checkLab } from './lab.ts';
 import { checkNewestLibp2p } from './newest-libp2p.ts';
 import { checkSamples } from './samples.ts';
 import { checkSmallClient, packClient } from './small-client.ts';
@@ -89,7 +90,7 @@ async function check(isQuick: boolean, only: string | undefined): Promise<void> 
   run(join(bin, 'attw'), [clientTarball], root);
   if (isQuick) return;
   run(join(bin, 'attw'), [tarball, '--profile', 'esm-only'], root);
-  run(join(bin, 'attw'), [tarball, '--entrypoints', 'client'], root);
+  run(join(bin, 'attw'), [tarball, '--entrypoints', 'client', 'lab'], root);
 
   for (const node of [installNode(OLDEST_NODE), installNode(NEWEST_NODE)]) {
     tryOn(node, project);
@@ -102,6 +103,7 @@ async function check(isQuick: boolean, only: string | undefined): Promise<void> 
 
   checkTypes(tarball, clientTarball);
   await checkSamples(tarball, clientTarball);
+  await checkLab(tarball);
   checkNewestLibp2p(tarball);
   checkGeneratedClient(tarball);
 
@@ -182,7 +184,7 @@ function installFromGit(): void {
 
 /** An import on an old Node fails with a message that names its version. */
 function refuseOn(node: string, project: string): void {
-  for (const entry of ['kvorum', 'kvorum/client', 'kvorum/kit', 'kvorum/testing']) {
+  for (const entry of ['kvorum', 'kvorum/client', 'kvorum/kit', 'kvorum/testing', 'kvorum/lab']) {
     step(`import ${entry} on Node ${REFUSED_NODE}`);
     const program = `import ${JSON.stringify(entry)}`;
     const { status, stderr } = spawnSync(node, ['--input-type=module', '--eval', program], {
