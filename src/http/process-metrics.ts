@@ -4,6 +4,8 @@
  * They are read at a scrape, and are not in the registry of the node: a program that adds the
  * default metrics of prom-client to that registry would fail on their names.
  */
+import { performance } from 'node:perf_hooks';
+
 import type { Registry } from 'prom-client';
 
 /** Returns the text of those metrics that `registry` does not have. */
