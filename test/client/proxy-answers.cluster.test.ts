@@ -39,9 +39,11 @@ function answerAsProxy(response: http.ServerResponse): void {
   ]);
   // A client that follows the redirect finds a node, and a value.
   const location = `${node.url}/v1/kv/bait`;
-  response.writeHead(status, { 'content-type': oneOf(TYPES), 'x-served-by': 'cache', location });
-  // Some pages never end.
-  if (random() < 0.1) response.flushHeaders();
+  // Some pages never end. After status 204, a client would send its next request behind the page.
+  const isEndless = random() < 0.1;
+  const connection = isEndless ? 'close' : 'keep-alive';
+  response.writeHead(status, { 'content-type': oneOf(TYPES), 'x-served-by': 'cache', location, connection });
+  if (isEndless) response.flushHeaders();
   else response.end(body);
 }
 
@@ -112,8 +114,7 @@ test(
       await until(() => paths.every((path) => (answered.get(path) ?? 0) >= 40), {
         what: 'each call has met 40 answers of the proxy',
         explain: () => JSON.stringify([...answered]),
-      });
-      instead = null;
+      }).finally(() => (instead = null));
       await calls;
     });
     expect(await calls).toMatchObject([{ value: 'genuine' }, 1]);
