@@ -39,7 +39,7 @@ export class Router {
     this.#namespaces = namespaces;
   }
 
-  /** `start` starts a program with pipes. The caller kills it to remove the network. */
+  /** `start` starts a program with pipes. */
   static async create(start: (command: string, args: string[]) => Program, options: RouterOptions): Promise<Router> {
     const { program, hosts, subnet, mtu, ownDevice } = options;
     // A router that waits for a core would add to the delays.
@@ -51,14 +51,19 @@ export class Router {
       ...(ownDevice === undefined ? [] : [ownDevice]),
     ]);
     const router = new Router(process, (await process.ready()).split(' '));
-    for (const [host, namespace] of router.#namespaces.entries()) {
-      const device = host < hosts ? 'tun0' : ownDevice;
-      const steps = [
-        ...(host < hosts ? ['ip link set lo up'] : []),
-        `ip addr add ${subnet}.${host + 1}/24 dev ${device}`,
-        `ip link set ${device} mtu ${mtu} txqueuelen 5000 up`,
-      ];
-      await promisify(execFile)('nsenter', [`--net=${namespace}`, 'sh', '-c', steps.join(' && ')]);
+    try {
+      for (const [host, namespace] of router.#namespaces.entries()) {
+        const device = host < hosts ? 'tun0' : ownDevice;
+        const steps = [
+          ...(host < hosts ? ['ip link set lo up'] : []),
+          `ip addr add ${subnet}.${host + 1}/24 dev ${device}`,
+          `ip link set ${device} mtu ${mtu} txqueuelen 5000 up`,
+        ];
+        await promisify(execFile)('nsenter', [`--net=${namespace}`, 'sh', '-c', steps.join(' && ')]);
+      }
+    } catch (error) {
+      await router.close();
+      throw error;
     }
     return router;
   }
@@ -76,5 +81,9 @@ export class Router {
   async applied(): Promise<void> {
     this.#process.writeLine('');
     await this.#process.readLine();
+  }
+
+  async close(): Promise<void> {
+    await this.#process.kill();
   }
 }

@@ -23,11 +23,8 @@ export interface LabNetwork {
   readonly kind: 'namespaces' | 'proxy';
   block(from: LabNode, to: LabNode): Promise<void>;
   unblock(from: LabNode, to: LabNode): Promise<void>;
-  /**
-   * Sets loss, delay and bandwidth of a link. Returns the reason if this kind of network does not
-   * support that.
-   */
-  shape(from: LabNode, to: LabNode, shape: LinkShape | null): Promise<string | null>;
+  /** Sets loss, delay and bandwidth of a link. */
+  shape(from: LabNode, to: LabNode, shape: LinkShape | null): Promise<void>;
   healAll(): Promise<void>;
 }
 

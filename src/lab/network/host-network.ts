@@ -4,18 +4,7 @@ import type { LabNetwork, LabNode } from '../types.ts';
 
 export type { Place };
 
-/**
- * Faults that a kind of network can put on a link, beside cuts. null: supported; otherwise the
- * reason why not.
- */
-export interface NetworkAbilities {
-  readonly loss: string | null;
-  readonly delay: string | null;
-  readonly bandwidth: string | null;
-}
-
 export interface HostNetwork extends LabNetwork {
-  readonly abilities: NetworkAbilities;
   /** One place for each node, in order. */
   readonly places: readonly Place[];
   /** Called once, before any node starts. Afterwards links can be cut and shaped. */

@@ -22,7 +22,6 @@ export function probeProxy(): string | null {
 
 export class ProxyNetwork implements HostNetwork {
   readonly kind = 'proxy';
-  readonly abilities = { loss: null, delay: null, bandwidth: null };
   readonly places: readonly Place[];
   readonly #worker: Worker;
   readonly #index = new Map<LabNode, number>();
@@ -78,9 +77,8 @@ export class ProxyNetwork implements HostNetwork {
     await this.#ask({ do: 'unblock', from: this.#indexOf(from), to: this.#indexOf(to) });
   }
 
-  async shape(from: LabNode, to: LabNode, shape: LinkShape | null): Promise<string | null> {
+  async shape(from: LabNode, to: LabNode, shape: LinkShape | null): Promise<void> {
     await this.#ask({ do: 'shape', from: this.#indexOf(from), to: this.#indexOf(to), shape });
-    return null;
   }
 
   async healAll(): Promise<void> {

@@ -88,9 +88,9 @@ function say(text: string): void {
 }
 
 async function showList(network: NetworkChoice): Promise<void> {
-  const { kind, why, abilities } = await findNetwork(network);
+  const { kind, why } = await findNetwork(network);
   say(`network: ${kind} (${why})\n\nnemeses:`);
-  for (const { nemesis, layer, groups = [] } of allNemeses(abilities)) {
+  for (const { nemesis, layer, groups = [] } of allNemeses()) {
     const reason = await nemesis.probe();
     const group = [layer, ...groups].join(', ');
     say(`  ${nemesis.name.padEnd(18)} ${nemesis.about} [${group}]${reason === null ? '' : `; skipped: ${reason}`}`);
@@ -174,7 +174,7 @@ async function main(): Promise<number> {
     const defects = given.defect === undefined ? [] : words(given.defect);
     return playScenarios(given.scenario, { seed, network, seconds, defects, out: given.out });
   }
-  const { kind, abilities } = await findNetwork(network);
+  const { kind } = await findNetwork(network);
   const options: Omit<RunOptions, 'out' | 'command' | 'say' | 'signal'> = {
     nodes,
     seconds: seconds ?? DEFAULT_SECONDS,
@@ -187,7 +187,7 @@ async function main(): Promise<number> {
     staleReads: given['stale-reads'],
   };
   try {
-    chooseNemeses(allNemeses(abilities), options.nemeses);
+    chooseNemeses(allNemeses(), options.nemeses);
     chooseWorkloads(new KvClient(new RevisionLog()), options.workloads);
   } catch (error) {
     throw new UsageError((error as Error).message);

@@ -1,6 +1,6 @@
 /**
  * Lab of real nodes and the network between them. Processes, directories and namespaces are removed
- * with the run, however it ends. The next lab removes mounts and namespaces that a killed one left
+ * with the run, however it ends. The next lab removes mounts that a killed one left
  * behind.
  *
  * @example

@@ -1,6 +1,5 @@
 /** All nemeses, and their names on the command line. */
 import { diskAndClockNemeses } from './faults/index.ts';
-import type { NetworkAbilities } from '../../../src/lab/network/host-network.ts';
 import { churn } from './nemeses/churn.ts';
 import { flapping } from './nemeses/flapping.ts';
 import {
@@ -21,12 +20,12 @@ import { stutter } from './nemeses/stutter.ts';
 import { transfer } from './nemeses/transfer.ts';
 import type { Layer, ListedNemesis, Nemesis } from '../../../src/lab/types.ts';
 
-/** Nemeses for a network with these abilities, in display order. */
-export function allNemeses(abilities: NetworkAbilities): ListedNemesis[] {
+/** All nemeses, in display order. */
+export function allNemeses(): ListedNemesis[] {
   const partitions = [halves, ring, bridge, isolatedLeader, isolatedRandom, deafLeader, muteLeader, oneWay, flapping];
   return [
     ...partitions.map((nemesis) => listed(nemesis, 'network', ['partition'])),
-    ...slowNetwork(abilities).map((nemesis) => listed(nemesis, 'network', ['slow-network'])),
+    ...slowNetwork().map((nemesis) => listed(nemesis, 'network', ['slow-network'])),
     ...[kill, killAll, restart, pause, stutter, starve, transfer, snapshot].map((nemesis) =>
       listed(nemesis, 'process', []),
     ),

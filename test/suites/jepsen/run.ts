@@ -109,7 +109,7 @@ export async function run(options: RunOptions): Promise<JepsenResult> {
   say(`${options.nodes} nodes, network ${lab.network.kind} (${lab.networkReason}), seed ${options.seed}`);
   const prepared: ListedNemesis[] = [];
   try {
-    const { usable, skipped } = await probeAll(chooseNemeses(allNemeses(lab.network.abilities), options.nemeses));
+    const { usable, skipped } = await probeAll(chooseNemeses(allNemeses(), options.nemeses));
     for (const { name, skipped: reason } of skipped) say(`${name} skipped: ${reason}`);
     for (const listed of usable) {
       await listed.nemesis.prepare?.(lab);

@@ -1,5 +1,5 @@
 /**
- * Compiles the C sources of this folder on demand, into a directory that is removed when this
+ * Compiles the C sources of the faults on demand, into a directory that is removed when this
  * process ends.
  */
 import { spawnSync } from 'node:child_process';
@@ -41,6 +41,11 @@ export function buildShim(): string {
 /** Builds the program that shuts a mounted ext4 file system down. */
 export function buildShutdown(): string {
   return build('shutdown.c', 'shutdown', []);
+}
+
+/** Builds the router between network namespaces. */
+export function buildRouter(): string {
+  return build('../../../../bench/hosts/router.c', 'router', []);
 }
 
 /** null if there is a C compiler, otherwise the reason. */

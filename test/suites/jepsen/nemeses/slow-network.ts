@@ -1,28 +1,27 @@
 /** Bad links: loss, delay, little bandwidth. */
-import type { NetworkAbilities } from '../../../../src/lab/network/host-network.ts';
 import type { Chance, Fault, Lab, LabNode, LinkShape, Nemesis } from '../../../../src/lab/types.ts';
 import { leaderOrAny, names } from '../../../../src/lab/faults/cut.ts';
 
-export function slowNetwork(abilities: NetworkAbilities): Nemesis[] {
+export function slowNetwork(): Nemesis[] {
   return [
-    shaped('loss', 'packets get lost, up to three of ten', abilities.loss, (chance) => ({
+    shaped('loss', 'packets get lost, up to three of ten', (chance) => ({
       loss: chance.pick([0.02, 0.1, 0.3]),
     })),
-    shaped('delay', 'messages come late and unevenly', abilities.delay, (chance) => {
+    shaped('delay', 'messages come late and unevenly', (chance) => {
       const delayMs = chance.pick([5, 20, 80, 200]);
       return { delayMs, jitterMs: Math.round(delayMs * chance.float()) };
     }),
-    shaped('bandwidth', 'links carry few bytes a second', abilities.bandwidth, (chance) => ({
+    shaped('bandwidth', 'links carry few bytes a second', (chance) => ({
       bytesPerSecond: chance.pick([20_000, 100_000, 500_000]),
     })),
   ];
 }
 
-function shaped(name: string, about: string, reason: string | null, draw: (chance: Chance) => LinkShape): Nemesis {
+function shaped(name: string, about: string, draw: (chance: Chance) => LinkShape): Nemesis {
   return {
     name,
     about,
-    probe: async () => await Promise.resolve(reason),
+    probe: () => Promise.resolve(null),
     inject: async (lab) => {
       const shape = draw(lab.chance);
       const leader = await leaderOrAny(lab);
@@ -39,10 +38,7 @@ async function shapeAll(lab: Lab, touched: readonly LabNode[], shape: LinkShape)
       .filter((to) => to !== from && (touched.includes(from) || touched.includes(to)))
       .map((to) => [from, to] as const),
   );
-  for (const [from, to] of links) {
-    const reason = await lab.network.shape(from, to, shape);
-    if (reason !== null) throw new Error(`the probe was wrong: ${reason}`);
-  }
+  for (const [from, to] of links) await lab.network.shape(from, to, shape);
   return {
     what: `${describe(shape)} at ${touched.length === lab.nodes.length ? 'all' : names(touched)}`,
     heal: async () => {

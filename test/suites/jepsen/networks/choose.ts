@@ -1,5 +1,5 @@
 /** Chooses the network of a run, with the reason. */
-import type { HostNetwork, NetworkAbilities } from '../../../../src/lab/network/host-network.ts';
+import type { HostNetwork } from '../../../../src/lab/network/host-network.ts';
 import { PORTS } from '../../../support/processes/ports.ts';
 import { createNamespaces, probeNamespaces } from './namespaces.ts';
 import { createProxy, probeProxy } from '../../../../src/lab/network/proxy.ts';
@@ -11,26 +11,25 @@ export interface NetworkFound {
   readonly kind: HostNetwork['kind'];
   /** Reason, for the report. */
   readonly why: string;
-  readonly abilities: NetworkAbilities;
 }
 
 /** Finds the network without creating it. Rejects if the requested one does not work here. */
 export async function findNetwork(choice: NetworkChoice): Promise<NetworkFound> {
   let why = 'asked for';
   if (choice !== 'proxy') {
-    const abilities = await probeNamespaces();
-    if (typeof abilities !== 'string') {
-      return { kind: 'namespaces', why: choice === 'auto' ? 'root, and the probe succeeded' : why, abilities };
+    const obstacle = await probeNamespaces();
+    if (obstacle === null) {
+      return { kind: 'namespaces', why: choice === 'auto' ? 'root, and the probe succeeded' : why };
     }
-    if (choice === 'namespaces') throw new Error(`no network namespaces: ${abilities}`);
-    if (choice === 'auto') why = `no network namespaces: ${abilities}`;
+    if (choice === 'namespaces') throw new Error(`no network namespaces: ${obstacle}`);
+    why = `no network namespaces: ${obstacle}`;
   }
   const reason = probeProxy();
   if (reason !== null) throw new Error(`no proxy: ${reason}`);
-  return { kind: 'proxy', why, abilities: { loss: null, delay: null, bandwidth: null } };
+  return { kind: 'proxy', why };
 }
 
 export async function makeNetwork(found: NetworkFound, count: number, seed: number): Promise<HostNetwork> {
-  if (found.kind === 'namespaces') return await createNamespaces(count, found.abilities);
+  if (found.kind === 'namespaces') return await createNamespaces(count);
   return await createProxy(count, seed, PORTS);
 }
