@@ -2,7 +2,7 @@
  * Child processes that never outlive the process that started them. They are for programs that need
  * IPC or the terminal; a server with a log is a `LabProcess`.
  */
-import { spawn, spawnSync, type ChildProcess, type SpawnOptions } from 'node:child_process';
+import { spawn, type ChildProcess, type SpawnOptions } from 'node:child_process';
 import { closeSync, openSync } from 'node:fs';
 
 import { killAfterDeath } from '../../../src/lab/processes/after-death.ts';
@@ -13,18 +13,6 @@ export function spawnBound([program = '', ...args]: readonly string[], options: 
   const { pid } = child;
   if (pid !== undefined) child.once('exit', killAfterDeath(options.detached === true ? -pid : pid));
   return child;
-}
-
-let wrapper: readonly string[] | null = null;
-
-/**
- * Command prefix with which the kernel kills the process when this one is gone. Linux with
- * util-linux.
- */
-export function dieWithParent(): readonly string[] {
-  const words = ['setpriv', '--pdeathsig', 'KILL'];
-  wrapper ??= spawnSync('setpriv', [...words.slice(1), 'true'], { stdio: 'ignore' }).status === 0 ? words : [];
-  return wrapper;
 }
 
 export interface ChildOptions {

@@ -2,7 +2,7 @@
  * A real nginx that publishes a node below a path. It has its defaults: it decodes `%2F`, merges
  * slashes, buffers answers, and calls the node by HTTP/1.0.
  */
-import { spawn, type ChildProcess } from 'node:child_process';
+import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { until } from '../../integration/until.ts';
 import { findProgram } from '../installed.ts';
 import type { Probed } from '../needs.ts';
-import { dieWithParent } from './bound-child.ts';
+import { spawnBound } from './bound-child.ts';
 import { freePorts } from './ports.ts';
 
 const PROGRAM = findProgram('nginx', '/usr/sbin');
@@ -53,11 +53,11 @@ export class Nginx {
         server { listen 127.0.0.1:${this.#port}; location /kvorum/ { ${rule}; } }
       }`,
     );
-    const [program, ...words] = [...dieWithParent(), PROGRAM!, '-p', this.#directory, '-c', file, '-e', 'stderr'];
-    const child = spawn(program, words, { stdio: ['ignore', 'ignore', 'pipe'] });
+    const command = [PROGRAM!, '-p', this.#directory, '-c', file, '-e', 'stderr'];
+    const child = spawnBound(command, { stdio: ['ignore', 'ignore', 'pipe'] });
     this.#child = child;
     let log = '';
-    child.stderr.on('data', (chunk) => (log += String(chunk)));
+    child.stderr!.on('data', (chunk) => (log += String(chunk)));
     const answers = async (): Promise<unknown> => (await fetch(`${this.url}/livez`, { redirect: 'manual' })).text();
     await until(answers, { what: 'nginx answers', explain: () => log });
   }

@@ -1,5 +1,4 @@
 /** A real server of S3 on loopback: SeaweedFS, which `.ci/setup` installs. */
-import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
@@ -10,7 +9,7 @@ import { BucketRepository } from '../../../src/node/backup/repository/bucket-rep
 import { until } from '../../integration/until.ts';
 import { findProgram } from '../installed.ts';
 import type { Probed } from '../needs.ts';
-import { dieWithParent } from '../processes/bound-child.ts';
+import { spawnBound } from '../processes/bound-child.ts';
 import { freePorts } from '../processes/ports.ts';
 import { KEYS, variablesFor } from './aws-variables.ts';
 
@@ -49,11 +48,10 @@ export async function startSeaweed(): Promise<SeaweedServer> {
       `-${part}.port.grpc=${ports[2 * at + 1]}`,
     ]),
   ].flat();
-  const [program = '', ...words] = [...dieWithParent(), weed, 'server', ...flags];
   const env = { PATH: process.env['PATH'], HOME: directory, TMPDIR: directory };
-  const child = spawn(program, words, { cwd: directory, env, stdio: ['ignore', 'ignore', 'pipe'] });
+  const child = spawnBound([weed, 'server', ...flags], { cwd: directory, env, stdio: ['ignore', 'ignore', 'pipe'] });
   let log = '';
-  child.stderr.on('data', (chunk: Buffer) => (log = (log + chunk.toString()).slice(-10_000)));
+  child.stderr!.on('data', (chunk: Buffer) => (log = (log + chunk.toString()).slice(-10_000)));
   const exited = once(child, 'exit');
   const stop = async (): Promise<void> => {
     child.kill('SIGKILL');
