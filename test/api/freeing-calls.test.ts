@@ -4,7 +4,7 @@ import { expect, test } from 'vitest';
 import { CALLS, nameOfCall } from '../../src/api/call-table.ts';
 import { METHODS } from '../../src/etcd/methods.ts';
 import { ROUTES } from '../../src/http/routes/routes.ts';
-import { isFreeing, kindsOf } from '../../src/machine/command.ts';
+import { COMMAND_KINDS, isFreeing } from '../../src/machine/command.ts';
 
 /** Call, route, method of etcd, and command. */
 const FREEING = [
@@ -27,7 +27,7 @@ test('the call table, the routes, the methods of etcd and the commands mark the 
   expect(new Set(ROUTES.filter((route) => route.isFreeing).map((route) => route.operationId))).toEqual(column(1));
   const methods = Object.entries(METHODS).filter(([, spec]) => spec.class === 'freeing');
   expect(new Set(methods.map(([name]) => name))).toEqual(column(2));
-  for (const kind of kindsOf(...FREEING.map((row) => row[3]))) {
+  for (const { kind } of FREEING.map((row) => COMMAND_KINDS[row[3]])) {
     expect(isFreeing(Uint8Array.of(0, kind >> 8, kind & 0xff)), `command ${kind}`).toBe(true);
   }
 });
