@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs';
 import module from 'node:module';
 
 import type { HttpOptions, KvorumNode, Limits, NodeOptions, StoreOptions, Timing } from '../../src/api/kvorum-node.ts';
+import { readVariable } from '../../src/base/outside-text.ts';
 import { KvorumError, messageOf } from '../../src/errors.ts';
 import { BACKUP_OPTIONS, backupOptions } from '../backup-options.ts';
 import { cellList } from '../cells-option.ts';
@@ -405,6 +406,10 @@ async function runNode({ values, given, overridden, saveCodeCache }: Invocation<
   const nodeLogger = createLogger({ level: values.logLevel, format });
   const logger = nodeLogger.child({ node: values.name });
   for (const { key, shown } of overridden) logger.warn({}, `option ignored: ${given.get(key)} overrides ${shown}`);
+  for (const [key, variable] of Object.entries({ secretFile: 'KVORUM_SECRET', httpTokenFile: 'KVORUM_HTTP_TOKEN' })) {
+    if (!given.has(key) || readVariable(process.env, variable) === undefined) continue;
+    logger.warn({}, `option ignored: ${given.get(key)} overrides ${variable}`);
+  }
   for (const file of [values.secretFile, values.httpTokenFile, values.joinTokenFile, values.tlsKey]) {
     const warning = file === undefined ? null : openToOthers(file);
     if (warning !== null) logger.warn({}, warning);

@@ -58,8 +58,8 @@ export function stageAdminToken(folder: ClusterFolder, secrets: Secrets, policy:
   const text = firstToken(folder.read(FILES.adminToken) ?? '');
   const before = parseAccessToken(text)?.claims;
   if (before === undefined && text !== '') return `${FILES.adminToken} is not renewed: it has no access token`;
-  const admins = Object.keys(policy.principals).filter((name) => policy.principals[name]!.roles?.includes('admin'));
-  const name = before?.name ?? admins[0];
+  const admin = Object.keys(policy.principals).find((name) => policy.principals[name]!.roles?.includes('admin'));
+  const name = before?.name ?? admin;
   if (name === undefined) throw folder.error(FILES.policy, 'has no admin: add "root": { "roles": ["admin"] }');
   const secret = secrets.list[verifyAccessToken(text, secrets.list)?.secret ?? 0]!;
   const clusterId = before?.clusterId ?? UNFORMED_CLUSTER_ID;

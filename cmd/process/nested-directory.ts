@@ -1,5 +1,5 @@
 /** Refuses a start without data if the node's data is most likely in another directory. */
-import { existsSync } from 'node:fs';
+import { existsSync, statSync } from 'node:fs';
 import path from 'node:path';
 
 import { KvorumError } from '../../src/errors.ts';
@@ -27,13 +27,25 @@ export function refuseNestedDirectory(dataDir: string): void {
 export function refuseHiddenDirectory(dataDir: string, given: string, overridden: readonly Overridden[]): void {
   const hidden = overridden.find(({ key, isByVariable }) => key === 'dataDir' && isByVariable);
   if (typeof hidden?.value !== 'string' || existsSync(path.join(dataDir, MARKER))) return;
-  if (!isDataDirectory(hidden.value)) return;
+  const isClosed = isUnreadable(hidden.value);
+  if (!isClosed && !isDataDirectory(hidden.value)) return;
+  const reason = isClosed ? 'which this user cannot read' : "which has a node's data";
   throw new KvorumError(
     'ERR_CONFIG',
-    `cannot start without data: ${given} overrides ${hidden.shown}, which has a node's data. Move the data, or ` +
+    `cannot start without data: ${given} overrides ${hidden.shown}, ${reason}. Move the data, or ` +
       `make both the same; \`systemctl edit kvorum\` takes Environment=KVORUM_DATA_DIR=${hidden.value} and ` +
       `ReadWritePaths=${hidden.value}`,
   );
+}
+
+/** A node that was started by hand, as root, has closed its directory to the user of a service. */
+function isUnreadable(directory: string): boolean {
+  try {
+    statSync(path.join(directory, MARKER));
+    return false;
+  } catch (error) {
+    return (error as NodeJS.ErrnoException).code === 'EACCES';
+  }
 }
 
 function isDataDirectory(directory: string): boolean {
