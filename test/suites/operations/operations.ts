@@ -1,7 +1,7 @@
 /**
  * `npm run operations -- [options]`: a week of operations on a cluster under load. See
  * docs/internals/how-it-is-tested.md#operations. `npm run operations -- damage [options]`: the
- * damage drill.
+ * damage drill. `npm run operations -- manual [options]`: the drill of the manual.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import os from 'node:os';
@@ -9,7 +9,10 @@ import path from 'node:path';
 import { parseArgs } from 'node:util';
 
 import { exitOnSignals } from '../../support/processes/leftovers.ts';
+import { hasCommit } from '../../support/processes/released-version.ts';
 import { CASES, chooseCases, runDrill, type CaseResult } from './damage-drill.ts';
+import { FORMER_RELEASE, runFormerManualDrill } from './former-manual-drill.ts';
+import { runManualDrill, type Task } from './manual-drill.ts';
 import { FAILOVER_MS, obstacle, runSteps, type StepResult } from './run.ts';
 import { chooseSteps, STEPS } from './steps.ts';
 
@@ -36,6 +39,11 @@ cases:
 ${CASES.map(({ name }) => `  ${name}`).join('\n')}
 
 Exit code 0: each member was healthy within a minute of finding its damage, and no call failed. Else 1.
+
+npm run operations -- manual [options]
+
+  --only WHICH    current: the pages from the installation to a restore; former: the upgrade of a cluster by those of 0.4.0
+  --keep          keeps logs and data, and prints where they are
 `;
 const MAX_SHOWN = 10;
 const WIDTHS = [15, 9, 11, 14] as const;
@@ -116,8 +124,46 @@ async function drill(args: string[]): Promise<number> {
   return problems.length === 0 ? 0 : 1;
 }
 
+async function manual(args: string[]): Promise<number> {
+  const { values } = parseArgs({
+    args,
+    options: {
+      only: { type: 'string' },
+      keep: { type: 'boolean', default: false },
+      help: { type: 'boolean', default: false },
+    },
+  });
+  if (values.help) {
+    say(USAGE);
+    return 0;
+  }
+  const drills = Object.entries({ current: runManualDrill, former: runFormerManualDrill }).filter(
+    ([name]) => (values.only ?? name) === name,
+  );
+  if (drills.length === 0) throw new RangeError(`--only: "${values.only}" is neither current nor former`);
+  if (values.only !== 'current' && !hasCommit(FORMER_RELEASE)) {
+    throw new RangeError(`the history has no commit ${FORMER_RELEASE}: get it with \`git fetch --unshallow\``);
+  }
+  const task: Task = async (name, site, perform) => {
+    const [startMs, before] = [performance.now(), site.commands];
+    await perform().catch((cause: unknown) => {
+      throw new Error(`${name}: ${cause instanceof Error ? cause.stack : String(cause)}`, { cause });
+    });
+    say(drillRow([name, String(site.commands - before), `${((performance.now() - startMs) / 1000).toFixed(1)} s`]));
+  };
+  // The files of a failed drill stay.
+  const files = temporary(true);
+  for (const [name, run] of drills) {
+    say(drillRow(['TASK', 'COMMANDS', 'DURATION']));
+    say(`\n${await run(path.join(files.directory, name), task)}\n`);
+  }
+  files.isKept = values.keep;
+  return 0;
+}
+
 async function main(): Promise<number> {
   if (process.argv[2] === 'damage') return await drill(process.argv.slice(3));
+  if (process.argv[2] === 'manual') return await manual(process.argv.slice(3));
   const { values } = parseArgs({
     options: {
       step: { type: 'string', multiple: true, default: [] },

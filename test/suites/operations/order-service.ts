@@ -17,7 +17,7 @@ const failure = (error: unknown): string => `${(error as KvorumError).code}: ${(
 // The service ends with the drill.
 process.stdin.on('end', () => process.exit()).resume();
 
-const client = connect(undefined, { timeout: '20s' });
+const client = connect(undefined, { timeout: '60s' });
 const lock = await client.lock(`${prefix}lock`, { ttl: '15s' });
 lock.signal.addEventListener('abort', () => say({ failure: `the lock is lost: ${failure(lock.signal.reason)}` }));
 
