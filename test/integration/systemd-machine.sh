@@ -104,6 +104,21 @@ ready
 echo "after SIGKILL, on a host name: $(systemctl is-active kvorum)"
 systemctl stop kvorum
 echo "stopped: $(shown Result) $(shown ExecMainStatus)"
+
+# The same machine again, from `kvorum init`.
+rm /etc/kvorum.* /etc/systemd/system/kvorum.service
+find /var/lib/kvorum -mindepth 1 -delete
+kvorum init n1=127.0.0.1 > /dev/null
+export KVORUM_CONFIG=/root/kvorum-cluster/client.json
+sh kvorum-cluster/n1/install.sh 2>&1 | tail -n 1
+until curl -sf --cacert kvorum-cluster/ca.crt https://127.0.0.1:7143/readyz > /dev/null; do sleep 0.2; done
+echo "written by the admin: $(kvorum put a 1 --timeout 30s)"
+echo "secret files: $(stat -c '%U %a' /etc/kvorum.secret /etc/kvorum.key | sort -u)"
+systemctl stop kvorum
+find /var/lib/kvorum -mindepth 1 -delete && touch /var/lib/kvorum/thesis.txt
+systemctl start kvorum
+while [ "$(shown SubState)" = running ]; do sleep 0.2; done
+echo "on the data of something else: $(shown SubState) $(shown ExecMainStatus)"
 END
 
 # A change of the root file system and not chroot, in which PrivateUsers= is not allowed.

@@ -23,7 +23,7 @@ const obstacle = runMachine('--probe').status === 0 ? null : 'this machine canno
 const SYSTEMD = needs(program('systemctl'), program('ip'), { name: 'kernel', obstacle });
 
 test(
-  'systemd runs the service on 0.0.0.0 and on a host name, and lets it write only to its directories',
+  'systemd runs the service on 0.0.0.0, on a host name and from install.sh, and lets it write only to its directories',
   { ...SYSTEMD, timeout: 150_000 },
   () => {
     const { stdout } = runMachine();
@@ -39,6 +39,10 @@ test(
       'writes to /etc: no',
       'after SIGKILL, on a host name: active',
       'stopped: success 0',
+      'n1 is installed and started. Its log: journalctl -u kvorum',
+      'written by the admin: revision 3 (created)',
+      'secret files: kvorum 600',
+      'on the data of something else: failed 78',
     ]);
   },
 );
