@@ -417,7 +417,7 @@ tests:
           - exp_labels: { severity: warning, job: kvorum }
             exp_annotations:
               summary: The members have different secrets
-              description: A member may be refused after its next start. `kvorum doctor` names the members. Write the same secrets on all.
+              description: A change of the secret is unfinished. `kvorum doctor` names the members, and the step that is due.
 
   - name: a caller guesses tokens, another one lacks a permission, and the audit log has no space
     interval: 1m
