@@ -2,10 +2,21 @@
 import { KvorumError } from '../../src/errors.ts';
 import { call, callJson, type Connection } from '../client.ts';
 
-/** Returns the time that was `agoMs` before now, by the clock of a node. Tells how to repeat it. */
+/** Difference between two right clocks. The header `Date` has whole seconds, and travels. */
+const MAX_DIFFERENCE_MS = 10_000;
+
+/**
+ * Returns the time that was `agoMs` before now, and tells how to repeat it. Throws ERR_CONFIG if
+ * the clocks of a node and of this machine differ, since either may be the wrong one.
+ */
 export async function timeAgo(connection: Connection, agoMs: number): Promise<number> {
-  const { headers } = await call(connection, { method: 'GET', path: '/v1/cluster' });
-  const timeMs = Math.max(0, (Date.parse(headers.date ?? '') || Date.now()) - agoMs);
+  const { endpoint, headers } = await call(connection, { method: 'GET', path: '/v1/cluster' });
+  const nowMs = Date.parse(headers.date ?? '') || Date.now();
+  if (Math.abs(nowMs - Date.now()) > MAX_DIFFERENCE_MS) {
+    const times = `${new Date(nowMs).toISOString()} at ${endpoint.origin}, and ${new Date().toISOString()} here`;
+    throw new KvorumError('ERR_CONFIG', `an age needs right clocks, but it is ${times}: give a time or --revision`);
+  }
+  const timeMs = Math.max(0, nowMs - agoMs);
   console.error(`kvorum: to repeat this undo later, give --time ${new Date(timeMs).toISOString()}`);
   return timeMs;
 }

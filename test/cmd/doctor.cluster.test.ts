@@ -203,6 +203,18 @@ const problems: readonly (readonly [check: string, level: Level, message: string
   ['backup', 'warn', 'no backup has been confirmed', { metrics: { last_backup_seconds: 0 } }],
   ['backup', 'warn', '27 hours old', { metrics: { last_backup_seconds: NOW / 1000 - 27.5 * 3600 } }],
   ['backup', 'warn', 'in the future', { metrics: { last_backup_seconds: NOW / 1000 + 365 * 86_400 } }],
+  [
+    'backup',
+    'warn',
+    '4 hours old',
+    { metrics: { last_backup_seconds: NOW / 1000 - 4.5 * 3600, backup_interval_seconds: 3600 } },
+  ],
+  [
+    'backup',
+    'warn',
+    'n2: the scheduled backup fails: the folder or bucket is full',
+    { metrics: { last_backup_seconds: NOW / 1000, 'backup_failed{reason="full"}': 1 } },
+  ],
   ['limits', 'warn', 'may open 1024 files', { metrics: { max_open_files: 1024 } }],
   ['http', 'warn', 'everybody in the network', { endpoint: remote, isOpen: true }],
   ['http', 'warn', 'clear text', { endpoint: remote }],
@@ -220,6 +232,10 @@ test.each([
   ['full history', { kv_live_bytes: 1, kv_bytes: 100, kv_quota_bytes: 100 }],
   ['a single slow sync', { store_last_sync_seconds: 0.25, store_usual_sync_seconds: 0 }],
   ['a single repair', { replica_recent_repairs: 1, replica_repairs_total: 9 }],
+  [
+    'a weekly backup of three days ago',
+    { last_backup_seconds: NOW / 1000 - 3 * 86_400, backup_interval_seconds: 7 * 86_400 },
+  ],
   ['a fresh backup by a clock that is days behind', { clock_seconds: 5000, last_backup_seconds: 4000 }],
 ])('%s is no problem', (_, metrics) => {
   const findings = examine([...healthy.slice(0, 2), node('n3', { metrics })], NOW);

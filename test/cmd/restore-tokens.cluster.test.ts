@@ -59,7 +59,7 @@ test('tokens outlast any number of restores on all members, until one ends them'
   const joined = await start('joined', { join: [second.address] });
   tokens.push((await accessOf(second).createToken('root')).token);
   expect(await statuses(joined)).toEqual([403, 200, 200]);
-  const client = await connect([`kvorum://${joined.address}`], { token: tokens[1] });
+  const client = connect([`kvorum://${joined.address}`], { token: tokens[1] });
   expect((await client.get('a'))?.value).toBe('1');
   await client.close();
 

@@ -148,6 +148,15 @@ describe('--time', () => {
     expect((await run('undo', 't', '--time', '1200')).stderr).toContain('or an age such as 10m');
   });
 
+  test('refuses an age if the clock of the node differs', async () => {
+    const wrong = await FakeNode.start();
+    onTestFinished(async () => await wrong.close());
+    wrong.failure = (_, response) =>
+      Boolean(response.setHeader('date', new Date(0.9 * Date.now()).toUTCString()).end('{}'));
+    const { code, stderr } = await run('undo', 't', '--time', '10m', '--endpoints', wrong.url);
+    expect({ code, stderr }).toEqual({ code: 2, stderr: expect.stringContaining('an age needs right clocks') });
+  });
+
   test('a restarted member does not guess the revision of an earlier time', async () => {
     const dataDir = path.join(directory, 'restarted');
     const first = await startNode({ dataDir });

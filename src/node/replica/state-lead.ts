@@ -15,6 +15,8 @@ import type { NodeRecords } from '../../storage/types.ts';
 const RECORD = 'clock/stateLeadMs';
 /** Difference that counts as none. Times of revisions are exact to a second. */
 const TOLERANCE_MS = 1000;
+/** Longest gap between two writes of one batch. */
+const BATCH_MS = 100;
 
 export interface StateLeadOptions {
   readonly replica: {
@@ -41,6 +43,7 @@ export class StateLead {
   #leadMs: number;
   #storedMs: number;
   #revision = 0;
+  #comparedTime = -1;
   /** Monotonic time by which all applied writes were made, and the offset of the clock then. */
   #writtenAtMs = 0;
   #offsetMs = 0;
@@ -68,7 +71,16 @@ export class StateLead {
     const { now, replica, wallTime } = this.#options;
     const { machine } = replica;
     if (machine.revision === this.#revision) return;
-    const [atMs, clockMs] = [now(), wallTime()];
+    const atMs = now();
+    // The writes of a batch have one time, so one comparison serves them all.
+    if (machine.time !== this.#comparedTime || atMs - this.#writtenAtMs > BATCH_MS) this.#compare(atMs, wallTime());
+    this.#revision = machine.revision;
+    this.#writtenAtMs = atMs;
+  }
+
+  #compare(atMs: number, clockMs: number): void {
+    const { replica } = this.#options;
+    const { machine } = replica;
     const leadMs = this.#leadOver(clockMs);
     // A write that is applied late shows a smaller lead, too. Then its time is unknown.
     const mayBeLate = leadMs < this.#leadMs - TOLERANCE_MS;
@@ -76,8 +88,7 @@ export class StateLead {
       this.#restart(leadMs, mayBeLate || !replica.caughtUp ? clockMs : clockMs - (atMs - this.#writtenAtMs));
       machine.revisionTimes.tick(machine.time, this.#revision);
     }
-    this.#revision = machine.revision;
-    this.#writtenAtMs = atMs;
+    this.#comparedTime = machine.time;
     this.#offsetMs = clockMs - atMs;
   }
 

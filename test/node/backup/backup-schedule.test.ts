@@ -126,7 +126,7 @@ function repositoryOf(
     addressOf: (name) => name,
     async *list() {
       await pass('refused');
-      yield* [...files.keys()];
+      yield* files.keys();
     },
     async *read(name) {
       await pass('refused');

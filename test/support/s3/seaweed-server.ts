@@ -1,4 +1,4 @@
-/** A real server of S3 on loopback: SeaweedFS, which `.ci/setup` installs. */
+/** A real server of S3 on loopback: SeaweedFS, which `.ci/setup nightly` installs. */
 import { once } from 'node:events';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
@@ -30,7 +30,7 @@ export interface SeaweedServer {
   stop(): Promise<void>;
 }
 
-/** Resolves when the bucket takes objects. */
+/** Resolves when the bucket takes objects. A large one waits until the server is 20 s old. */
 export async function startSeaweed(): Promise<SeaweedServer> {
   if (weed === null) throw new Error(SEAWEED.obstacle!);
   const directory = mkdtempSync(path.join(os.tmpdir(), 'kvorum-seaweed-'));
