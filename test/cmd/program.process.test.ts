@@ -14,6 +14,7 @@ vi.setConfig({ testTimeout: 40_000 });
 
 const COMMANDS = [
   'local',
+  'init',
   'start',
   'put',
   'get',
@@ -74,7 +75,7 @@ const GROUPS: Readonly<Record<string, readonly string[]>> = {
     'tables',
   ],
   usage: ['keys', 'requests'],
-  member: ['list', 'add', 'promote', 'demote', 'replace', 'remove'],
+  member: ['list', 'add', 'promote', 'demote', 'replace', 'remove', 'lead'],
   token: ['create'],
   access: ['apply', 'show', 'token', 'revoke', 'check'],
   snapshot: ['save', 'confirm', 'verify', 'restore', 'get', 'ls'],
