@@ -41,7 +41,7 @@ import {
   FIRST_FEATURE_LEVEL,
   featureLevelMessage,
 } from './feature-level.ts';
-import { MAX_NUMBER, numberOffset, shardNumberOf } from './first-number.ts';
+import { numberOffset, shardNumberOf } from './first-number.ts';
 import { faultOf, faultOfOnce } from './limits.ts';
 import { parseMembers, type AppliedMemberMap } from './members.ts';
 import { decodeMeta, encodeMeta, isMetaKey, metaKey, type MetaRecord } from './meta.ts';
@@ -94,8 +94,8 @@ export interface NextCluster {
   readonly committedRevision: number;
   /** Milliseconds since the epoch. */
   readonly timeMs: number;
-  /** Lead of the old cluster's state-machine time, which its shards count, over `timeMs`. */
-  readonly leadMs?: number;
+  /** Time for which the old cluster may have run after this state. Default 0. */
+  readonly elapsedMs?: number;
   readonly featureLevel: number;
   /** Encoded configuration with the members of the new cluster. */
   readonly configuration: Uint8Array;
@@ -546,9 +546,11 @@ export class Machine {
    * leases end, so nobody holds a lock without knowing it. Returns their number.
    */
   enterCluster(next: NextCluster): number {
-    const { above, committedRevision, timeMs, leadMs = 0, featureLevel, configuration, isImport } = next;
+    const { above, committedRevision, timeMs, elapsedMs = 0, featureLevel, configuration, isImport } = next;
     invariant(this.#ready, 'the machine must be restored before it enters another cluster');
     invariant(above >= Math.max(this.appliedNumber, this.revision), 'no number is given twice');
+    const { table } = this.#coordinator.shards;
+    const shardNumber = table.numberAfter(this.#time, elapsedMs);
     this.#time = Math.max(this.#time, timeMs);
     this.#featureLevel = Math.max(this.#featureLevel, featureLevel);
     this.#numberOffset = above - this.#appliedIndex;
@@ -560,7 +562,7 @@ export class Machine {
     this.kv.skipTo(above);
     const ended = this.#coordinator.endAll({ index: above, time: this.#time });
     this.kv.renewAfter(committedRevision);
-    this.#coordinator.shards.table.raiseNumber(shardNumberOf(above + Math.min(MAX_NUMBER / 2, leadMs * 1000)));
+    table.raiseNumber(Math.max(shardNumberOf(above), shardNumber));
     return ended;
   }
 

@@ -50,6 +50,8 @@ const COMMON_BACKOFF_MS = 1000;
 const MIN_COMMON = 3;
 /** The year 2200. Until then, a number is at least the state-machine time in microseconds. */
 const MAX_MICROSECONDS_TIME_MS = 7_258_118_400_000;
+/** Limit on a number that is derived from a clock. Leaves room for 10^15 changes. */
+const MAX_REACHED = 8e15;
 
 const NOBODY: ReadonlyMap<number, LeaseNumber> = new Map();
 
@@ -530,6 +532,14 @@ export class ShardTable {
   // Numbers
 
   /**
+   * Returns a number that the cluster of this state cannot have exceeded in `elapsedMs` since its
+   * command of `timeMs`. The last number may be ahead of that time, as after an earlier restore.
+   */
+  numberAfter(timeMs: number, elapsedMs: number): number {
+    return Math.min(MAX_REACHED, Math.max(this.#last, microsecondsOf(timeMs)) + Math.ceil(elapsedMs * 1000));
+  }
+
+  /**
    * Makes every later number larger than `number`. For a state that continues in another cluster.
    */
   raiseNumber(number: number): void {
@@ -554,11 +564,7 @@ export class ShardTable {
   #number: number | null = null;
 
   #next({ time }: At): number {
-    if (this.#number === null) {
-      const microseconds = time < MAX_MICROSECONDS_TIME_MS ? Math.floor(time * 1000) : 0;
-      this.#number = Math.max(this.#last + 1, microseconds);
-    }
-    return this.#number;
+    return (this.#number ??= Math.max(this.#last + 1, microsecondsOf(time)));
   }
 
   #store(space: Space, at: At): void {
@@ -570,6 +576,10 @@ export class ShardTable {
     // The effect keeps its array, even an empty one.
     this.#ended = [];
   }
+}
+
+function microsecondsOf(timeMs: number): number {
+  return timeMs < MAX_MICROSECONDS_TIME_MS ? Math.floor(timeMs * 1000) : 0;
 }
 
 /** Reason for which an owner releases a shard. */

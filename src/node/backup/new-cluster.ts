@@ -100,7 +100,7 @@ export async function createClusterFrom(store: Store, origin: Origin, options: N
     above,
     committedRevision,
     timeMs: wallTime,
-    leadMs,
+    elapsedMs: elapsedSince(time, wallTime),
     featureLevel: FEATURE_LEVEL,
     configuration: encodeConfiguration(configuration),
     isImport,
@@ -162,17 +162,26 @@ function largestNumber(machine: Machine, time: number, wallTime: number, above: 
         'locks and of shards, that the old cluster may have reached',
     );
   }
-  // Later than the old cluster's clock, and increasing with this one even within the tolerance.
-  const now = Math.max(wallTime + 2 * CLOCK_TOLERANCE_MS, time + CLOCK_TOLERANCE_MS);
+  const now = latestTime(time, wallTime);
   // The numbers of a state can be ahead of the clock. Then the old cluster may have given one in
   // each microsecond since.
-  const since = time === 0 ? 0 : Math.ceil((now - time) * 1000);
+  const since = Math.ceil(elapsedSince(time, wallTime) * 1000);
   const least = Math.max(numberAt(now), Math.max(machine.appliedNumber, machine.revision) + since);
   if (above === null) return least;
   // The same state may be restored again with the same `above`. The clock separates the numbers of
   // these clusters, also if it is behind the state.
   const given = Math.max(numberOfToken(above), isWrong ? least : 0);
   return Math.max(least, given, Math.min(MAX_NUMBER, given + numberAt(wallTime)));
+}
+
+/** Later than the old cluster's clock, and increasing with this one even within the tolerance. */
+function latestTime(time: number, wallTime: number): number {
+  return Math.max(wallTime + 2 * CLOCK_TOLERANCE_MS, time + CLOCK_TOLERANCE_MS);
+}
+
+/** Returns for how long the old cluster may have run after its command of `time`. */
+function elapsedSince(time: number, wallTime: number): number {
+  return time === 0 ? 0 : latestTime(time, wallTime) - time;
 }
 
 /** Writes the applied state, so that memory stays bounded. */

@@ -23,6 +23,12 @@ async function jump(cluster: SimCluster, ms: number): Promise<void> {
   await cluster.advance(1000);
 }
 
+/** Versions of spaces and fencing tokens of shards come from one sequence. */
+async function nextShardNumber(cluster: SimCluster, node: SimNode, space: string): Promise<number> {
+  await cluster.run(node.call(({ shards }) => shards.create(space)));
+  return (await cluster.run(node.call(({ shards }) => shards.get(space)))).version;
+}
+
 test.each([1, 2, 3, 4])(
   'the revision of a time is right or unknown, and known after the last fault (seed %i)',
   async (seed) => {
@@ -67,19 +73,32 @@ test('a later backup is restored with a right clock, and its shards continue abo
   await jump(cluster, -DAY_MS);
   const file = await save(cluster, 'n2');
   await cluster.advance(30_000);
-  const versionAt = async (node: SimNode): Promise<number> => {
-    await cluster.run(node.call(({ shards }) => shards.create('space')));
-    return (await cluster.run(node.call(({ shards }) => shards.get('space')))).version;
-  };
-  const last = await versionAt(cluster.node('n1'));
+  const last = await nextShardNumber(cluster, cluster.node('n1'), 'space');
   expect(last).toBeGreaterThan(shardNumberOf(numberAt(trueMs() + DAY_MS / 2)));
 
   const { node: restored, founded } = await begin(cluster, 'm1', await originOf(file));
   expect(Math.abs(founded.time - trueMs())).toBeLessThan(60_000);
   expect(founded.nextRevision).toBeLessThan(numberAt(trueMs() + 60_000));
-  expect(await versionAt(restored)).toBeGreaterThan(last);
+  expect(await nextShardNumber(cluster, restored, 'space')).toBeGreaterThan(last);
   // Nothing tells whether the clock was ahead then, or is behind now.
   await expect(restoreDisk(cluster, 'm2', await originOf(whileAhead))).rejects.toThrow('the clock is wrong');
+});
+
+test('shards continue above the old ones also when a restored cluster is restored again', async () => {
+  const { cluster, write } = await started(7);
+  await jump(cluster, DAY_MS);
+  await write();
+  await jump(cluster, -DAY_MS);
+  const first = await save(cluster, 'n2');
+  for (const node of cluster.nodes) node.crash();
+  // The first backup is older at its restore than the second one.
+  await cluster.advance(60_000);
+  const { node: once } = await begin(cluster, 'm1', await originOf(first));
+  const second = await save(cluster, 'm1');
+  const last = await nextShardNumber(cluster, once, 'lost');
+  once.crash();
+  const { node: twice } = await begin(cluster, 'm2', await originOf(second));
+  expect(await nextShardNumber(cluster, twice, 'new')).toBeGreaterThan(last);
 });
 
 test('a member stores the lead for a recovery, but not one that only its own clock shows', async () => {

@@ -32,11 +32,8 @@ export const machine = inArea('machine', [
     name: 'restore-repeats-shard-tokens',
     file: MACHINE,
     about: 'A restored cluster gives no token of a shard that the old one may have given.',
-    find: 'this.#coordinator.shards.table.raiseNumber(shardNumberOf(above + Math.min(MAX_NUMBER / 2, leadMs * 1000)));',
-    replace: '',
-    also: [
-      { file: MACHINE, find: 'import { MAX_NUMBER, numberOffset, shardNumberOf }', replace: 'import { numberOffset }' },
-    ],
+    find: 'table.raiseNumber(Math.max(shardNumberOf(above), shardNumber));',
+    replace: 'table.raiseNumber(Math.min(0, shardNumberOf(above), shardNumber));',
   },
   {
     name: 'restore-repeats-revisions',
