@@ -18,6 +18,10 @@ name_in() {
   sed -n 's/^[^/]*"name"[[:space:]]*:[[:space:]]*"\([^"]*\)".*/\1/p' "$1" | head -n 1
 }
 
+secrets_in() {
+  sed 's/^[[:space:]]*//; s/[[:space:]]*$//; /^#$/d; /^# /d; /^$/d' "$1"
+}
+
 # Replaces a file in one step, so that a running member never reads half of it.
 put() { # mode, owner, source, target
   install -D -m "$1" -o "$2" "$3" "$4.new"
@@ -39,6 +43,11 @@ done
 name=$(name_in kvorum.json)
 if [ -f /etc/kvorum.json ] && [ "$(name_in /etc/kvorum.json)" != "$name" ]; then
   refuse "this folder is for $name, but /etc/kvorum.json is that of another member. Delete that file if you mean it"
+fi
+# Clusters often have the same names, and this machine may have the last copy of its secret.
+if [ -s /etc/kvorum.secret ] && ! secrets_in kvorum.secret | grep -qFf - /etc/kvorum.secret; then
+  why='it is for another cluster, or this machine has missed a change of the secret'
+  refuse "this folder has no secret of /etc/kvorum.secret: $why. Move that file away if you mean it"
 fi
 if [ -f /etc/systemd/system/kvorum.service ]; then start=no; fi
 changed=

@@ -52,6 +52,15 @@ describe('a cluster from kvorum init', { ...needs('linux'), timeout: 300_000 }, 
     await site.member('n3').restart();
   });
 
+  test('install.sh refuses the folder of another cluster with the same names', async () => {
+    const installed = (): string[] =>
+      ['secret', 'crt', 'json'].map((file) => readFileSync(site.fileOf('n2', `/etc/kvorum.${file}`), 'utf8'));
+    const before = installed();
+    const output = await site.run('kvorum init n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3 --dir "$PWD-other"');
+    await expect(site.install(output, ['n2'])).rejects.toThrow('it is for another cluster');
+    expect(installed()).toEqual(before);
+  });
+
   test('Prometheus accepts its files', needs(program('promtool')), () => {
     const config = site.fileOf('prometheus', '/etc/prometheus/prometheus.yml');
     expect(execFileSync('promtool', ['check', 'config', config], { encoding: 'utf8' })).toContain('SUCCESS');
