@@ -74,8 +74,12 @@ async function play(seed: number): Promise<string[]> {
       if (random.chance(0.7)) await client.withLock(names, options, (set) => work(set, names, options.mode));
       else {
         const set = await client.lock(names, options);
-        // A program need not release a set that is lost.
-        await work(set, names, options.mode).finally(() => (set.signal.aborted ? undefined : set.release()));
+        try {
+          await work(set, names, options.mode);
+        } finally {
+          // A program need not release a set that is lost.
+          if (!set.signal.aborted) await set.release();
+        }
       }
       return 'done';
     } catch (error) {

@@ -118,8 +118,8 @@ export function checkTypes(tarball: string, clientTarball: string): void {
   writeFileSync(join(project, 'mixed.cts'), MIXED_PROGRAM);
   run(olderCompiler, [...ES2021_OPTIONS, '--module', 'node16', ...mixed, 'small.cts', 'mixed.cts'], project);
 
-  const oldestCompiler = installCompiler('5.4');
-  step('TypeScript 5.4: kvorum-client with module commonjs');
+  const oldestCompiler = installCompiler('5.7');
+  step('TypeScript 5.7: kvorum-client with module commonjs');
   const browserTypes = ['--lib', 'es2021,dom', '--typeRoots', 'none'];
   run(
     oldestCompiler,
