@@ -22,7 +22,13 @@ export async function stageCertificates(
 ): Promise<readonly string[]> {
   const trusted = folder.parse(FILES.caCertificates, certificatesIn) ?? [];
   const present = readCa(folder, trusted);
-  const isNew = trusted.length === 0 || step === 'new';
+  const ofOldCa = members.filter(({ address }) => {
+    const [own] = folder.parse(`${address.name}/kvorum.crt`, certificatesIn) ?? [];
+    const issuer = trusted.find(({ publicKey }) => own?.verify(publicKey));
+    return present !== null && issuer !== undefined && !chainOf(present.certificate, trusted).includes(issuer);
+  });
+  // A repeated `--new ca` would replace ca.key.old, the key of the CA that is still in use.
+  const isNew = trusted.length === 0 || (step === 'new' && ofOldCa.length === 0);
   const ca = isNew ? await stageNewCa(folder, trusted, nowMs) : present;
   if (ca !== null && ca.certificate.validToDate.getTime() <= nowMs) {
     throw folder.error(FILES.caCertificates, 'the CA has expired: make another one with --new ca');
@@ -30,6 +36,10 @@ export async function stageCertificates(
   const chain = ca === null ? [] : chainOf(ca.certificate, trusted);
   if (step === 'drop-old') {
     if (ca === null) throw folder.error(FILES.caKey, 'is missing, so nothing tells which CA is the new one');
+    if (ofOldCa.length > 0) {
+      const { name } = ofOldCa[0]!.address;
+      throw new UsageError(`${name} has a certificate of the old CA: run kvorum init, and install its files first`);
+    }
     folder.stage(FILES.caCertificates, chain.join(''));
   }
   const issued: string[] = [];
@@ -39,9 +49,6 @@ export async function stageCertificates(
     const [certificateFile, keyFile] = [`${name}/kvorum.crt`, `${name}/kvorum.key`];
     const [before] = folder.parse(certificateFile, certificatesIn) ?? [];
     const issuer = trusted.find(({ publicKey }) => before?.verify(publicKey));
-    if (step === 'drop-old' && issuer !== undefined && !chain.includes(issuer)) {
-      throw new UsageError(`${name} has a certificate of the old CA: run kvorum init, and install its files first`);
-    }
     if (ca === null || (before !== undefined && issuer === undefined)) {
       const reason = ca === null ? `there is no ${FILES.caKey}` : `no CA of ${FILES.caCertificates} has signed it`;
       notes.push(`${certificateFile} is ${before === undefined ? 'missing' : 'not renewed'}: ${reason}`);
@@ -58,6 +65,10 @@ export async function stageCertificates(
     ...(isNew ? [`made a CA for 10 years`] : []),
     ...(step === 'drop-old' ? [`${FILES.caCertificates} has only the new CA`] : []),
     ...(issued.length > 0 ? [`made certificates for a year: ${issued.join(', ')}`] : []),
+    ...(step === 'new' && !isNew ? [`${FILES.caCertificates} has a new CA already`] : []),
+    ...(ofOldCa.length > 0 && issued.length > 0
+      ? [`the new CA has signed them: install them only when all callers have ${FILES.caCertificates}`]
+      : []),
     ...notes,
   ];
 }

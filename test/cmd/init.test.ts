@@ -204,9 +204,10 @@ test('a new CA signs only from the next run on, and the old one stays while a me
   await succeed(THREE);
   const [old, certificate, key] = ['ca.crt', 'n1/kvorum.crt', 'ca.key'].map(read);
   await succeed('--new', 'ca');
+  expect(await succeed('--new', 'ca')).toContain('has a new CA already');
   expect([read('ca.crt').endsWith(old!), read('n1/kvorum.crt'), read('ca.key.old')]).toEqual([true, certificate, key]);
   await refuse(['--drop-old', 'ca'], 'n1 has a certificate of the old CA');
-  await succeed();
+  expect(await succeed()).toContain('install them only when all callers have ca.crt');
   await succeed('--drop-old', 'ca');
   expect(read('ca.crt')).not.toContain(old);
   expect(certificateOf('n1/kvorum.crt').verify(certificateOf('ca.crt').publicKey)).toBe(true);

@@ -108,7 +108,8 @@ describe('help', () => {
       const within = command.parent === program ? '' : `${command.parent?.name()} `;
       expect(help).toContain(`kvorum ${within}${command.name()}`);
       expect(help).toContain('Examples:');
-      if (command.name() !== 'completions') expect(help).toContain('KVORUM_CONFIG');
+      // These two read no config file.
+      if (!['completions', 'init'].includes(within + command.name())) expect(help).toContain('KVORUM_CONFIG');
     }
   });
 

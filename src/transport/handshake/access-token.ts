@@ -27,8 +27,8 @@ export const DEFAULT_TOKEN_TTL_MS = 90 * DAY_MS;
 /** A revoked token is remembered for this time, after which it has expired. */
 export const MAX_TOKEN_TTL_MS = 366 * DAY_MS;
 /**
- * Cluster id in a token that `kvorum init` makes before the cluster and its id exist. A cluster
- * that began with an initial policy accepts it.
+ * Cluster id in a token that `kvorum init` makes before the cluster and its id exist. Each cluster
+ * with that secret accepts it, unless a restore has ended the tokens.
  */
 export const UNFORMED_CLUSTER_ID = '0';
 /** An id has two hexadecimal digits for each byte. */
