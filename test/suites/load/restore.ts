@@ -61,7 +61,11 @@ async function work(cluster: string, connectionString: string, file: string, kee
   const billing = service('billing', { cluster: cluster.split(','), db, keepRuns, onError });
   const pay = async (run: Pick<Run, 'step'>, what: string): Promise<void> => {
     const bank = await run.step('choose', () => Math.floor(Math.random() * 1000));
-    await run.step(`pay at ${bank}`, ({ key }) => appendFileSync(file, `${what} ${key}\n`));
+    await run.step(`pay at ${bank}`, async ({ key }) => {
+      const { values } = await billing.registry.getSingleMetric('kvorum_kit_uncopied_runs')!.get();
+      if (values.some(({ value }) => value > 0)) appendFileSync(file, `uncopied:${what}\n`);
+      appendFileSync(file, `${what} ${key}\n`);
+    });
   };
   billing.flow(SUBSCRIPTION, async (run: Run<number>, month) => {
     await run.waitFor(`bill ${month}`);
@@ -225,6 +229,13 @@ async function prove({ database, restores, keepRuns = '30d' }: Drill): Promise<b
     `${paid} of ${expected} payments are booked, ${payments.length - paid} of them twice; ` +
       `the payroll has booked ${booked('report').join(', ')}; ${left} rows of copies are left`,
   );
+  const uncopied = new Set(booked('uncopied:').map((line) => line.slice('uncopied:'.length)));
+  const twice = payments.filter((what, i) => payments.indexOf(what) < i);
+  if (twice.length > 0) {
+    // As on a machine so busy that a statement takes more than a second.
+    const count = twice.filter((what) => uncopied.has(what)).length;
+    console.log(`${count} of the double payments were made while kvorum_kit_uncopied_runs was above 0`);
+  }
   const isReported = booked('report').join() === `report/${EMPLOYEES.length}`;
   return paid === expected && payments.length === expected && isReported && left === 0;
 }
