@@ -24,7 +24,7 @@ test.each([
 ])('an add that counts %i times is named, and not a later victim', (factor, sentence) => {
   const random = new Random(TEST_SEED);
   for (let round = 0; round < 100; round++) {
-    const wrongAt = random.between(1, 25);
+    const wrongAt = round % 25;
     const operations = history(random, wrongAt, factor);
     const explanation = explain(check(operations, { model: 'counter' }).parts[0]!, 'counter', null);
     expect(explanation.sentence).toMatch(sentence);

@@ -39,9 +39,8 @@ function brokenSum(operations: readonly Operation[], init: number, onKey: string
     const culprits = before === undefined ? [add] : [before, add];
     const gap = base(add) - sum;
     if (gap > spare) {
-      const sentence = `An update was applied more than once${onKey}: one add ${amount(add)} took the sum from ${sum} to ${Number(add.output)}, at ${timeOf(add)}.`;
-      // Without an earlier sum, the test may just have the wrong `init`.
-      return before === undefined ? null : { sentence, culprits };
+      const sentence = `An update was applied more than once${onKey}: one add ${amount(add)} took the sum from ${before === undefined ? 'its initial ' : ''}${sum} to ${Number(add.output)}, at ${timeOf(add)}.`;
+      return { sentence, culprits };
     }
     if (gap < 0) {
       if (before === undefined || base(before) !== base(add)) return null;
