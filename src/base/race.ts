@@ -1,11 +1,18 @@
 /**
- * Race sends a late call to a second node, and takes the first answer ("hedged requests": Dean and
- * Barroso, "The Tail at Scale", 2013). Clients race their endpoints, and agents their members.
+ * Race sends a hedged request: if a call is late, it sends the call to a second node too, and takes
+ * the first answer (Dean and Barroso, "The Tail at Scale", 2013; ADR 0050). Clients hedge across
+ * their endpoints, and agents across the members.
  *
- * A call is late if its node is silent: an answer that is arriving is never late. The whole cluster
- * may be slow, and then each further attempt makes it slower. So a call has at most two attempts at
- * a time, and only one late call of a node, its scout, tries another node. The other late calls
- * follow if the scout has overtaken the node, and the node stays silent. All pay from one budget.
+ * A node that hangs neither answers nor refuses, so each call would wait for its timeout. But if
+ * the whole cluster is slow, hedging every late call doubles its load. One trial tells the two
+ * cases apart. Say answers take 5 ms, and node A hangs with 100 calls pending. After 250 ms, one of
+ * them (the "scout") is also sent to B. If B answers first and A stays silent for another 50 ms,
+ * the other 99 calls are hedged too. While B is silent as well, they are not.
+ *
+ * - A call is late if its node has been silent for `Pace.lateMs`. An answer that is arriving in
+ *   parts is not silence.
+ * - A call has at most two attempts at a time, and a node at most one scout.
+ * - Hedges are paid from one budget, which answers refill. Only an overdue renewal is exempt.
  */
 import { KvorumError, type ErrorCode } from '../errors.ts';
 
@@ -18,10 +25,11 @@ export interface RaceClock {
   after(delayMs: number, task: () => void): () => void;
 }
 
-/** State that the races keep for each node. */
+/** A node that can serve calls (a "rival"), with the state that all races keep about it. */
 export interface Rival {
-  /** Time at which a later attempt won against the node; Infinity if it has answered since. */
+  /** Time at which a hedge first won against this node; Infinity if the node has answered since. */
   overtakenAt: number;
+  /** One late call of this node is being hedged as a trial. The others wait for its result. */
   hasScout: boolean;
 }
 
@@ -31,10 +39,10 @@ export interface Inflow {
   arrivedAt: number;
 }
 
-/** One attempt of a race. */
+/** One attempt of a call (an "entrant"), as the code that sends it sees it. */
 export interface Entrant<R> {
   readonly rival: R;
-  /** Sets the time limit of the attempt. */
+  /** The sender must start the timeout of the attempt with this, or the call is never hedged. */
   readonly after: After;
   /** Set by the sender, if it can tell that the answer is arriving. */
   progress: { readonly inflow?: Inflow | undefined } | null;
@@ -42,18 +50,27 @@ export interface Entrant<R> {
   cancel: (() => void) | null;
 }
 
-/** A call is late after this multiple of the usual time. */
+/** A call is late after this multiple of the usual latency. */
 const LATE_FACTOR = 3;
-/** Shortest wait. A pause for garbage collection, or one lost packet, takes less. */
+/** Shortest wait before a hedge. A garbage collection, or one lost packet, takes less. */
 const MIN_LATE_MS = 250;
-/** Wait before the first answer, which includes the time to connect. */
+/** Wait before a hedge until a latency is measured. It includes the time to connect. */
 const FIRST_LATE_MS = 500;
-/** Growth of the usual time, in ms per ms: a node that has become slow stays late for minutes. */
+/**
+ * The usual latency rises by at most 1 ms a second. Otherwise a node that has become slow would
+ * soon make its own latency the usual one, and keep its clients.
+ */
 const USUAL_GROWTH = 0.001;
-/** Second attempts that each answer earns. A client and its agent together stay below a tenth. */
+/**
+ * Hedges that each answer adds to the budget: one for 25 answers. A client and its agent may both
+ * hedge a call, and together add less than a tenth to the load.
+ */
 const EARNED = 0.04;
 const MAX_BUDGET = 5;
-/** Silence after which an overtaken node is left. After a stall of the cluster, all answer soon. */
+/**
+ * Time for which a node must stay silent after a hedge has won against it, before all its late
+ * calls are hedged. If the whole cluster has stalled, the nodes resume at nearly the same time.
+ */
 const SILENCE_MS = 50;
 
 /**
@@ -73,7 +90,7 @@ export const DEFINITE: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'ERR_TOO_LARGE',
 ]);
 
-/** Errors of a node that cannot serve a call, while another may. A refusal for load is none. */
+/** Errors of a node that cannot serve a call, while another may. Overload does not count. */
 const NODE_FAULTS: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'ERR_UNAVAILABLE',
   'ERR_CLOSED',
@@ -81,14 +98,17 @@ const NODE_FAULTS: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'ERR_NO_LEADER',
 ]);
 
-/** State that all races of a client or agent share: the usual time of a call, and the budget. */
+/** State that all races of a client or agent share: the usual latency and the hedge budget. */
 export class Pace {
   readonly clock: RaceClock;
-  /** Number of second attempts that may be sent. Calls that follow a scout can make it negative. */
+  /** Number of hedges that may be sent. Calls that follow a scout can make it negative. */
   budget = MAX_BUDGET;
-  /** The node whose answer was the latest, if that was late; `all` after two nodes gave none. */
+  /**
+   * The node that gave the latest answer to a repeatable call, if that answer was late. `all`: a
+   * call has timed out at its first node while its hedge was late too. Null: no sign of slowness.
+   */
   slow: Rival | 'all' | null = null;
-  /** Shortest time of the recent answers. */
+  /** The usual latency: the shortest among the recent answers. */
   #usualMs = FIRST_LATE_MS / LATE_FACTOR;
   #answeredAt: number;
 
@@ -110,7 +130,10 @@ export class Pace {
     return this.slow === node || this.slow === 'all';
   }
 
-  /** A slow cluster gets a scout only from a full budget, so that savings do not add to a stall. */
+  /**
+   * True if the budget permits a scout. In a slow cluster it must be full: if hundreds of clients
+   * spent their savings at once, they would turn a stall into an overload.
+   */
   mayScout(node: Rival): boolean {
     return this.budget >= (this.isSlow(node) ? MAX_BUDGET : 1);
   }
@@ -132,8 +155,8 @@ export interface RaceTiming {
   /** Time that the call takes beyond the usual time, for example for a large body. */
   readonly extraMs?: number | undefined;
   /**
-   * For a renewal: the time after which it gets its second attempt whatever the budget is, if need
-   * be at the same node.
+   * For a renewal: the time after which it is hedged whatever the budget is, since its lease is at
+   * stake. If no other node is left, the hedge may go to the same node.
    */
   readonly overdueMs?: number | undefined;
 }
@@ -141,7 +164,10 @@ export interface RaceTiming {
 export interface RacedCall<R extends Rival, T> extends RaceTiming {
   /** False: the call has one attempt only, because a second could have another effect. */
   readonly isRepeatable: boolean;
-  /** The effect of one attempt makes the other fail, so no error decides the race. */
+  /**
+   * If one attempt succeeds, the other fails: the second release of a lock finds nothing to
+   * release. So not even a `DEFINITE` error counts as the answer.
+   */
   readonly isSelfDefeating?: boolean | undefined;
   /** Sends an attempt, which must end by itself. */
   send(entrant: Entrant<R>): Promise<T>;
@@ -152,9 +178,9 @@ export interface RacedCall<R extends Rival, T> extends RaceTiming {
    * for an answer.
    */
   ended(rival: R, error: Error | null): void;
-  /** Called for a node whose attempt is late when the other attempt ends the race. */
+  /** Called for a node that is still silent on a late attempt when `winner` ends the race. */
   overtaken(rival: R, winner: R, sentAt: number): void;
-  /** Takes an answer that comes after the end of the race. */
+  /** Cleans up after an answer that arrives when the race is over, such as an open stream. */
   readonly discard?: ((answer: T) => void) | undefined;
 }
 
@@ -178,12 +204,17 @@ export class Race<R extends Rival, T> {
   /** First error of an attempt that may have taken effect. */
   #doubt: Error | null = null;
   readonly #lateMs: number;
-  /** Time for which the first node has been silent. Counted in checks: this process may stall. */
+  /**
+   * Time for which the first node has been silent. It adds up the planned delays of the checks
+   * instead of reading the clock, so that a stall of this process does not count against the node.
+   */
   #silentMs = 0;
   #untilOverdueMs: number;
   /** The first node has given no answer within the time of an attempt. */
   #hasTimedOut = false;
+  /** This call is the one trial hedge of its first node: see `Rival.hasScout`. */
   #isScout = false;
+  /** The budget was charged for this call. A hedge that replaces a failed hedge is free. */
   #hasPaid = false;
   #cancelCheck: (() => void) | null = null;
 
@@ -219,7 +250,8 @@ export class Race<R extends Rival, T> {
         this.#hasTimedOut = true;
         task();
       });
-      // After a stall of this process, the answer may wait unread behind the timers.
+      // Check in 1 ms rather than now: after a stall of this process, timers run before sockets are
+      // read, and the answer may be there already.
       this.#silentMs = lateMs;
       this.#untilOverdueMs -= lateMs;
       this.#checkAfter(1);
@@ -253,7 +285,8 @@ export class Race<R extends Rival, T> {
     pace.answered(run.sentAt);
     if (this.#call.isRepeatable) pace.slow = pace.clock.now() - run.sentAt >= this.#lateMs ? run.rival : null;
     if (first.state !== 'ended' && first.rival !== run.rival) {
-      // A debt lets no more calls follow, so it never exceeds the calls that were pending.
+      // Marking the node lets all its late calls be hedged on credit. No node is marked while the
+      // budget is negative, which bounds the debt.
       if (pace.budget >= 0) first.rival.overtakenAt = Math.min(first.rival.overtakenAt, pace.clock.now());
       this.#call.overtaken(first.rival, run.rival, first.sentAt);
     }
@@ -264,7 +297,8 @@ export class Race<R extends Rival, T> {
     if (run.state === 'cancelled') return;
     const known = KvorumError.is(error) ? error : null;
     const isAnswer = known !== null && DEFINITE.has(known.code) && this.#call.isSelfDefeating !== true;
-    // A numbered write that has lost its race gets this answer, if later writes were made since.
+    // The losing attempt of a write with a sequence number gets this error if later writes were
+    // made since. It shows that the node is alive, and says nothing about the outcome.
     const isForgotten = known?.code === 'ERR_SESSION_EXPIRED';
     const isNodeFault = known !== null && NODE_FAULTS.has(known.code);
     const isFirst = run === this.#first;
@@ -274,17 +308,19 @@ export class Race<R extends Rival, T> {
     this.#call.ended(run.rival, error);
     if (isAnswer) return this.#reject(error);
     if (this.isOver) {
-      // A second attempt that has won costs nothing if it has saved a retry.
+      // The first attempt has failed after all, so the hedge has only replaced a retry: refund it.
       if (isFirst && isNodeFault && this.#hasPaid) this.#pace.earn(1);
       return;
     }
     if (known?.outcome !== 'none' && !isForgotten) this.#doubt ??= error;
     const other = isFirst ? this.#second : this.#first;
     if (other?.state === 'pending' && !(isFirst && isNodeFault)) {
-      // A node that is down, or has lost its leader, passes the second attempt on.
+      // The other attempt goes on. If the hedge's node is down or has no leader, the next check may
+      // hedge at another node.
       if (isNodeFault) this.#second = null;
       else this.#endScouting();
-      // A node that ends a write at a change of the leader runs, and can serve it next time.
+      // A node reports a timeout if the leader changes during a write. It is alive, so it may be
+      // chosen again.
       if (known?.code === 'ERR_TIMEOUT') this.#tried.pop();
       return;
     }
@@ -332,7 +368,8 @@ export class Race<R extends Rival, T> {
     this.#untilOverdueMs -= passedMs;
     if (second === null) return this.#hedge();
     if (first.state !== 'pending' || second.state !== 'pending') return;
-    // Two copies of a large answer would share the link of this process.
+    // If one answer has begun to arrive, cancel the other attempt: two copies of a large answer
+    // would share the bandwidth of this process.
     if (this.#sinceArrivalMs(first) <= passedMs) cancelRun(second);
     else if (this.#sinceArrivalMs(second) <= passedMs) cancelRun(first);
   }
@@ -341,7 +378,10 @@ export class Race<R extends Rival, T> {
     return this.#pace.clock.now() - (progress?.inflow?.arrivedAt ?? -Infinity);
   }
 
-  /** Sends the second attempt if it is due and permitted. */
+  /**
+   * Sends the hedge if the call is overdue, or if it is late and has paid already, follows a scout
+   * that has won, or may be the scout itself.
+   */
   #hedge(): void {
     const pace = this.#pace;
     const { rival } = this.#first;

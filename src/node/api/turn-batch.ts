@@ -1,6 +1,13 @@
 /**
- * Batches requests of one node. All requests of a turn share one command, and later requests are
- * gathered while that command is in progress. Requests that can wait are gathered for longer.
+ * TurnBatch merges small requests of one kind on this node into one Raft command.
+ *
+ * If 1,000 clients renew their leases at once, a log entry for each would be mostly overhead. So
+ * the requests that arrive in one turn of the event loop are proposed together at the end of that
+ * turn, and each caller gets its own part of the result. A request with `waitMs` stays for up to
+ * that time, and leaves earlier if another request causes a command.
+ *
+ * A batch is split at `maxBatch` requests or about 256 KiB. Commands do not wait for each other.
+ * Each caller keeps its own timeout, and if a command fails, all its callers get the error.
  */
 import { MAX_TIMEOUT_MS } from '../../api/limits.ts';
 import { KvorumError } from '../../errors.ts';
@@ -130,8 +137,8 @@ export class TurnBatch<I, O> {
         ),
       );
     const requests = batch.map(({ request }) => request);
-    // The command is that of the node: its requests may have several callers.
-    // A rounding error must not exceed the longest timeout.
+    // Propose as the node itself, because the requests may come from several callers. The timeout
+    // is clamped, since rounding could take it above the maximum.
     runAs(null, () => this.#options.propose(requests, Math.min(MAX_TIMEOUT_MS, Math.max(0, deadline - env.now()))))
       .then((answers) => {
         for (const [at, one] of batch.entries()) one.done(null, answers[at] as O);

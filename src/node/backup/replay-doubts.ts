@@ -1,6 +1,17 @@
 /**
- * Follows the doubts about a salvaged state through the log entries after it. A write that depends
- * on the state may have another outcome than in the old cluster, so what it may write is uncertain.
+ * Works out which keys are uncertain after the log is replayed on a salvaged state (salvage.ts).
+ *
+ * A state salvaged from a damaged disk may lack some writes, so a replayed entry can have another
+ * outcome than it had in the old cluster. If the last value of `a` is lost, the transaction "if `a`
+ * is 1, put `b`" may take the other branch, and `b` is in doubt too. A later plain put of `a`,
+ * however, makes `a` right again.
+ *
+ * The entries are only inspected, not run, so the rule errs towards doubt:
+ *
+ * - A write that depends on the state (a condition, a lease, a transaction) makes each key that it
+ *   may write uncertain, whichever keys it reads.
+ * - An unconditional put or deletion makes its keys intact, unless it may be a retry.
+ * - If the access policy is in doubt, so is every write, since it may have been refused.
  */
 import { allSteps } from '../../kv/nested/check.ts';
 import type { NestedStep } from '../../kv/nested/types.ts';
@@ -24,12 +35,16 @@ export interface Doubts {
   readonly fates: Map<ByteKey, KeyFate>;
   /** All known keys. */
   readonly keys: Set<ByteKey>;
-  /** Names of the uncertain records that are no keys. */
+  /** Names of the uncertain records other than keys, such as counters. */
   readonly others: Set<string>;
-  /** A retry of a write may not be recognized, or a counter may include later entries already. */
+  /**
+   * The stored results by which retries are recognized may be lost, so a retry may be applied
+   * twice. Or the state may include later entries already, which a counter would count again.
+   */
   readonly areResultsLost: boolean;
 }
 
+/** Updates `doubts` in place for the entries after the salvaged state, in log order. */
 export function followEntries(entries: Iterable<readonly Entry[]>, doubts: Doubts): void {
   const { fates, keys } = doubts;
   const isAffected = (key: ByteKey): boolean => (fates.get(key) ?? 'intact') !== 'intact';
@@ -47,7 +62,8 @@ export function followEntries(entries: Iterable<readonly Entry[]>, doubts: Doubt
           key >= start && (end === null || key < end);
         for (const key of typeof target === 'string' ? [target] : [...keys].filter((one) => isInRange(one, target))) {
           keys.add(key);
-          // A retry writes nothing, and its first attempt may be the lost write.
+          // A command with a retry id (`once`) does not clear a doubt: it may be a retry, which
+          // writes nothing, and its first attempt may be the very write that was lost.
           if (!isCertain || (once !== null && isAffected(key))) fates.set(key, 'uncertain');
           else if (isAffected(key) && key !== ACCESS_KEY) fates.set(key, 'intact');
         }

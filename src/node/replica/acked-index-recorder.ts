@@ -1,7 +1,15 @@
 /**
- * Records on every node which log index each member has acknowledged, so that an old copy of a
- * member's disk is recognized when it returns. The leader learns it from followers, and tells the
- * followers what its own disk has.
+ * AckedIndexRecorder records how far the logs of the other members have reached, so that a member
+ * that returns with an old copy of its disk is recognized.
+ *
+ * Raft assumes that a member never forgets an entry that it has acknowledged. Say n1 and n2 have
+ * committed entry 900 without n3, and n2 is then reset to a disk image that ends at 700. Together
+ * n2 and n3 could elect a leader that lacks the entry. With 900 on record in its PeerHistory, n1
+ * can tell that n2 has lost entries.
+ *
+ * The leader records the match index of each follower. No follower sees how far the leader's own
+ * disk is, so the leader announces that index, and the followers record it. Both are capped at the
+ * commit index, since a later leader may rightly truncate uncommitted entries.
  */
 import type { NodeId } from '../../raft/types.ts';
 import type { Channel } from '../../transport/types.ts';
@@ -31,15 +39,14 @@ export class AckedIndexRecorder {
     this.#told.delete(peer);
   }
 
-  /** Called now and then. Returns true if something was staged for the next commit. */
+  /** Called periodically. Returns true if records were staged for the store's next write. */
   tick(now: number): boolean {
     const { replica, memory, send } = this.#options;
     const { group } = replica;
     if (replica.softState.role === 'leader') {
       const { progress, commit, persistedIndex } = replica.core.status();
       for (const { id, match } of progress) memory.noteIndex(id, group, Math.min(match, commit));
-      // Followers do not acknowledge the leader's own entries. Without this notice an old copy of
-      // the leader's disk would be accepted later.
+      // Without this notice, no member could recognize an old copy of the leader's own disk.
       const stored = Math.min(persistedIndex, commit);
       for (const { id } of progress) {
         if (stored <= (this.#told.get(id) ?? 0)) continue;
@@ -53,7 +60,7 @@ export class AckedIndexRecorder {
   stored(from: NodeId, { group, index }: StoredFrame): void {
     const { replica, memory } = this.#options;
     if (group !== replica.group || !replica.machine.members.some(({ id }) => id === from)) return;
-    // A committed entry can never be cut off again.
+    // Only committed entries count, because they are never truncated.
     memory.noteIndex(from, group, Math.min(index, replica.core.status().commit));
   }
 }

@@ -1,10 +1,16 @@
 /**
- * Decides when the leader appends the next batch of proposals. A batch has a fixed price on all
- * nodes, whatever it contains, so there is one at a time, and it grows meanwhile. Over a distance,
- * batches follow each other at short gaps (ADR 0051).
+ * BatchGate decides when the leader appends the next batch of proposals (group commit).
  *
- * After a batch its callers mostly write again, so the next batch waits for them, though at most
- * for the time that a batch takes (ADR 0021). A few callers alone never wait.
+ * A batch costs every node a synced write and messages, however few proposals it holds. So one
+ * batch is in flight at a time, and the next grows meanwhile. If the quorum is far away, several
+ * are in flight, at short gaps (ADR 0051).
+ *
+ * That alone splits the callers into two groups. Take 64 callers that write again as soon as they
+ * are answered: the 32 of one batch return just after the other 32 have left, so each write waits
+ * for two batches. Therefore, when the last batch in flight is applied, the gate waits until 90 %
+ * as many proposals have arrived as that batch has answered (ADR 0021). A proposal waits at most as
+ * long as that batch took, and at most 3 ms. After a batch of fewer than four callers the gate does
+ * not wait, unless the batch has granted a lock to a waiter.
  */
 import { delayBehind } from '../../raft/round-trip.ts';
 
@@ -66,7 +72,8 @@ export class BatchGate {
     while (this.#open.length > 0 && this.#open[0]!.lastIndex <= index) last = this.#open.shift();
     if (last === undefined || this.#open.length > 0) return;
     const callers = last.count - waiters.queued + waiters.granted;
-    // Without a wait, the old and the new holder of a contended lock take a batch each.
+    // After a grant, wait even for few callers: the old holder's next request and the new holder's
+    // release then share a batch, so a contended lock costs one batch a handoff instead of two.
     if (callers < MIN_CALLERS && waiters.granted === 0) return;
     this.#wanted = queued + callers * RETURNING;
     this.#waitMs = Math.min(MAX_WAIT_MS, now - last.appendedAt);
@@ -74,7 +81,7 @@ export class BatchGate {
     this.#waitUntil = now + 2 * this.#waitMs;
   }
 
-  /** The timer of the wait has run, which may be up to a millisecond early. */
+  /** Ends the wait when its timer fires. The timer may be a millisecond early by the clock. */
   endWait(): void {
     this.#wanted = 0;
   }

@@ -1,15 +1,24 @@
-/** StateFlusher decides when the applied state of a group is written to disk. */
+/**
+ * StateFlusher decides when the applied state of a group is written to disk.
+ *
+ * Applied writes first gather in memory, in the "overlay". They are safe there, because a restart
+ * applies them again from the log. Waiting saves disk writes: a key that is put 100 times before a
+ * flush may be written only once. But it costs memory, and time at the next start. So a flush is
+ * due by size or by age:
+ *
+ * - If the state shares its storage engine with the log, a flush can delay the log. It joins a log
+ *   write once 512 KiB have gathered, goes alone at 1 MiB, and is due after 50 ms in any case.
+ * - If the state has an engine of its own (`isApart`), a flush is due at 1 MiB or after 1 s.
+ */
 import type { StateStore } from '../../storage/types.ts';
 
-/**
- * State is flushed together with a log write once this much has gathered, in a batch of its own. A
- * smaller amount waits: values that are overwritten or deleted meanwhile are never written.
- */
+/** Overlay sizes above which a flush joins a log write, and above which it is written alone. */
 const FLUSH_BESIDE_BYTES = 512 * 1024;
 const FLUSH_ALONE_BYTES = 1024 * 1024;
 /**
- * Applied batches form one unit up to this size, so that overwritten values leave the memory early.
- * Small beside a flush, which takes whole units.
+ * A flush writes whole units: the writes of some entries, which reach the disk atomically. New
+ * writes join the last unit while it is below this size, so that the values that they overwrite
+ * leave the memory at once. The size is small compared with a flush.
  */
 export const MERGE_BELOW_BYTES = 256 * 1024;
 /** Longest time that applied state waits for a log write. */
@@ -24,6 +33,7 @@ export class StateFlusher {
   readonly #state: StateStore;
   /** A flush of this size is due at once. Below the size at which the leader refuses proposals. */
   readonly #flushBytes: number;
+  /** Time from which the age of the overlay counts: its first write, or the last flush. */
   #unflushedSince: number | null = null;
 
   constructor(state: StateStore, maxOverlayBytes: number) {
@@ -37,7 +47,7 @@ export class StateFlusher {
     return overlayBytes === 0 || (isApart && overlayBytes <= this.#flushBytes);
   }
 
-  /** Call it before entries are applied to the state. */
+  /** Call it before entries are applied. If all is flushed, the age starts anew with them. */
   beforeApply(): void {
     if (this.#state.overlayBytes === 0) this.#unflushedSince = null;
   }

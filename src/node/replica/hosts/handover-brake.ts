@@ -1,7 +1,16 @@
 /**
- * HandoverBrake keeps handovers rare. If a sickness follows the lead, or comes and goes, each
- * handover doubles the wait for the next. And a leader that an operator has chosen stays until it
- * gets worse.
+ * HandoverBrake is the rate limit ("brake") on automatic leadership transfers, or handovers (ADR
+ * 0049).
+ *
+ * Each handover pauses all writes, and some do not help. If the slowness moves with the leadership,
+ * n1 hands over to n2, n2 becomes slow and hands back, and so on without end. So:
+ *
+ * - After a handover, the next one waits for 30 s. If it comes within ten minutes after that wait,
+ *   the wait doubles: 30 s, 60 s, and so on up to 64 minutes. Otherwise it is 30 s again.
+ * - A transfer that fails is retried with a back-off of its own, from 1.5 s, and does not count as
+ *   a further handover.
+ * - A leader that an operator has chosen stays, however slow it is, until it gets worse: its commit
+ *   latency reaches twice its best plus 20 ms, or more voters are silent than at its best.
  */
 import { NOTICEABLE_MS, RECENT_SECONDS } from './worst-times.ts';
 
@@ -22,7 +31,7 @@ export interface LastHandover {
   readonly ageMs: number;
 }
 
-/** How well the leader serves, by its own measurements. */
+/** The leader's commit latency by its own measurements, and how many voters do not answer it. */
 export interface OwnService {
   readonly ms: number;
   readonly silentVoters: number;
@@ -30,7 +39,10 @@ export interface OwnService {
 
 export class HandoverBrake {
   #last: { readonly term: number; readonly doublings: number; readonly atMs: number } | null = null;
-  /** `best`: since the operator's choice; null until the times as a leader are measured. */
+  /**
+   * The term for which an operator has chosen this member, and the seconds that it has led since.
+   * `best`: its best figures since then; null for the first six seconds, while they are measured.
+   */
   #chosen: { readonly term: number; seconds: number; best: OwnService | null } | null = null;
   /** Transfers that this member has begun in `term`. They have failed if it still leads it. */
   #attempts = { term: 0, count: 0, atMs: 0 };
@@ -40,6 +52,7 @@ export class HandoverBrake {
     return last === null ? null : { term: last.term, doublings: last.doublings, ageMs: nowMs - last.atMs };
   }
 
+  /** Takes the last handover from the report of another voter, if it is newer. */
   learn({ term, doublings, ageMs }: LastHandover, nowMs: number): void {
     if (term > (this.#last?.term ?? 0)) this.#last = { term, doublings, atMs: nowMs - ageMs };
   }
@@ -65,11 +78,13 @@ export class HandoverBrake {
     this.#last = { term, doublings, atMs: nowMs };
   }
 
+  /** Time since the wait after the last handover has ended; negative while it lasts. */
   #sinceWaitMs(nowMs: number): number {
     const last = this.#last;
     return last === null ? Infinity : nowMs - last.atMs - FIRST_WAIT_MS * 2 ** Math.min(last.doublings, MAX_DOUBLINGS);
   }
 
+  /** True while the operator's choice holds. Each call counts as one second. */
   #keepsChoice(term: number, own: () => OwnService): boolean {
     const chosen = this.#chosen;
     if (chosen?.term !== term) return false;

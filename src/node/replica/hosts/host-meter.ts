@@ -1,4 +1,17 @@
-/** HostMeter measures the disk, the process and the links of this member, second by second. */
+/**
+ * HostMeter measures what would slow this member as a leader: its synced writes, the pauses of its
+ * process, and its round trips to the other voters (ADR 0049). It sends nothing itself. Each
+ * latency is kept second by second in a `WorstTimes`.
+ *
+ * The difficulty is to tell a bad host from a busy one, because the workload moves with the
+ * leadership and a transfer would not help. Say a timer fires 100 ms late. If the process has used
+ * 90 ms of CPU time meanwhile, it was working, and the delay counts as `load`. If it has used 2 ms,
+ * it was kept from running, as by a CPU limit or swapping, and the delay counts as `pause`. Heavy
+ * writing and snapshot transfers count as load too.
+ *
+ * `endSecond` tells HostMonitor when a latency has jumped, and `report` gives the figures by which
+ * the voters are compared (leader-choice.ts).
+ */
 import type { NodeId } from '../../../raft/types.ts';
 import type { Store } from '../../../storage/types.ts';
 import type { Environment } from '../../platform/env.ts';
@@ -6,15 +19,15 @@ import type { HostReport } from './leader-choice.ts';
 import { Starvation } from './starvation.ts';
 import { NOTICEABLE_MS, RECENT_SECONDS, WorstTimes, type Spread } from './worst-times.ts';
 
-/** Seconds in a row with an answer, or without one, from which a voter counts as such. */
+/** A link counts as working, or as silent, after this many such seconds in a row. */
 const LINK_SECONDS = 4;
-/** A timer is late by this much without a reason that is worth a look at the processor's time. */
+/** A timer that is less late is normal, and not worth reading the CPU time. */
 const LATE_MS = 5;
-/** A process that has run for this share of a delay was busy. A starved process has run less. */
+/** A delay is load if the process has used CPU time for this share of it; else it is a pause. */
 const BUSY_SHARE = 0.2;
 /**
- * Delay that is allowed for each MiB written in a second. Probes wait behind the leader's entries
- * in a full link, and the links between followers are empty.
+ * Load that is assumed for each MiB written in a second. The leader's probes queue behind its
+ * entries, while the links between followers are idle and would look faster.
  */
 const MS_A_MIB = 20;
 
@@ -41,7 +54,10 @@ export class HostMeter {
   readonly #disk = new WorstTimes();
   readonly #pause = new WorstTimes();
   readonly #load = new WorstTimes();
-  /** All late timers. A sleeping member sees only the end of a pause, and may take it for load. */
+  /**
+   * Lateness of all timers, whether load or pause. A member that sleeps between ticks sees only the
+   * end of a pause, and may mistake it for load.
+   */
   readonly #late = new WorstTimes();
   readonly #links = new Map<NodeId, Link>();
   #cpuMs: number;
@@ -64,7 +80,10 @@ export class HostMeter {
     this.starvation.woke(isBusy ? 0 : lateMs, this.#env.now());
   }
 
-  /** Call it equally often on all members, because the longest of more samples is longer. */
+  /**
+   * Samples the latest synced write. All members must call it equally often, because the maximum of
+   * more samples is higher.
+   */
   sample(): void {
     this.#takeCpuMs();
     const { syncedBatches, lastSyncMs } = this.#store.stats();
@@ -114,8 +133,9 @@ export class HostMeter {
   }
 
   /**
-   * Ends a second. Returns the longest time that has risen, 0 for none, and Infinity if a voter has
-   * fallen silent. `isCopying`: a snapshot is on its way, which fills a link and a disk.
+   * Ends a second. Returns the highest latency that has jumped (`WorstTimes.riseMs`), 0 if none
+   * has, and Infinity if a voter has just been silent for two seconds. `isCopying`: a snapshot is
+   * being transferred, which may explain any delay of a link or a disk.
    */
   endSecond(others: readonly NodeId[], isCopying: boolean): number {
     const { bytesWritten } = this.#store.stats();
@@ -143,24 +163,27 @@ export class HostMeter {
     return riseMs;
   }
 
-  /** Something is slow or silent, be it for a long time. */
+  /** True if the disk, the process or a link is steadily slow, or a voter is silent. */
   get isSlow(): boolean {
     const { disk, pause, links } = this.report();
     return [disk, pause, ...links.values()].some((spread) => spread === null || spread.low >= NOTICEABLE_MS);
   }
 
-  /** Time by which the disk and the pauses of this member delay a write, now or often. */
+  /**
+   * Pessimistic delay of a write by this member's disk and process, including a stall of the last
+   * seconds. Replies to probes carry it, so that a starved leader can pick a successor.
+   */
   get delayMs(): number {
     return Math.max(this.#disk.spread.high, this.#pause.spread.high, this.#late.latestHigh);
   }
 
-  /** Time that the disk, a pause or a link has taken at times in the last minute. */
+  /** The highest `earlierHigh` of the disk, the pauses and the links: the jitter before a jump. */
   get earlierHighMs(): number {
     const all = [this.#disk, this.#pause, ...Array.from(this.#links.values(), ({ times }) => times)];
     return Math.max(...all.map(({ earlierHigh }) => earlierHigh));
   }
 
-  /** Delay beyond the distance that half of the links have had at times in the last minute. */
+  /** Median jitter of the links: by how much `earlierHigh` exceeds the shortest round trip. */
   get earlierJitterMs(): number {
     const jitters = Array.from(this.#links.values(), ({ times, shortestMs }) => times.earlierHigh - shortestMs);
     return jitters.toSorted((a, b) => a - b)[jitters.length >> 1] ?? 0;
@@ -170,16 +193,17 @@ export class HostMeter {
     const links = new Map<NodeId, Spread | null>();
     for (const [id, { times, streak, askedSeconds }] of this.#links) {
       if (Math.abs(streak) >= LINK_SECONDS) links.set(id, streak < 0 ? null : times.spread);
-      // A silent second does not make a slow link fast, but the voter may be gone.
+      // The link has answered only on and off. Its lower bound still holds, but it has no upper
+      // bound, since the voter may be gone.
       else if (askedSeconds >= RECENT_SECONDS) links.set(id, { low: times.spread.low, high: Infinity });
     }
-    // The load of a minute ago explains nothing.
+    // Only recent load can explain a present delay, so `high` covers six seconds, not 60.
     const load = { low: this.#load.spread.low, high: this.#load.recentHigh };
     return { disk: this.#disk.spread, pause: this.#pause.spread, load, links };
   }
 }
 
-/** Returns the rise of the link: see `HostMeter.endSecond`. */
+/** Ends a second of one link. Returns its jump in latency, as `HostMeter.endSecond` does. */
 function endLinkSecond(link: Link): number {
   const { isAsked, streak, times } = link;
   link.isAsked = false;
@@ -188,7 +212,7 @@ function endLinkSecond(link: Link): number {
     link.streak = Math.max(streak, 0) + 1;
     return times.riseMs;
   }
-  // Between surveys, the times of a link get old.
+  // A second without a sample still ages the history, or an unused link would keep old values.
   times.forgetOldest();
   link.streak = isAsked ? Math.min(streak, 0) - 1 : 0;
   return link.streak === -2 ? Infinity : 0;

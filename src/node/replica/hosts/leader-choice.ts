@@ -1,8 +1,18 @@
 /**
- * Chooses the voter that can serve best, from what each voter has measured (ADR 0049).
+ * Decides whether another voter would be a much better leader, from the measurements that the
+ * voters report (ADR 0049). Pure. A "rival" is a candidate for the leadership.
  *
- * All doubt favours the member that leads. It is judged by its good seconds, a rival by its bad
- * ones. A time that is unknown counts as 0 for the leader, and as endless for the rival.
+ * Raft replaces a silent leader, but not a slow one. If the leader's disk takes 400 ms, so does
+ * each write, although two healthy followers could commit in 5 ms. Yet a needless transfer pauses
+ * all writes. So the leader's best commit latency (`Spread.low`) is compared with the candidate's
+ * worst (`Spread.high`). An unknown time counts as 0 for the leader, and as infinite for the
+ * candidate. A candidate qualifies in one of two ways:
+ *
+ * - It commits at least three times as fast, and at least 20 ms faster.
+ * - It is not much slower, and reaches more voters than the leader.
+ *
+ * Of those that qualify and are not much slower than the fastest, the candidate that reaches the
+ * most voters wins, and then the faster one.
  */
 import type { Sickness } from '../../../api/members.ts';
 import type { NodeId } from '../../../raft/types.ts';
@@ -14,7 +24,10 @@ export interface HostReport {
   readonly disk: Spread;
   /** Time for which the process stands still although it has work. */
   readonly pause: Spread;
-  /** Delay that the work of the process explains. It would slow any leader. */
+  /**
+   * Delay that the voter's own workload explains. The leader's workload moves with the leadership,
+   * so it is added to a candidate's latency.
+   */
   readonly load: Spread;
   /** Round trips through both event loops. Null: the voter does not answer. Absent: unknown. */
   readonly links: ReadonlyMap<NodeId, Spread | null>;
@@ -25,7 +38,7 @@ export interface Hosts {
   readonly reports: ReadonlyMap<NodeId, HostReport>;
 }
 
-/** Time that a leader needs for a commit, and the largest share of that time. */
+/** Estimated commit latency with a given leader (its "service"), and the main cause of it. */
 export interface Service {
   readonly ms: number;
   readonly cause: Sickness;
@@ -34,29 +47,31 @@ export interface Service {
 export interface Choice {
   readonly to: NodeId;
   readonly cause: Sickness;
-  /** Times of a commit with the leader, and with `to`. */
+  /** Commit latencies: the best with the leader, and the worst with `to`. */
   readonly ownMs: number;
   readonly rivalMs: number;
   /** Voters that `to` reaches and the leader does not, if that is the reason. */
   readonly unreached: readonly NodeId[];
 }
 
-/** A rival must be this many times as fast. Hosts of one kind differ by less. */
+/** A candidate must be this many times as fast. Hosts of one kind differ by less. */
 export const TIMES_AS_FAST = 3;
 
-/** Returns the rival that would serve much better than `leader`; null if there is none. */
+/** Returns the candidate that would lead much better than `leader`; null if there is none. */
 export function chooseLeader(hosts: Hosts, leader: NodeId, rivals: readonly NodeId[]): Choice | null {
   const own = hosts.reports.get(leader);
   if (own === undefined) return null;
   const { ms: ownMs, cause } = serviceOf(hosts, leader, 'low');
   const choices = rivals.flatMap((to): Choice[] => {
     const rival = hosts.reports.get(to);
-    // The link to a sick leader may be silent now and then.
+    // The link to the leader must be measured and not silent. It may have gaps (an infinite
+    // `high`), because a sick leader misses some probes.
     if (rival === undefined || to === leader || !hosts.voters.includes(to) || !rival.links.get(leader)) return [];
     const rivalMs = serviceOf(hosts, to, 'high').ms + Math.max(own.load.high, rival.load.low);
     if (!Number.isFinite(rivalMs)) return [];
     if (isMuchSlower(ownMs, rivalMs)) return [{ to, cause, ownMs, rivalMs, unreached: [] }];
-    // A rival that is much slower would hand the lead back.
+    // The candidate can still win by reaching more voters, unless it is so slow that it would hand
+    // the leadership back.
     if (isMuchSlower(serviceOf(hosts, to, 'low').ms, ownMs)) return [];
     const others = hosts.voters.filter((id) => id !== leader && id !== to);
     const unreached = others.filter((id) => own.links.get(id) === null && reaches(rival, id));
@@ -69,13 +84,19 @@ export function chooseLeader(hosts: Hosts, leader: NodeId, rivals: readonly Node
   return fast.toSorted((a, b) => reach(b) - reach(a) || a.rivalMs - b.rivalMs)[0] ?? null;
 }
 
-/** True if a rival is much faster in its good seconds. Its bad seconds may be over. */
+/**
+ * True if a candidate's best latency is much lower than the leader's best. It may qualify once its
+ * slow seconds have left the history, so measuring should go on.
+ */
 export function hasPromisingRival(hosts: Hosts, leader: NodeId): boolean {
   const { ms } = serviceOf(hosts, leader, 'low');
   return Array.from(hosts.reports.keys()).some((id) => isMuchSlower(ms, serviceOf(hosts, id, 'low').ms));
 }
 
-/** A commit waits for the leader's own disk, and for the disks of the nearest quorum. */
+/**
+ * Estimates the commit latency if `leader` led: the longest of its own synced write, its pauses,
+ * and the acknowledgement that completes a quorum (round trip plus that follower's write).
+ */
 export function serviceOf({ voters, reports }: Hosts, leader: NodeId, bound: keyof Spread): Service {
   const unknownMs = bound === 'low' ? 0 : Infinity;
   const { disk, pause, links } = reports.get(leader)!;
@@ -88,7 +109,7 @@ export function serviceOf({ voters, reports }: Hosts, leader: NodeId, bound: key
     .toSorted((a, b) => a - b);
   const quorumMs = voters.length < 2 ? 0 : acknowledgements[(voters.length >> 1) - 1]!;
   const ms = Math.max(disk[bound], pause[bound], quorumMs);
-  // A pause lengthens the other two times as well.
+  // A pause also lengthens the measured writes and round trips, so it is blamed first.
   return { ms, cause: 2 * pause[bound] >= ms ? 'processor' : 2 * disk[bound] >= ms ? 'disk' : 'network' };
 }
 

@@ -1,7 +1,16 @@
 /**
- * Starvation tells a leader that hardly runs to whom it should hand over. A survey takes six
- * seconds, and a starved leader under load commits so little meanwhile that leases run out. Even
- * one more pause is costly: requests pile up, until a turn of the event loop spans several pauses.
+ * Starvation detects that this process hardly gets to run, and finds the voters that do, so that a
+ * starved leader can hand over at once (ADR 0049).
+ *
+ * The usual comparison of the voters (a survey, host-monitor.ts) needs six seconds of samples. A
+ * leader under load that is frozen for 400 ms at a time commits so little meanwhile that leases
+ * expire. Even one more pause is costly: requests pile up, until one turn of the event loop spans
+ * several pauses.
+ *
+ * So after two pauses in a row of 250 ms or more, the leader probes the other voters, and each
+ * replies with its own delay. After pauses of 400 ms, a voter that reports 5 ms may take over. A
+ * voter that reports 300 ms may not: it may share the pauses, as on one overloaded machine. If the
+ * streak began within ten minutes of an earlier pause, the verdict waits for a third pause.
  */
 import type { NodeId } from '../../../raft/types.ts';
 import { MAX_SLEEP_MS } from '../ticker.ts';
@@ -9,9 +18,12 @@ import { TIMES_AS_FAST } from './leader-choice.ts';
 
 /** Delay that a healthy member may have. */
 export const JITTER_MS = 50;
-/** Shortest pause that counts. Even a follower that was asleep measures more than jitter. */
+/**
+ * Shortest pause that counts. A follower that sleeps between ticks misses up to `MAX_SLEEP_MS` of a
+ * pause. If it shares a pause of this length, it still measures more than jitter.
+ */
 const LONG_PAUSE_MS = MAX_SLEEP_MS + JITTER_MS;
-/** Pauses are in a row if no more lies between them than the sleep until the next heartbeat. */
+/** Longest gap between two pauses of a streak: it covers the sleep until the next heartbeat. */
 const MAX_GAP_MS = 150;
 /**
  * After this time without a pause, two pauses in a row mean starvation. A host that pauses more
@@ -19,14 +31,17 @@ const MAX_GAP_MS = 150;
  */
 const CALM_MS = 10 * 60_000;
 
-/** Pauses in a row. */
+/** A streak of pauses (a "row"). */
 interface Row {
   readonly neededPauses: number;
   pauses: number;
   shortestMs: number;
-  /** End of the second pause. A pause of all hosts has reached the others by then. */
+  /**
+   * End of the second pause. Only probes sent since then count: if all hosts have paused, the other
+   * voters have measured it by that time.
+   */
   suspectedMs: number;
-  /** Voters that have answered a probe since then → the delay that each has named. */
+  /** For each voter that has answered such a probe: the delay that it has reported. */
   readonly delays: Map<NodeId, number>;
 }
 
@@ -47,7 +62,7 @@ export class Starvation {
     if (++row.pauses === 2) row.suspectedMs = nowMs;
   }
 
-  /** The other voters should be probed. */
+  /** True after two pauses in a row: the leader should probe the other voters. */
   get isSuspected(): boolean {
     return this.#row !== null && this.#row.pauses >= 2;
   }
@@ -56,7 +71,10 @@ export class Starvation {
     if (this.#row !== null && sentMs >= this.#row.suspectedMs) this.#row.delays.set(id, delayMs);
   }
 
-  /** The row, with only those voters that are too fast to share its pauses. Null unless starved. */
+  /**
+   * Null unless this process is starved. Else the streak, in which `delays` has only the voters
+   * whose delay is too short for them to share the pauses.
+   */
   get verdict(): Readonly<Row> | null {
     const row = this.#row;
     if (row === null || row.pauses < row.neededPauses) return null;

@@ -1,13 +1,21 @@
 /**
- * WorstTimes keeps the longest sample of each of the last seconds. Lost packets and pauses delay
- * only some samples, but they do so in nearly each second. A single pause spoils one second.
+ * WorstTimes summarizes one latency, such as that of a disk or a link, so that a lasting fault
+ * shows and a single outlier does not.
+ *
+ * A median hides a link that loses a tenth of its packets, since most round trips are fast. A
+ * maximum blames a host for one garbage collection. But a lasting fault delays some sample in
+ * nearly every second, and an outlier in only one. So this class keeps the longest sample of each
+ * second, for 60 seconds, and derives a lower and an upper bound that ignore the extreme seconds:
+ *
+ * - Six seconds with 2, 3, 400, 2, 3, 2 ms give `low` 2 and `high` 3: the outlier is ignored.
+ * - Six seconds with 80, 90, 2, 85, 95, 80 ms give `low` 80 and `high` 90: so is the lucky second.
  */
 
-/** Bounds of a time, in milliseconds. */
+/** Optimistic and pessimistic estimate of a latency, in milliseconds. `low <= high`. */
 export interface Spread {
-  /** The time has been at least this long in five of the last six seconds. */
+  /** The longest sample was at least this long in five of the last six seconds. */
   readonly low: number;
-  /** It has been at most this long in all but one or two of the last 60 seconds. */
+  /** No sample was longer, except in one or two of the last 60 seconds. */
   readonly high: number;
 }
 
@@ -16,14 +24,15 @@ export const NOTICEABLE_MS = 20;
 export const RECENT_SECONDS = 6;
 const RISING_SECONDS = 3;
 /**
- * With a shorter memory, one of several equally jittery hosts would look healthy by chance a few
- * times a day.
+ * Length of the history. With a shorter one, one of several equally jittery hosts would look
+ * healthy by chance a few times a day.
  */
 export const KEPT_SECONDS = 60;
 
 export class WorstTimes {
   /** Oldest first. Seconds without a sample are left out: an idle disk is neither slow nor fast. */
   readonly #seconds: number[] = [];
+  /** Longest sample of the current second; null before its first sample. */
   #open: number | null = null;
 
   record(ms: number): void {
@@ -49,12 +58,12 @@ export class WorstTimes {
     return { low, high: Math.max(low, ascending(this.#seconds).at(-1 - spared) ?? 0) };
   }
 
-  /** The second longest of the recent seconds. */
+  /** The second highest value of the last six seconds. */
   get recentHigh(): number {
     return this.#recent.at(-2) ?? 0;
   }
 
-  /** The second longest of the seconds before those that `riseMs` judges. */
+  /** The second highest value before the last three seconds, which `riseMs` judges. */
   get earlierHigh(): number {
     return ascending(this.#seconds.slice(0, -RISING_SECONDS)).at(-2) ?? 0;
   }
@@ -64,7 +73,10 @@ export class WorstTimes {
     return Math.max(this.#open ?? 0, ...this.#seconds.slice(-2));
   }
 
-  /** Time that two of the last three seconds have reached, if they were much slower; else 0. */
+  /**
+   * Detects a sudden slowdown. Returns the latency that two of the last three seconds have reached,
+   * if it is at least twice `low` plus 20 ms; else 0.
+   */
   get riseMs(): number {
     const last = this.#seconds.slice(-RISING_SECONDS).filter((ms) => ms >= NOTICEABLE_MS);
     if (last.length < 2) return 0;

@@ -1,10 +1,19 @@
 /**
- * Applier applies committed entries in slices, so that a turn of the event loop is short however
- * many entries wait, and however much work one of them has (ADR 0041). It shares the state machine
- * with the long reads.
+ * Applier applies committed entries to the state machine in time slices of about 10 ms, one for
+ * each turn of the event loop (ADR 0041).
  *
- * An entry may end in a later turn than it began. Until then its writes are not sealed, and no read
- * begins. So neither the disk nor a caller sees a part of an entry.
+ * One small entry can delete a million keys. Applied in one go, it would block heartbeats and lease
+ * renewals, and could cost the leadership. So an entry runs as a generator of short steps, and may
+ * end many turns after it began. It stays atomic: until it ends, no read begins and its writes are
+ * not sealed (marked as ready to flush), so neither a caller nor the disk sees a part of it.
+ *
+ * Two more things can hold back an entry:
+ *
+ * - Long reads need a state that does not change, so they take turns with the entries. If both
+ *   wait, the entries get four slices for each slice of the reads.
+ * - Applied writes stay in memory, in the "overlay", until they are flushed. If the overlay is too
+ *   large, applying waits for the disk. Priority entries ("freeing" in the names), such as renewals
+ *   and releases, have a higher limit.
  */
 import { workOfRecord, type Sliced } from '../../../kv/slices.ts';
 import { isFreeing } from '../../../machine/command.ts';
@@ -18,7 +27,10 @@ import { MERGE_BELOW_BYTES, type StateFlusher } from '../state-flusher.ts';
 import type { LongReads } from './long-reads.ts';
 import { Slice } from './slice.ts';
 
-/** Limits the slices that reads get back after a long entry, since renewals wait meanwhile. */
+/**
+ * Lower bound of `#balance`, negated. Without it, reads would make up for all the slices of a long
+ * entry while renewals wait.
+ */
 const MAX_READ_CREDIT = 8;
 /** Slices of entries for each slice of reads. A follower with many readers must keep up too. */
 const ENTRY_SHARE = 4;
@@ -46,16 +58,19 @@ export class Applier {
   #entries: Entry[] = [];
   /** Steps of the first entry, if it has begun. */
   #steps: Sliced<CommandResult | null> | null = null;
-  /** Has read the `count` entries behind the one that has begun. */
+  /** Progress of `lookAhead`: it has examined `count` entries after the partly applied one. */
   #ahead: { readonly lookahead: Lookahead; count: number } | null = null;
   /** Slice of the entries in this turn; null until they begin. */
   #slice: Slice | null = null;
-  /** Slices that the entries are owed; negative if the reads are. Counted while both sides wait. */
+  /**
+   * Whose turn it is while entries and reads both wait: positive for the entries, negative for the
+   * reads. A slice of entries subtracts 1, and a slice of reads adds `ENTRY_SHARE`.
+   */
   #balance = 0;
   #isBehind = false;
-  /** The overlay had room for any entry when the last entry began. */
+  /** The overlay was within the limit for ordinary entries when the latest entry began. */
   #beganWithRoom = true;
-  /** Size of the overlay up to which freeing entries are applied. */
+  /** Size of the overlay up to which priority entries are applied. */
   #freeingOverlayBytes: number;
 
   constructor(options: ApplierOptions) {
@@ -74,7 +89,7 @@ export class Applier {
 
   /** The overlay has room for renewals and releases, even if it has none for other entries. */
   get takesFreeing(): boolean {
-    // The bound rises by the writes of the current entry as soon as that ends.
+    // The writes of the running entry do not count: the limit is raised above them when it ends.
     if (this.#steps !== null && this.#beganWithRoom) return true;
     return this.#options.state.overlayBytes <= this.#freeingOverlayBytes;
   }
@@ -90,8 +105,9 @@ export class Applier {
   }
 
   /**
-   * The bound is twice the one at which the leader stops appending: a follower with a slower disk
-   * must not grow without end either.
+   * True if the overlay has room for the entry. The leader stops appending ordinary commands at
+   * `maxOverlayBytes`, but only its own overlay counts for that. This limit of twice the size
+   * bounds the memory of a follower with a slower disk.
    */
   #fits({ kind, data }: Entry): boolean {
     const { state, maxOverlayBytes } = this.#options;
@@ -138,9 +154,10 @@ export class Applier {
     const step = slice.run((this.#steps ??= machine.applyInSteps(entry)));
     if (step.done !== true) return false;
     this.#steps = this.#ahead = null;
-    // Reads have waited for the end of this entry, and the next one might make them wait again.
+    // This entry has blocked reads for several turns. Let them run before the next entry begins.
     if (isResumed) slice.end();
-    // One entry can exceed every bound. Renewals then do not wait until it is on disk.
+    // A single entry can overshoot any limit. Keep the priority limit above the resulting size, so
+    // that renewals need not wait until those writes are on disk.
     if (this.#beganWithRoom) {
       this.#freeingOverlayBytes = Math.max(state.overlayBytes, 2 * maxOverlayBytes) + maxOverlayBytes;
     }
@@ -148,7 +165,10 @@ export class Applier {
     return true;
   }
 
-  /** If an entry is applied in part, reports the results that later entries are sure to have. */
+  /**
+   * While an entry is partly applied, reports the results of later entries that are certain
+   * already. So a renewal behind a long entry is answered before it is applied.
+   */
   lookAhead(machine: Machine, report: (entry: Entry, result: CommandResult) => void): void {
     if (this.#steps === null) return;
     const ahead = (this.#ahead ??= { lookahead: new Lookahead(machine), count: 0 });

@@ -1,6 +1,13 @@
 /**
- * LongReads queues the reads that have much work or a large answer. They run one at a time, in
- * slices, while the memory budget has room. No entry is applied between two steps of a read.
+ * LongReads queues the reads that have much work or a large answer (ADR 0041).
+ *
+ * A read over a million keys would block the event loop, and a hundred answers of 8 MiB at once
+ * could exhaust the memory. So these reads run one at a time, in order of arrival, and in time
+ * slices over several turns of the event loop. A read begins only while the memory budget has room.
+ * If its deadline passes in the queue, it is rejected.
+ *
+ * No entry is applied between two steps of a read. The Applier waits while `isReading` is true, so
+ * the read sees one state throughout. If a snapshot replaces the state, the read starts over.
  */
 import type { Budget } from '../../../base/budget.ts';
 import { KvorumError } from '../../../errors.ts';
@@ -9,7 +16,7 @@ import type { Machine } from '../../../machine/machine.ts';
 import type { Slice } from './slice.ts';
 
 export interface LongRead<T = unknown> {
-  /** Latest begin, by the environment's monotonic clock. A read that has begun is finished. */
+  /** Time by which the read must begin, on the monotonic clock. Once begun, it has no deadline. */
   readonly deadline: number;
   readonly signal?: AbortSignal | undefined;
   /** Called again if a snapshot replaces the state in the middle of the read. */
@@ -51,7 +58,7 @@ export class LongReads {
   run(machine: Machine, slice: Slice): void {
     while (this.canRun && !slice.isSpent) {
       const read = this.#queue[0]!;
-      // Entries get their turn after a read that has made them wait.
+      // A read that has spanned turns has blocked the entries, so yield to them when it ends.
       const isResumed = this.isReading;
       try {
         read.signal?.throwIfAborted();

@@ -1,21 +1,29 @@
 /**
- * ProposalWindow limits the work of the proposals that are on their way through the log. The log is
- * applied in order, so a renewal can only overtake proposals that still wait in the queue. The
- * window keeps them there: at most some tens of milliseconds of work, or one long entry, are ahead.
+ * ProposalWindow is admission control for the log: it limits the estimated work of the proposals
+ * that are appended, or forwarded to the leader, and not yet applied (ADR 0041).
  *
- * Light and heavy proposals have a window each, so neither kind starves the other. Freeing
- * proposals pass both.
+ * The log is applied in order. If 100 range deletions of 200 ms each were appended at once, a lease
+ * renewal behind them would wait for 20 s. A renewal can only overtake proposals that are still in
+ * the queue, so the window keeps them there: ahead of a renewal are at most some tens of
+ * milliseconds of work, or one long entry.
+ *
+ * Light and heavy commands have a limit each, so neither kind starves the other. Commands with
+ * large answers count as heavy, and also need memory for the answer. Priority commands ("freeing"
+ * in the names), such as renewals and releases, pass these limits.
  */
 import { SMALL_ANSWER_BYTES } from '../../../base/budget.ts';
 import { LIGHT_WORK, type Cost } from '../../../kv/cost.ts';
 import { STEP_WORK, workOfRecord } from '../../../kv/slices.ts';
 import { isFreeing } from '../../../machine/command.ts';
 
-/** About 7,000 small writes, or the 4 MiB of entries that are in flight to a follower. */
+/**
+ * Limit on the work of each kind: about 7,000 small writes, or the 4 MiB of entries that may be in
+ * flight to a follower. The command that crosses the limit is still admitted.
+ */
 const WINDOW_WORK = 32 * STEP_WORK;
-/** The bytes of a command are written to the log, sent to two followers, and applied. */
+/** Times that the bytes of a command are handled: logged, sent to two followers, and applied. */
 const PASSES = 4;
-/** Half the queue of a link, through which the leader answers a follower. */
+/** Limit on the large answers in flight: half the send queue of a link to a follower. */
 const WINDOW_ANSWER_BYTES = 8 * 1024 * 1024;
 
 export interface CostedCommand {
@@ -25,6 +33,7 @@ export interface CostedCommand {
 }
 
 export interface WindowConditions {
+  /** Whether priority commands, and whether all other commands, may be admitted now. */
   readonly takesFreeing: boolean;
   readonly takesOthers: boolean;
   /** The memory budget has room for large answers. */
@@ -39,7 +48,7 @@ function hasLargeAnswer({ cost }: CostedCommand): boolean {
   return cost !== undefined && cost.answerBytes > SMALL_ANSWER_BYTES;
 }
 
-/** The command frees something or keeps it alive, and takes no memory for its answer. */
+/** True for a priority command: it frees something or keeps it alive, and has a small answer. */
 export function isFreeingCommand(command: CostedCommand): boolean {
   return isFreeing(command.data) && !hasLargeAnswer(command);
 }
@@ -81,9 +90,11 @@ export class ProposalWindow {
    * may go now. Commands of one kind never overtake each other.
    */
   admitter({ takesFreeing, takesOthers, hasRoom }: WindowConditions): (command: CostedCommand) => boolean {
+    // Once false it stays false, so that no large answer overtakes one that was refused.
     let takesLarge: boolean | null = null;
     const mayGo = (command: CostedCommand): boolean => {
-      // Even the ends of large leases go one at a time, so that renewals can pass them.
+      // A priority command can be long too, such as revoking a lease with many keys. Only one long
+      // command goes at a time, so that renewals can pass the others.
       if (isFreeingCommand(command)) return takesFreeing && !(this.#hasLong && isLongCommand(command));
       if (!takesOthers) return false;
       if (!hasLargeAnswer(command)) {
