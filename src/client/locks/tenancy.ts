@@ -1,10 +1,18 @@
 /**
- * Tenancy is the relation of one caller to the lease that it has passed, from its request to the
- * end of its grant.
+ * Tenancy tracks which lease one caller of a lock uses, and what must be cleaned up after it, from
+ * its request to the end of its grant (ADR 0047).
  *
- * The first caller for a name gets the claim (grant-claims.ts), and uses the lease. Each further
- * caller uses a **side lease** of its own, so the cluster treats it like another process: it queues
- * in order, shares a read lock, or takes a second permit. Its lock ends with the shared lease.
+ * The cluster answers all requests of one lease for one name with the same grant, so that a retry
+ * finds its lock again. If two tasks of a process lock `orders/42` with the same lease, both would
+ * therefore hold the lock at once.
+ *
+ * So only the first caller uses the lease: it takes the claim, this client's reservation of the
+ * pair of lease and name (grant-claims.ts). Each further caller uses a **side lease** of its own,
+ * and the cluster treats it like another process: it queues in order, shares a read lock, or takes
+ * a second permit. Its lock still ends with the shared lease.
+ *
+ * A shared lease lives on after a caller, so a grant whose release has failed would never expire. A
+ * timer, the "sweep", releases such a grant unless another caller has taken the claim over.
  */
 import { DEFAULT_TTL_MS } from '../../api/call-table/client-limits.ts';
 import { KvorumError } from '../../errors.ts';
@@ -80,7 +88,10 @@ export class Tenancy {
       : options;
   }
 
-  /** Shared lease of a caller with a side lease. The cluster does not end its wait with it. */
+  /**
+   * The shared lease, if the caller uses a side lease. The client must end the caller's wait when
+   * the shared lease ends, since the cluster knows of no link between the two leases.
+   */
   get sideOf(): LockLease | null {
     return this.isSide ? this.lease : null;
   }
@@ -90,10 +101,12 @@ export class Tenancy {
     return this.isSide && this.lease === null ? this.#leaseId : undefined;
   }
 
+  /** An earlier caller with this lease may have left a grant or a waiter in the cluster. */
   get isInherited(): boolean {
     return this.#claim?.isInherited ?? false;
   }
 
+  /** The lease may still hold a "spent" grant: one whose handle was released or lost. */
   get hasSpentGrant(): boolean {
     return (this.#claim?.spentToken ?? null) !== null;
   }
@@ -130,11 +143,12 @@ export class Tenancy {
   granted({ lease, ttlMs }: Grant): void {
     this.#ttlMs = ttlMs;
     this.#isGranted = true;
-    // A program can pass `lock.lease` to another call.
+    // Claim the lease that was made for this lock too: a program can pass `lock.lease` to another
+    // call for the same name, which must not get the same grant.
     if (this.#claim === null) this.#others.push(this.#take(lease, this.#context.holds));
   }
 
-  /** Ends an acquisition that has failed. */
+  /** Ends a failed acquisition. Unless the lease certainly holds nothing, the sweep follows. */
   fail(error: unknown): void {
     // The reason of an abort, such as the loss of another lock, says nothing about this request.
     const isRefused = KvorumError.is(error) && error.outcome === 'none' && error !== this.options.signal?.reason;
@@ -145,13 +159,16 @@ export class Tenancy {
     if (!this.#isGranted) this.#dropOthers();
   }
 
-  /** Ends the tenancy of a grant that no longer exists. */
+  /** Frees all claims at once, since the grant no longer exists in the cluster. */
   drop(): void {
     this.#claim?.drop();
     this.#dropOthers();
   }
 
-  /** Ends the tenancy of a lost handle. As in the cluster, the lock delay passes first. */
+  /**
+   * The handle is lost, but its grant may still exist. As in the cluster, the next caller can take
+   * over only after the lock delay.
+   */
   lose({ token }: Grant): void {
     if (this.#claim !== null) this.#claim.spentToken = token;
     this.#leave(this.calls.delayMs);
@@ -174,7 +191,9 @@ export class Tenancy {
     return this.calls.renew(transport, grant, attempt);
   }
 
-  /** Lets the client and the leases of a grant drain `hold`, or no longer. */
+  /**
+   * Adds `hold` to, or deletes it from, the locks whose work `close()` of a client or lease ends.
+   */
   list(action: 'add' | 'delete', { lease }: Grant, hold: Drainable): void {
     this.#context.holds[action](lease, hold);
     if (this.#leaseId !== undefined) this.#home[action](this.#leaseId, hold);
@@ -186,6 +205,9 @@ export class Tenancy {
     this.#home.refuseIfClosing();
   }
 
+  /**
+   * Claims this lock for a lease id or an idempotency key. Null if another caller has the claim.
+   */
   #take(source: string, holds = this.#home): GrantClaim | null {
     const claims = (holds.claims ??= new GrantClaims());
     const { caller, scope } = this.#context;
@@ -196,14 +218,17 @@ export class Tenancy {
     for (const claim of this.#others) claim?.drop();
   }
 
+  /** Leaves a grant that may still exist to the sweep, or after `delayMs` to the next caller. */
   #leave(delayMs: number): void {
     // The grant ends when it would have ended with a lease of its own.
     const afterMs = this.#ttlMs + EXPIRY_DELAY_MS + this.calls.delayMs;
     this.#claim?.leave({ afterMs, run: (claim) => this.#sweep(claim) }, delayMs);
-    // Such a grant expires by itself, and no caller takes it over.
+    // Such a grant has a lease that was made for it, and so expires by itself. No caller may take
+    // it over, and the sweep only frees the claim.
     for (const claim of this.#others) claim?.leave({ afterMs, run: () => Promise.resolve(true) }, Infinity);
   }
 
+  /** Releases the grant that the caller may have left. Resolves with false to be called again. */
   async #sweep(claim: GrantClaim): Promise<boolean> {
     // The lease may outlive the client of the caller, and may belong to another scope.
     const { caller } = isLeaseHandle(this.lease) ? this.lease.context.root : this.#context.root;

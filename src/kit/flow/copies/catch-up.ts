@@ -1,4 +1,16 @@
-/** Brings a journal that was just read and its copy to the same state, before the run acts. */
+/**
+ * `catchUp` brings a journal that was just read and its copy in the database to the same state,
+ * before the run acts.
+ *
+ * A commit goes to two stores, and an owner can crash between them. For example, it commits the
+ * timeout of a wait to the cluster, and dies before the copy. If the next owner acted on that
+ * timeout, a later restore could lose a decision that has had an effect. The copy can be ahead too,
+ * since some results of steps are copied in parallel with their commits.
+ *
+ * The rule: a copy that is ahead is put back into the cluster. If the copy is behind, missing or
+ * may still change, the journal gets a new stamp (version) and is copied whole under a new name.
+ * The other copies of the id are then deleted.
+ */
 import type { RunName } from '../record/describe-run.ts';
 import type { RunHistory } from '../record/run-history.ts';
 import { refusalOf } from '../record/runs-table.ts';
@@ -10,8 +22,9 @@ import type { CopyOwner } from './put-back.ts';
 import { isAhead, isCopyOfRound } from './stamp.ts';
 
 /**
- * Resolves with false if the journal has to be read again. `hadOtherOwner`: that owner may have
- * ended between a commit and its copy. Rejects then while the database does not answer.
+ * Resolves with false if a copy was put back, so that the journal has to be read again.
+ * `hadOtherOwner`: another owner may have written the journal, so the copies have to be read.
+ * Rejects if they have to be read and the database does not answer.
  */
 export async function catchUp(
   owner: CopyOwner,
@@ -22,7 +35,8 @@ export async function catchUp(
 ): Promise<boolean> {
   const { stamp, needsNewCopy, entries, record } = journal;
   if (!needsNewCopy && stamp === null && record.mayRepeat === true) {
-    // The relay or a parent may repeat a start. The run goes on from a copy that has stayed out.
+    // The run looks new, but the outbox or a parent may have repeated its start after a restore. If
+    // `putBack` has left a copy of this round in the database, the run continues from it.
     const own = (await copiesOf(owner, history, name)).filter(({ copy }) => isCopyOfRound(copy, record.run));
     return own.length === 0 || !(await putBack(owner, history, own));
   }
@@ -31,8 +45,8 @@ export async function catchUp(
   if (copies.length > 0 && isAhead(copies[0]!, stamp, entries.size) && (await putBack(owner, history, copies)))
     return false;
   const own = copies.find(({ copy }) => copy === stamp?.copy);
-  // The last owner may still add the result of a step to its copy: see
-  // `JournalWrite.mayCopyBeside`.
+  // If the journal names an open step, a late statement of the last owner may still add that step's
+  // result to the copy: see `JournalWrite.mayCopyBeside`.
   const isCurrent =
     !needsNewCopy && !journal.hasNamedStep && own?.number === stamp!.number && own.entries === entries.size;
   if (!isCurrent) {
@@ -42,7 +56,8 @@ export async function catchUp(
   }
   const known = new Set([...copies, ...(stamp === null ? [] : [stamp])].map(({ copy }) => copy));
   known.delete(journal.stamp!.copy);
-  // The marks of the last round would have come with the first copy of this round.
+  // The first copy of a round also marks the messages of earlier rounds as taken. That write may be
+  // the missing one, so the marks are written again.
   const lacking = isCurrent ? {} : { commit: { stamp: journal.stamp! }, taken: journal.record.taken ?? [] };
   await history.copies.change(name, { ...lacking, dropped: [...known] });
   return true;

@@ -1,7 +1,18 @@
 /**
- * Stores again what a database has lost: the copies of the open runs, and the rows of the runs
- * whose results the cluster still has. It works beside the owners of the shards, with one statement
- * at a time. That is safe, since a row of a copy is never replaced by an older one.
+ * Refills a database that has lost commits (database-losses.ts) from the cluster. It is the reverse
+ * of put-back.ts.
+ *
+ * For example, a failover loses the last copy of a waiting order, and the row of kit_runs that says
+ * that another order has ended. A later restore of the cluster would let both orders decide again.
+ * So one instance stores the ends whose results the cluster still has, copies each open run whose
+ * copy is missing or behind, and deletes the copies of ended runs.
+ *
+ * The owners of the shards keep working meanwhile. That is safe, since a row of a copy is never
+ * replaced by a row with an older stamp (version).
+ *
+ * A copy may also be ahead of a shard whose owner has already put its copies back. The owner has
+ * then seen an incomplete database. That is reported, and all copies of runs that the cluster lacks
+ * are kept, so that the operator can restore the snapshot again.
  */
 import type { Shard } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
@@ -48,13 +59,14 @@ const MAX_ROWS = 50;
  * release, which stores no numbers of ends and may leave holes.
  */
 export async function copyAgain(context: KitContext, tables: Tables, isFirst: boolean, term: Term): Promise<void> {
-  // First: a restore deletes the results, while the open runs are in each snapshot.
+  // The ends come first, since only they are at risk: a restore deletes all results.
   await storeResults(context, tables, term.stop);
   const compared = await comparedShards(context);
   const comparisons = shardsOf(context.cell).map((shard) => new ShardComparison(context, tables, shard, term));
   for (const comparison of comparisons) {
     const options = { isFirst, isCompared: compared.has(comparison.shard) };
-    // An owner may have deleted a copy just before it was written here.
+    // A run may have ended just before its copy was written here. A second pass, which writes no
+    // copies, finds such leftovers.
     if (await comparison.compare(true, options)) await comparison.compare(false, options);
   }
   const missed = comparisons.flatMap(({ ahead }) => ahead);
@@ -62,9 +74,11 @@ export async function copyAgain(context: KitContext, tables: Tables, isFirst: bo
     for (const comparison of comparisons) await comparison.dropEnded();
     return;
   }
-  // After a restore during the comparison, the next owners put these copies back.
+  // If the cluster was restored during the comparison, this rejects, and there is nothing to
+  // report: the next owners put these copies back.
   await confirmGrant(context, term.grant, term.stop);
-  // The owners have compared with another database, so their numbers of ends prove nothing.
+  // The owners have missed these copies, and have ended other runs since. So an end number above a
+  // stamp no longer proves that the run has ended, and `dropEnded` must not run.
   const message =
     `the database has got newer copies of ${missed.length} or more runs after the service had started on a ` +
     'restored cluster. These runs may decide again. Stop the service, and restore the snapshot again';
@@ -82,6 +96,7 @@ export async function dropOldCopies(context: KitContext, tables: Tables, keepMs:
   await new ShardComparison(context, tables, shard, term).dropOlder(now - keepMs);
 }
 
+/** Stores the row of kit_runs, and the marks of taken messages, for each result in the cluster. */
 async function storeResults(context: KitContext, tables: Tables, signal: AbortSignal): Promise<void> {
   const { client, keys, service } = context;
   let start = keys.allResults;
@@ -95,7 +110,7 @@ async function storeResults(context: KitContext, tables: Tables, signal: AbortSi
       if (row === undefined) continue;
       const { revision, origin = record.run, caller, taken } = row;
       const [flow = '', id = ''] = key.split('/').slice(-2).map(decodeURIComponent);
-      // The lowest token replaces no row.
+      // With the lowest fencing token, this row never replaces a row that an owner has written.
       rows.push({ flow, id, revision, origin, caller, token: 0, record });
       if (taken !== undefined) marks.push({ flow, id, written: null, dropped: [], taken });
     }
@@ -124,12 +139,15 @@ async function store(
 interface CompareOptions {
   /** See `copyAgain`. */
   readonly isFirst?: boolean;
-  /** See `comparedShards`. */
+  /**
+   * The owner of the shard has put its copies back since the last restore: see `comparedShards`.
+   */
   readonly isCompared?: boolean;
-  /** The copies are older than `keepRuns`, so no doubt keeps them. */
+  /** The copies are older than `keepRuns`, so end numbers count even if `ShardEnds.isInDoubt`. */
   readonly isExpired?: boolean;
 }
 
+/** Compares the runs of one shard in the cluster with their copies in the database. */
 class ShardComparison {
   readonly shard: number;
   /** Runs whose copies the owner would have put back, if it had seen them. */
@@ -162,7 +180,7 @@ class ShardComparison {
       const [text, copies] = [stamps[i]?.value, byRun.get(key) ?? []];
       if (text === undefined) continue;
       const [stamp, count] = [parseStamp(text), entries.get(key) ?? 0];
-      // A stamp is in the cluster before it is in a copy.
+      // The cluster gets each stamp before the copy does. So only a restore explains a larger one.
       if (options.isCompared && copies.some(({ number }) => number > stamp.number)) this.ahead.push(name);
       if (copies.some((copy) => isAhead(copy, stamp, count))) continue;
       const own = copies.find(({ copy }) => copy === stamp.copy);
@@ -190,18 +208,23 @@ class ShardComparison {
     return this.#tables.read((sql) => selectCopies(sql, this.#context.service, this.shard), this.#stop);
   }
 
-  /** Sorts the copies of the runs that the cluster lacks. Resolves with the runs of the shard. */
+  /**
+   * Sorts the copies whose runs the cluster lacks into `#ended` and `ahead`. Copies in doubt go
+   * into neither. Resolves with the runs of the shard.
+   */
   async #findEnded(
     byRun: ReturnType<typeof copiesByRun>,
     { isFirst, isCompared, isExpired }: CompareOptions,
   ): ReturnType<typeof listRuns> {
     [this.ahead, this.#ended] = [[], []];
-    // Before the runs: after a restore, an owner puts its runs back before the next one ends.
+    // Read the end numbers before the runs. After a restore, an owner puts all runs back before it
+    // ends any. In the other order, a run that is put back between the reads would look ended.
     const ends = byRun.size > 0 ? await this.#ends() : null;
     const runs = await listRuns(this.#context, this.shard, this.#stop);
     if (ends === null) return runs;
     const proven = ends.isInDoubt && !isExpired ? 0 : ends.last;
-    // Earlier releases, and the cluster that a service has left, have stored no number here.
+    // A shard has no end number if an earlier release has ended its runs, or if the service has
+    // moved here from another cluster. At the first comparison, its missing runs count as ended.
     const known = ends.last === 0 && isFirst && isCompared ? Infinity : proven;
     for (const stored of [...byRun].flatMap(([key, copies]) => (runs.entries.has(key) ? [] : copies))) {
       if (stored.number <= known || (isCompared && (await this.#hasEnded(stored)))) this.#ended.push(stored);
@@ -229,7 +252,9 @@ class ShardComparison {
     return await this.#tables.hasEnded(stored, Journal.ofCopy(keys.run(flow, id), parts), this.#stop);
   }
 
-  /** A lost change of an entry shows neither in the stamp nor in the number of entries. */
+  /**
+   * Compares all values, since a lost update of an entry shows in neither stamp nor entry count.
+   */
   async #hasHole(stored: StoredCopy): Promise<boolean> {
     const [parts, whole] = await Promise.all([this.#parts(stored), readWhole(this.#context, stored)]);
     return [...(whole?.parts ?? [])].some(([part, value]) => parts.get(part) !== value);
@@ -244,7 +269,8 @@ class ShardComparison {
     const written = await readWhole(this.#context, name);
     if (written === null) return false;
     const journal = Journal.ofCopy(key, written.parts);
-    // A restore has brought the run back, and its owner wakes it because it has no copy.
+    // The run has ended, and a restore has brought it back as open. Write no copy: the missing copy
+    // is what makes `putBackShard` wake the run, which then finds its end.
     if ((await this.#tables.endOf(name, journal, this.#stop)) !== null) return false;
     await this.#change({ ...name, written, dropped: [], taken: journal.record.taken ?? [] });
     return true;

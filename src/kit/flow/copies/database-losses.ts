@@ -1,11 +1,17 @@
 /**
- * DatabaseLosses finds out when the database has lost commits, as in a failover to an asynchronous
- * replica. A waiting run would otherwise lack its copy for weeks.
+ * DatabaseLosses detects that the database has lost commits, and has the journals copied again.
  *
- * A row of kit_done has two facts. Its result names the server process that had all copies, and the
- * file of the table. So each failover and each restored dump shows, however little it has lost. Its
- * time is a pulse: a number that an instance raises after its copies, first in the database and
- * then in the cluster. So an older file of SQLite shows too.
+ * For example, PostgreSQL fails over to an asynchronous replica that lacks the last copy of a run.
+ * If that run now sleeps for a month, it writes nothing that would reveal the loss, and a restore
+ * of the cluster in that month would make it decide again.
+ *
+ * So one instance checks a row of kit_done every `CHECK_MS`. Either of two signs means a loss:
+ *
+ * - The column `result` identifies the server process and the table's file that had all copies. It
+ *   no longer matches after a failover, a restart or a restored dump, however little was lost.
+ * - The column `at` is the "pulse": a counter that an instance raises after it has written copies,
+ *   first in the database and then in the cluster. If the database has a lower pulse than the
+ *   cluster, the database has gone back. This also reveals an older file of SQLite.
  */
 import { isTransient } from '../../../client/calls/retry.ts';
 import { pause, within } from '../../../client/environment.ts';
@@ -27,19 +33,23 @@ export interface LossOptions {
 /** Stores again what the cluster has and the database lacks. `isFirst`: see `copyAgain`. */
 type CopyAgain = (isFirst: boolean) => Promise<void>;
 
-/** Time between two pulses. No backup is restored that quickly. */
+/** Shortest time between two pulses of an instance. No backup is restored that quickly. */
 const PULSE_MS = 1000;
 /** Time after which a statement is given up. Its connection may be dead. */
 const TIMEOUT_MS = 30_000;
 const CHECK_MS = 5000;
 /** Pause after the database has refused a table. */
 const REFUSED_MS = 60_000;
+/** SQL for the identity of the server: its start time, and the file of kit_done. */
 const SERVER = {
   postgres: `concat(extract(epoch from pg_postmaster_start_time()), ' ',
     pg_relation_filepath(pg_typeof(kit_done)::text::regclass))`,
   sqlite: `'sqlite'`,
 } as const;
-/** Result of the row while a comparison is due. It is null until the first comparison has ended. */
+/**
+ * Value of `result` that matches no server, and so requests a comparison of all runs with their
+ * copies. Until the first comparison has ended, null serves that purpose.
+ */
 const NO_SERVER = '';
 
 export class DatabaseLosses {
@@ -60,8 +70,9 @@ export class DatabaseLosses {
   }
 
   /**
-   * This instance has changed copies. After a quiet time the pulse follows at once: the instance
-   * may end, and the last pulse may be as old as a backup.
+   * Called after this instance has changed copies. Raises the pulse, at most once in `PULSE_MS`.
+   * After a quiet time it does so at once: the instance may exit soon, and a backup from the quiet
+   * time would then have the current pulse but lack these copies.
    */
   copied(): void {
     this.#isPulseDue = true;
@@ -83,7 +94,7 @@ export class DatabaseLosses {
     void pulse();
   }
 
-  /** The instance closes, and no pulse may have followed its last copies. Never rejects. */
+  /** Raises the pulse at shutdown, since the last copies may have had none yet. Never rejects. */
   async lastPulse(): Promise<void> {
     if (this.#isPulsing) await within(this.#context.environment, PULSE_MS, this.#pulse());
   }
@@ -119,7 +130,10 @@ export class DatabaseLosses {
     return await promise.finally(cancel);
   }
 
-  /** Leaves the pulse of a database that has gone back as it is, so that the check finds it. */
+  /**
+   * Raises the pulse in both stores. If the database is behind the cluster, changes nothing: a
+   * raised pulse would hide the loss from `#check`.
+   */
   async #pulse(): Promise<void> {
     const { client, keys } = this.#context;
     const last = await client.get(keys.pulse, { signal: this.#options.stop });
@@ -135,9 +149,10 @@ export class DatabaseLosses {
 
   async #check(copyAgain: CopyAgain, stop: AbortSignal): Promise<void> {
     const { client, environment, keys, service } = this.#context;
-    // Before the row, which is never behind the pulse.
+    // Read the cluster first. Pulses reach the database first, so only a loss makes the row lower.
     const { entries } = await client.list({ prefix: keys.pulse, signal: stop });
     const last = entries[0]?.key === keys.pulse ? Number(entries[0].value) : null;
+    // An instance with uncopied runs seems dead (backlog-notes.ts): request a comparison.
     for (const note of this.notes.abandonedAmong(entries.filter(({ key }) => key !== keys.pulse))) {
       await this.#query('update kit_done set result = $3 where service = $1 and key = $2 and result <> $3', NO_SERVER);
       await this.notes.delete(note, stop);
@@ -149,18 +164,20 @@ export class DatabaseLosses {
     const { server, result, at } = found!;
     const isBehind = last === null || at === null || Number(at) < last;
     if (!isBehind && result === server) {
-      // An earlier check may have lost its last answer.
+      // An earlier check may have finished its work, and missed the answer to its last statement.
       this.isCopyingAgain = false;
-      // A restore takes the pulse of the cluster back, which would hide the loss of later ones.
+      // A restore lowers the pulse of the cluster. Raise it, or the database could go back that far
+      // unnoticed.
       if (Number(at) > last) await this.#putPulse(Number(at), stop);
       return;
     }
-    // Rejects if the table is refused.
+    // A new service has nothing to copy again. `hasCopies` also rejects if the table is refused.
     const isNew = !(await this.#limited(hasCopies(this.#database, service))) && last === null;
     const isFirst = last === null || result === null;
     this.isCopyingAgain = !isNew;
     if (isBehind) {
-      // Without a server in the row, the next owner copies again if this one ends before.
+      // The row names the server only when all is copied. If this instance dies before, the next
+      // one therefore begins again.
       const next = Math.max(Number(at) + 1, (last ?? 0) + 1, Math.floor(environment.wallNow()));
       await this.#query(
         `insert into kit_done (service, key, result, at) values ($1, $2, $3, $4)

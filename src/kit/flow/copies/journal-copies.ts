@@ -1,10 +1,17 @@
 /**
- * JournalCopies keeps a copy of each begun journal in the database. An owner acts only
- * when the cluster and the database have its commit. So the copies know each decision that has had
- * an effect.
+ * JournalCopies writes each commit of a run's journal to the database too (ADR 0053).
  *
- * Invariant: a copy is a state that its journal has had. One statement is under way at a time, and
- * if it fails, its runs are copied whole from the cluster. No run waits for a copy meanwhile.
+ * A restore takes the cluster back to a snapshot, but not the outside world. Suppose that a run has
+ * got the message `packed` since the snapshot, and has shipped its order. After the restore, the
+ * run would time out and refund that order. So a run acts on a commit only when the database has a
+ * copy of it, and put-back.ts returns the copies to a restored cluster.
+ *
+ * The runs of an instance share one statement at a time. An outage of the database must not stop
+ * them: if a statement fails, or a change has waited for `WAIT_MS`, the copies are "behind". Runs
+ * then continue without waiting, and their changes become the backlog. For the backlog, each
+ * journal is later read from the cluster and copied whole.
+ *
+ * Invariant: a copy is a state that its journal has had, never a state with a commit left out.
  */
 import { Backoff } from '../../../client/calls/backoff.ts';
 import { isTransient } from '../../../client/calls/retry.ts';
@@ -24,8 +31,8 @@ import { readWhole } from './whole-copy.ts';
 
 export interface CopyRequest {
   /**
-   * The commit to copy. Without `parts`, the whole journal is read from the cluster, and nothing
-   * changes if a restore has taken the commit meanwhile.
+   * The commit to copy. Without `parts`, the whole journal is read from the cluster. If a restore
+   * has lost the commit by then, the request changes nothing.
    */
   readonly commit?: CopiedCommit | { readonly stamp: Stamp; readonly parts?: undefined };
   /** See `CopyChange`. */
@@ -33,33 +40,42 @@ export interface CopyRequest {
   readonly taken?: readonly string[];
 }
 
-/** Changes to the copies of one id that the database does not have yet. */
+/**
+ * A "lack" is a pending write: the changes to the copies of one run id that the database does not
+ * have yet. Further changes of that id are merged into it until a statement takes it.
+ */
 interface Lack extends RunName {
   /** Null if there is nothing to write. `parts` is null for the whole journal. */
   commit: (Omit<CopiedCommit, 'parts'> & { readonly parts: Parts | null }) | null;
   readonly dropped: Set<string>;
   readonly taken: Set<string>;
-  /** See `change`. */
+  /** Resolves the promise that `change` has returned to the waiting run. */
   readonly copied: PromiseWithResolvers<boolean>;
 }
 
-/** `gap`: a copy lacks the commit before the new one, so the database has lost it. */
+/**
+ * Result of a statement. `gap`: a copy lacks the commit before the new one, so the new one was left
+ * out. `refused row`: the database has rejected the values of a run.
+ */
 type Outcome = 'written' | 'gap' | 'refused row';
 
-/** Runs of one statement, and the size of its values in characters. One run may exceed that. */
+/** Most runs in one statement, and most characters of values. The last run may exceed that size. */
 const MAX_RUNS = 500;
 const MAX_LENGTH = 4 * 1024 * 1024;
-/** Runs of one statement while the copies are behind. Each may have 1 MiB. */
+/** Most journals that one statement copies whole. Each may have 1 MiB. */
 const MAX_LATE_RUNS = 64;
-/** Ended runs that are remembered while the copies are behind. The cleaner finds the others. */
+/**
+ * Number of pending writes from which further deletions and marks of messages are discarded, to
+ * bound the memory in an outage. `dropOldCopies` and `dropEnded` delete those copies later.
+ */
 const MAX_LACKS = 100_000;
-/** Like `MAX_LATE_RUNS`, for the backlog in a statement for which runs wait. */
+/** Like `MAX_LATE_RUNS`, if runs wait for the statement: the backlog must not slow them down. */
 const MAX_ADDED_RUNS = 8;
-/** Time for which a run waits for its change. */
+/** Longest wait of a run for its copy. After that, the copies are behind. */
 const WAIT_MS = 1000;
 /** Time after which a statement is given up. Its connection may be dead. */
 const TIMEOUT_MS = 30_000;
-/** Time for which a later statement waits for a locked table. */
+/** Longest wait of a statement for a locked table while the copies are behind. */
 const LOCK_TIMEOUT_MS = 5000;
 const BACKOFF = { baseMs: 200, maxMs: 5000 };
 /** Pause after the database has refused the table. */
@@ -71,11 +87,14 @@ export class JournalCopies {
   readonly #stop: AbortSignal;
   readonly #report: (kind: string, error: unknown, key?: string) => void;
   readonly #onOutcome: (isCopied: boolean) => void;
-  /** By flow and id, the oldest first. */
+  /** Pending writes that no statement has taken yet, by flow and id, the oldest first. */
   readonly #lacks = new Map<string, Lack>();
-  /** Keys of the lacks for which runs may wait → time of their arrival. The others are backlog. */
+  /**
+   * Keys of the pending writes for which a run may be waiting → time of their arrival. The other
+   * keys of `#lacks` are the backlog.
+   */
   readonly #arrivals = new Map<string, number>();
-  /** Lacks of the statement that is under way. */
+  /** Pending writes of the running statement. */
   #sent: readonly Lack[] = [];
   /** Ids whose last change the database has refused. Their next change is the whole journal. */
   readonly #refused = new Set<string>();
@@ -85,7 +104,10 @@ export class JournalCopies {
   #isBehind = false;
   #isTableRefused = false;
 
-  /** `report` limits the reports of each kind. */
+  /**
+   * `report` limits the rate of each kind of report. `onOutcome` gets true after each statement
+   * that the database has answered, and false when the copies fall behind.
+   */
   constructor(
     context: KitContext,
     database: Database,
@@ -108,24 +130,28 @@ export class JournalCopies {
     return new Set([...late.map(keyOf), ...this.#refused]).size;
   }
 
-  /** Resolves when the last run that has its commit also has its copy. Null if none has to wait. */
+  /**
+   * The last promise given to `awaited`, or null while the copies are behind. WriteBatcher waits
+   * for it, so that the next writes of these runs can share a commit.
+   */
   get pending(): Promise<unknown> | null {
     return this.#isBehind ? null : this.#lastAwaited;
   }
 
-  /** A run has its commit, and waits only for this result of `change`. */
+  /** Notes that a run has its commit in the cluster, and waits only for this result of `change`. */
   awaited(copied: Promise<boolean>): Promise<boolean> {
     return (this.#lastAwaited = copied);
   }
 
   /**
-   * Resolves when the database has the change, or is too late for it: with true if it has got the
-   * given parts, and not the journal as the cluster had it. Never rejects.
+   * Queues a change, and resolves when the run may continue. True: the database has stored the
+   * given `parts`. False: anything else, for example that the journal was copied whole, or that the
+   * copies are behind. Never rejects.
    */
   change(name: RunName, { commit, dropped = [], taken = [] }: CopyRequest): Promise<boolean> {
     const key = keyOf(name);
     const found = this.#lacks.get(key) ?? newLack(name);
-    // The backlog has let its runs go on.
+    // A write in the backlog has resolved its promise already, so this caller needs a new promise.
     const lack = this.#arrivals.has(key) ? found : { ...found, copied: Promise.withResolvers<boolean>() };
     const before = lack.commit;
     if (commit !== undefined) {
@@ -166,7 +192,7 @@ export class JournalCopies {
     const { environment } = this.#context;
     const backoff = new Backoff(environment, BACKOFF);
     this.#isWriting = true;
-    // The other runs of the same commit come in this turn.
+    // Runs that shared a commit of the cluster call `change` in this tick, and share a statement.
     await new Promise<void>((resolve) => process.nextTick(resolve));
     while (this.#lacks.size > 0 && !this.#stop.aborted) {
       const [since = environment.now()] = this.#arrivals.values();
@@ -195,6 +221,7 @@ export class JournalCopies {
     this.#isWriting = false;
   }
 
+  /** Lets the run of a written change continue. After a gap, copies its whole journal first. */
   #settle(lack: Lack, outcome: Outcome): void {
     const { commit, copied } = lack;
     const hasParts = commit !== null && commit.parts !== null;
@@ -235,7 +262,8 @@ export class JournalCopies {
       const { flow, id, commit, dropped, taken } = lack;
       const written = commit && (commit.parts ? { ...commit, parts: commit.parts } : read[wholes.indexOf(lack)]!);
       if (written === 'lost') return [];
-      // A restore has taken the run back to the copy, so the run needs its messages again.
+      // The cluster uses the copy that was to be deleted, so a restore has taken the run back. Keep
+      // the copy, and do not mark the messages as taken: the run needs them again.
       if (written !== null && dropped.has(written.stamp.copy)) return { flow, id, written, dropped: [], taken: [] };
       return { flow, id, written, dropped: [...dropped], taken: [...taken] };
     });
@@ -243,13 +271,14 @@ export class JournalCopies {
   }
 
   /**
-   * Resolves with null if the run has ended meanwhile. `lost`: a restore has taken the commit, so
-   * the old copy is the newest state of the run.
+   * Reads the whole journal from the cluster. Resolves with null if the run has ended meanwhile,
+   * and with `lost` if a restore has lost the commit. The existing copy is then the newest state of
+   * the run, and must stay as it is.
    */
   async #read({ flow, id, commit }: Lack): Promise<CopyChange['written'] | 'lost'> {
     const { client, keys } = this.#context;
     const whole = await readWhole(this.#context, { flow, id });
-    // A restore deletes all results.
+    // No journal: an ended run has left a result, whereas a restore deletes all results.
     if (whole === null) return (await client.get(keys.finished(flow, id))) === null ? 'lost' : null;
     return whole.stamp.number < commit!.stamp.number ? 'lost' : whole;
   }
@@ -263,6 +292,7 @@ export class JournalCopies {
       return isWhole ? 'written' : 'gap';
     } catch (error) {
       if (refusalOf(error) !== 'row') throw error;
+      // One bad value fails the whole statement. Store the runs one by one to find it.
       if (changes.length > 1) {
         const outcomes: Outcome[] = [];
         for (const change of changes) outcomes.push(await this.#store([change]));
@@ -285,7 +315,7 @@ export class JournalCopies {
     else if (!isOutage) this.#report('write', error);
   }
 
-  /** Puts the lacks of a failed statement back, behind the others. */
+  /** Returns the writes of a failed statement to the queue, or merges them into newer writes. */
   #keep(failed: readonly Lack[]): void {
     for (const lack of failed) {
       const next = this.#lacks.get(keyOf(lack));
@@ -300,7 +330,7 @@ export class JournalCopies {
     this.#fallBehind();
   }
 
-  /** Lets all runs go on, and forgets their values. */
+  /** Lets all waiting runs continue. Frees the queued values: those journals are copied whole. */
   #fallBehind(): void {
     this.#isBehind = true;
     this.#arrivals.clear();

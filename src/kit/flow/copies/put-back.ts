@@ -1,7 +1,16 @@
 /**
- * Puts the copies that are ahead of the cluster back into it. A run then continues as after a
- * crash. A run that the cluster lacks comes back only if the cluster cannot know it: see
- * shard-ends.ts. Its end in the database keeps it out.
+ * Writes copies of journals from the database back into the cluster, if they are ahead of it. For
+ * example, a restored snapshot has an order before its step `charge`, and the copy has the result
+ * of `charge`. Once the copy is put back, the run continues as after a crash, and does not pay
+ * again.
+ *
+ * The hard case is a copy whose run the cluster lacks. Either a restore has lost the run, which
+ * must come back. Or the run has ended and its copy was left over, perhaps because the database has
+ * lost its last commits. That run must not come back.
+ *
+ * The rule: such a run comes back only if its stamp (version) is above the last end number of its
+ * shard (shard-ends.ts), and neither store has its end. A copy whose run has provably ended is
+ * deleted. In doubt, the copy stays in the database, and is reported.
  */
 import { del, delPrefix, put } from '../../../client/index.ts';
 import type { Entry, Operation } from '../../../client/index.ts';
@@ -44,12 +53,13 @@ export async function putBackShard(owner: CopyOwner, history: RunHistory): Promi
         await putBack(owner, history, copies);
       return [];
     } catch (error) {
-      // Not before the others have ended: a second attempt must not write beside them.
+      // Throw only when all runs are done: a retry must not write while this attempt still does.
       return [error];
     }
   });
   for (const error of errors.flat()) throw error;
-  // A run without its copy has ended since the snapshot. It looks for that end when it is woken.
+  // A run with a stamp but no copy has probably ended since the snapshot. Wake it, so that it looks
+  // for its end in kit_runs.
   const ended = [...stamped].filter(([key]) => !byRun.has(key));
   await write(
     owner,
@@ -68,7 +78,8 @@ export async function putBack(owner: CopyOwner, history: RunHistory, copies: rea
   const { flow, id } = copies[0]!;
   const key = keys.run(flow, id);
   const { journal: present } = await Journal.read(client, key);
-  // A restore deletes all results. An earlier release stores no other proof of an end.
+  // A restore deletes all results, so a result proves an end that came after any restore. For an
+  // end by an earlier release, the cluster has no other proof.
   const hasResult = present === null && (await client.get(keys.finished(flow, id))) !== null;
   for (const stored of copies) {
     if (present !== null && !isAhead(stored, present.stamp, present.entries.size)) return false;
@@ -76,17 +87,20 @@ export async function putBack(owner: CopyOwner, history: RunHistory, copies: rea
     // A late statement may have written a part of a copy that was deleted.
     const copy = parts.has('') ? Journal.ofCopy(key, parts) : null;
     if (present !== null && hasGoneOn(present, stored, copy)) return false;
+    // `isOpen`: the cluster has this run, in any round. `isKnown`: the cluster lacks the run
+    // although its stamp is not above the last end number, so the run counts as ended.
     const isOpen = present !== null && copy !== null && originOf(present.record) === originOf(copy.record);
     const isKnown = !isOpen && stored.number <= owner.ends.last;
     const isProven = hasResult || (isKnown && !owner.ends.isInDoubt);
     if (copy === null || isProven || (await history.hasEnded(stored, copy, stopping))) {
       await confirmGrant(context, owner.shard, stopping);
       await history.copies.change(stored, { dropped: [stored.copy] });
-      // The cluster may have the run as open.
+      // The snapshot may have the ended run as open. When woken, the run finds its recorded end.
       if (present !== null) await write(owner, [wakeUp(owner, stored)]);
       continue;
     }
-    // No number proves the end of such a run, but each snapshot that may be restored has had it.
+    // An earlier release stores no end numbers, and the database forgets an end after 30 days. No
+    // older snapshot may be restored, so a restore cannot have lost a run with so old a copy.
     const isOld = !isOpen && isOfEarlierRelease(stored) && stored.number < environment.wallNow() - DONE_RETENTION_MS;
     if (isKnown || isOld) {
       const doubt = isKnown ? 'its clock has gone back' : 'an earlier release has copied it more than 30 days ago';
@@ -94,6 +108,7 @@ export async function putBack(owner: CopyOwner, history: RunHistory, copies: rea
       context.report(new KvorumError('ERR_NOT_FOUND', text), { part: `flow ${flow}`, key: id });
       continue;
     }
+    // Steps of the run may have begun elsewhere, so this owner must not treat it as new.
     owner.distrust(key);
     const operations = await operationsOf(owner, history, { stored, parts, copy }, present);
     // No transaction may both delete and put a key.
@@ -108,7 +123,10 @@ export async function putBack(owner: CopyOwner, history: RunHistory, copies: rea
   return false;
 }
 
-/** Whether an older version has taken the run further than its copy. */
+/**
+ * Whether a release that writes no copies has taken the journal further than this copy. The stamp
+ * does not show that, and putting the copy back would lose results.
+ */
 function hasGoneOn(
   { stamp, needsNewCopy, record, entries }: Journal,
   { number }: StoredCopy,
@@ -117,15 +135,21 @@ function hasGoneOn(
   const results = [...entries].filter(
     ([name, entry]) => entry.order !== undefined && JSON.stringify(entry) !== JSON.stringify(copy?.entries.get(name)),
   );
-  // Under one stamp, owners only add entries. So no clock is needed.
+  // Under one stamp, entries are only added. So another round, or a result that the copy lacks,
+  // shows progress without any clock.
   if (stamp?.number === number) return record.run !== copy?.record.run || results.length > 0;
-  // A new round counts too, but not a start: a repeated start may meet the entries of a copy that
-  // is half put back.
+  // Otherwise compare times with the stamp of the copy. The start of a later round counts as
+  // progress. The start of the first round does not: it may be a repeated start, written beside the
+  // entries of a copy that is half put back.
   const times = results.map(([, { end = 0, undoEnd = end }]) => undoEnd);
   return needsNewCopy && Math.max(record.origin === undefined ? 0 : (record.at ?? 0), ...times) > number;
 }
 
-/** The record and the stamp come last, so that the next owner completes it after a crash. */
+/**
+ * Returns the operations that replace the journal `present` by the copy. They may take several
+ * commits. The record and the stamp come last: after a crash in between, the copy is still ahead,
+ * and the next owner puts it back again.
+ */
 async function operationsOf(
   owner: CopyOwner,
   history: RunHistory,
@@ -136,7 +160,8 @@ async function operationsOf(
   const { key, record } = copy;
   const isSameRound = present?.record.run === record.run;
   const values = new Map([...parts].map(([part, value]) => [key + part, value]));
-  // The rows of children that have ended long ago may be gone, so their outcomes must stay.
+  // Keep the outcomes of children that the cluster has. If a child has ended long ago, its row in
+  // kit_runs may be gone, and nothing else has its outcome.
   const kept: readonly Entry[] = isSameRound
     ? (await readAll(context.client, { prefix: key + CHILDREN_PART })).entries
     : [];
@@ -159,10 +184,11 @@ async function operationsOf(
     for (let i = 0; i < children.count; i++) {
       if (!isOpen || values.has(call.outcome(i)) || keptKeys.has(call.outcome(i))) values.delete(call.slot(i));
     }
-    // Children may have ended since the snapshot, or may be lost before they began.
+    // Check the children at once: they may have ended since the snapshot, or their starts be lost.
     if (isOpen) values.set(`${key}s/${name}`, JSON.stringify({ ...entry, children: { ...children, checkAt: 0 } }));
   }
   operations.push(hasBarrier ? put(key + BARRIER_PART, BARRIER_TEXT) : del(key + BARRIER_PART));
+  // Delete the messages that the snapshot has as unread, but that a run has taken since.
   const ids = present?.messages.map(({ id }) => id) ?? (await earlyMessageIds(owner, key));
   const messages = ids.map((message) => ({ ...stored, message }));
   for (const { message } of await history.read((sql) => takenAmong(sql, context.service, messages), stopping)) {
@@ -191,7 +217,8 @@ export async function write(owner: CopyOwner, operations: readonly Operation[]):
   for (const [i, operation] of operations.entries()) {
     length += operation.type === 'put' ? operation.value.length : 0;
     if (i + 1 - first < MAX_OPERATIONS && length < MAX_LENGTH && i + 1 < operations.length) continue;
-    // Makes room in a full store, since no run of the shard can end before.
+    // Write as if a run ended, which makes room in a full store. Waiting for room would not help:
+    // no run of the shard can end before its copies are back.
     if (!(await owner.write(operations.slice(first, i + 1), () => true))) {
       throw new KvorumError('ERR_SHARD_LOST', 'the shard has another owner');
     }

@@ -1,7 +1,15 @@
 /**
- * Restores tells the new owner of a shard whether the cluster may have been restored. A restore
- * ends all leases, so a leased mark names the shards whose runs were compared with their copies
- * since. An ordinary handoff finds its mark, and needs no database.
+ * Restores tells the new owner of a shard whether the cluster may have been restored, and then has
+ * the copies of the shard's journals put back (put-back.ts) before any run is read.
+ *
+ * To a new owner, a restored cluster looks like any other. Comparing all runs with their copies at
+ * each handoff would be safe, but each deploy would then need the database, and read all runs that
+ * only wait.
+ *
+ * A restore ends all leases. So each instance keeps a "mark": a key with a lease that lists the
+ * shards which it has recovered. If shard 7 moves during a deploy, its new owner finds 7 in the
+ * mark of the old owner, and begins at once. After a restore no mark exists, so the owner compares
+ * first. A mark that is missing for another reason only costs a comparison.
  */
 import { isTransient } from '../../../client/calls/retry.ts';
 import { put } from '../../../client/index.ts';
@@ -32,7 +40,7 @@ export class Restores {
   readonly #lease: ResultLease;
   readonly #end = new AbortController();
   readonly #comparisons = new Bulkhead('comparisons of shards', MAX_SHARDS, Infinity);
-  /** Owners that have recovered → the result. */
+  /** Owners whose shards are recovered → the revision with which `recover` has resolved. */
   readonly #recovered = new Map<CopyOwner, number>();
   #cancelRenewal: (() => void) | null = null;
   readonly #readMarks = shared(() => readMarks(this.#context));
@@ -40,7 +48,7 @@ export class Restores {
     const { client, keys } = this.#context;
     return readAll(client, { start: keys.ends, end: `${keys.pulse}\0` });
   });
-  /** Spares a new service the look at each shard. */
+  /** Whether the service has neither copies nor runs. A new service then compares no shard. */
   readonly #isEmpty = shared(async () => {
     const { client, keys, service } = this.#context;
     if (await this.#history!.read((sql) => hasCopies(sql, service), this.#end.signal)) return false;
@@ -55,9 +63,10 @@ export class Restores {
   }
 
   /**
-   * Puts back what a restore has taken from the shard. Resolves with the revision after which the
-   * record of a run tells whether it has begun: a restore without copies may have undone that. Also
-   * resolves when the owner has to stop.
+   * Puts back what a restore has taken from the shard. Resolves with a revision: if a run was
+   * created after it and its journal says "not begun", that is true. An older run may have begun,
+   * and a restore without copies may have erased that. The revision is 0 if the copies were
+   * compared. Also resolves when the owner has to stop.
    */
   async recover(owner: CopyOwner): Promise<number> {
     const { context, shard, stopping } = owner;
@@ -131,7 +140,8 @@ export class Restores {
       const shards = Object.fromEntries(owners.map(([{ shard }, trustedAfter]) => [shard.number, trustedAfter]));
       const key = `${keys.marks}${encodeURIComponent(instance?.name ?? '')}/${oldest.token}`;
       const value = JSON.stringify({ at: Math.floor(environment.wallNow()), shards } satisfies Mark);
-      // A restore ends each grant, so a late mark cannot get into the restored cluster.
+      // Only while this instance owns the shard. A restore ends that ownership, so a delayed write
+      // cannot put a mark into the restored cluster.
       await client.txn({ if: [ownedShard(oldest)], then: [put(key, value, { lease })] }, { signal: this.#end.signal });
     } catch (error) {
       this.#lease.failed(error);

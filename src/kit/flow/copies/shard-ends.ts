@@ -1,11 +1,17 @@
 /**
- * ShardEnds proves to an owner whether the cluster can know a run. The database may have a copy of
- * a run that the cluster lacks for two reasons: a restore has lost the run, or the run has ended
- * and the database has lost that end. A missing row in kit_runs cannot tell these apart.
+ * ShardEnds tells whether a run that the cluster lacks has ended, or was lost in a restore.
  *
- * So the last commit of each run stores a number, and all later stamps of the shard are larger,
- * whatever the clocks say. Invariant: a run with a stamp <= `last` was started before an end that
- * the cluster has. If the cluster lacks such a run, the run has ended.
+ * In both cases the database may have a copy of the run's journal. A missing row in kit_runs does
+ * not tell the cases apart, since the database can lose its last commits too.
+ *
+ * So the last commit of each run stores an "end number" in the cluster, and all later stamps
+ * (versions of journals) of the shard are larger, whatever the clocks say. Suppose that the last
+ * end number in the cluster is 1500. The run of a copy with the stamp 1200 existed before that end,
+ * so the cluster has had the run, and has deleted it. The run of a copy with the stamp 1700 may be
+ * newer than the snapshot, and comes back unless a store has its end.
+ *
+ * Invariant: a run with a stamp <= `last` was started before an end that the cluster has. If the
+ * cluster lacks such a run, the run has ended. For the exception, see `isInDoubt`.
  */
 import { put } from '../../../client/index.ts';
 import type { Entry, Operation } from '../../../client/index.ts';
@@ -21,6 +27,7 @@ export class ShardEnds {
   /** Ends that are under way use different keys, since their commits may overtake each other. */
   readonly #usedKeys = new Set<number>();
   #last = 0;
+  /** The service has or had copies, so runs without a stamp store end numbers too. */
   #isKept = false;
 
   constructor(context: Pick<KitContext, 'environment' | 'keys'>, shard: number) {
@@ -28,19 +35,24 @@ export class ShardEnds {
     this.#shard = shard;
   }
 
+  /** Largest end number of the shard; 0 if it has none. */
   get last(): number {
     return this.#last;
   }
 
   /**
-   * The last end is in the future. Runs that were started after the restore of an older snapshot
-   * then have smaller stamps, although this cluster has never had them.
+   * The last end number is in the future, so a clock has gone back, and the number proves nothing.
+   * Runs that were started after the restore of an older snapshot may have smaller stamps, although
+   * this cluster has never had them.
    */
   get isInDoubt(): boolean {
     return this.#last > this.#context.environment.wallNow() + MAX_LEAD_MS;
   }
 
-  /** `entries`: the ends, and perhaps the pulse. A service that never had copies has none. */
+  /**
+   * `entries`: the keys of end numbers, and perhaps the pulse (database-losses.ts). A service that
+   * never had copies has neither.
+   */
   load(entries: readonly Entry[]): void {
     const prefix = `${this.#context.keys.ends}${this.#shard}/`;
     this.#isKept = entries.length > 0;

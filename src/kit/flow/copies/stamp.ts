@@ -1,11 +1,22 @@
 /**
- * The stamp of a journal tells whether its copy in the database is behind it, or ahead. Commits
- * that only add an entry may keep the stamp. Under one stamp, the side with more entries is ahead.
+ * A stamp is the version of a run's journal. The cluster stores it in a key beside the journal, and
+ * each row of the copy in the database has the stamp under which it was written.
+ *
+ * After a crash or a restore, the owner of a run must know which store has the newer state.
+ * Revisions of the cluster cannot tell, since a new cluster gives out other revisions. Stamps can:
+ * if the journal has the number 1000 and its copy has 1700, the cluster has lost commits.
+ *
+ * A new stamp with each commit would double the operations of a step. So for up to `KEPT_STAMP_MS`,
+ * commits that only add entries may keep the stamp. The rule: the larger number is ahead, and under
+ * the same stamp, the side with more entries is ahead.
  */
 import type { RunRecord } from '../records.ts';
 
 export interface Stamp {
-  /** Name of the copy. Each round has its own, and so has a journal that others have changed. */
+  /**
+   * Name of the copy, since one run id can have several. Each round (`continueAsNew`) begins a new
+   * copy, and so does an owner that cannot rely on the existing copy: see catch-up.ts.
+   */
   readonly copy: string;
   /**
    * Grows with each stamped commit of a run, and is at least the time of that commit and of each
@@ -14,24 +25,27 @@ export interface Stamp {
   readonly number: number;
 }
 
-/** Key below that of the run → value. */
+/** Keys of a journal without the prefix of the run, such as `s/charge` → their values. */
 export type Parts = ReadonlyMap<string, string>;
 
 /** Commit of a journal, as its copy gets it. */
 export interface CopiedCommit {
   readonly stamp: Stamp;
   readonly parts: Parts;
-  /** A part of the commit before, and the number of its stamp. Absent if `parts` are all parts. */
+  /**
+   * One key of the previous commit, and the number of that commit's stamp. The database adds this
+   * commit only to a copy that has that row. Absent if `parts` is the whole journal.
+   */
   readonly after?: { readonly part: string; readonly number: number } | undefined;
 }
 
-/** Age from which a stamp is not kept. Others take its number for the time of the last commit. */
+/** Age from which a stamp is replaced, since readers take its number for the last commit's time. */
 export const KEPT_STAMP_MS = 1000;
 
 /** Key of the stamp below that of the run. Older versions ignore it, and delete it with the run. */
 export const STAMP_PART = 'n';
 
-/** First character of the name of a copy whose owner stores the numbers of ends. */
+/** First character of a copy's name if its writer stores end numbers: see shard-ends.ts. */
 const NUMBERED = '_';
 
 /** Record, decisions, entries, and the slots and outcomes of children. */
@@ -54,11 +68,14 @@ export function nextStamp(last: Stamp | null, time: number, first: RunRecord | n
   return { copy: first === null ? last!.copy : NUMBERED + number.toString(36) + suffixOf(first.run), number };
 }
 
+/**
+ * Whether a release without end numbers has begun the copy. No number then proves its run's end.
+ */
 export function isOfEarlierRelease({ copy }: Stamp): boolean {
   return !copy.startsWith(NUMBERED);
 }
 
-/** `run`: see `RunRecord.run`. */
+/** Whether the copy with this name belongs to the round `run`: see `RunRecord.run`. */
 export function isCopyOfRound(copy: string, run: string): boolean {
   return copy.endsWith(suffixOf(run));
 }

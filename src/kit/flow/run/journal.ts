@@ -1,6 +1,18 @@
 /**
- * Journal of one run in memory: the results of its steps and waits, and its messages. It collects
- * what the next commit writes.
+ * Journal is the stored state of one run, as its owner has it in memory. A replay reads from it
+ * what the run has done, so that no finished step is executed again.
+ *
+ * In the cluster, a run is a group of keys with one prefix, and the rest of a key is a "part". An
+ * order that was charged and has an unread message may have these parts:
+ *
+ * - the empty part: the record, with the input and a failure, if any (`RunRecord`)
+ * - `s/charge`: an entry, here with the result of the step `charge` (`JournalEntry`)
+ * - `m/ID`: the message, until a wait takes it
+ * - `n`: the stamp, which is the version of the journal for its copy in the database (stamp.ts)
+ *
+ * A change takes effect in memory at once, and becomes a pending write. `write` turns the pending
+ * writes into the operations of a commit, which JournalWriter sends. A taken message is deleted no
+ * earlier than the result that contains it is stored, so a crash cannot lose the message.
  */
 import { del, delPrefix, put } from '../../../client/index.ts';
 import type { Client, Entry, ListOptions, Operation } from '../../../client/index.ts';
@@ -47,9 +59,10 @@ export interface JournalWrite {
   /** Parts of the commit that go into the copy of the journal. Null for none. */
   readonly copied: CopiedCommit | null;
   /**
-   * The copy need not wait for the commit, which only adds results of steps. If the commit fails,
-   * the copy has true results on which nobody has acted. The journal is newer than its stamp
-   * already, so the next owner puts these results back, or begins another copy.
+   * The copy may be written in parallel with the commit, which only adds results of successful
+   * steps. If the commit fails, the copy has true results on which the run has not acted. An
+   * earlier commit has kept the stamp, so the next owner finds `needsNewCopy`: it puts these
+   * results back, or begins another copy.
    */
   readonly mayCopyBeside: boolean;
   written(): void;
@@ -86,30 +99,35 @@ export class Journal {
   readonly outcomes = new Map<string, readonly ChildOutcome[]>();
   /** Memory of the lists and outcomes of children. They do not count for the limit of a run. */
   childBytes = 0;
-  /** Null until a commit is copied. */
+  /** Version of the journal, for the comparison with its copy. Null until a commit is copied. */
   stamp: Stamp | null = null;
-  /** The journal has changed since its stamp, so its copy may lack something. */
+  /** When the journal was read, it had keys newer than its stamp. So its copy may lack them. */
   needsNewCopy = false;
-  /** This owner has written the stamp, so that its rows replace late ones of an earlier owner. */
+  /**
+   * This owner has written the stamp. Only then may it keep the stamp: its rows in the copy need a
+   * larger number than the late rows of an earlier owner.
+   */
   #isOwnStamp = false;
   /** A commit has kept the present stamp. */
   #hasKeptStamp = false;
-  /** A part that the copy has got with the last commit. */
+  /** One part of the last copied commit, for `CopiedCommit.after`. */
   #lastCopied = '';
   /** Keys below `key` of the entries that no commit has had yet. */
   readonly #added = new Set<string>();
-  /** Key → value that the cluster has from others, and that the copy needs with the next commit. */
+  /**
+   * Key → value that another run has written to the cluster. The next copied commit includes it.
+   */
   readonly #uncopied = new Map<string, object>();
   /** See `BARRIER_PART`. */
   #hasBarrier = false;
   /** Beginning of the last idempotency key. The next key mostly has it, too. */
   lastKeyPrefix: { readonly stepRun: string; readonly prefix: string } | null = null;
-  /** The cluster counts this owner, too. */
+  /** The stored number of lost owners includes this owner: see `countOwner`. */
   #isCounted = false;
   /** Key of the record. */
   readonly key: string;
   #record: RunRecord;
-  /** Key → value that the cluster does not have yet. */
+  /** Pending writes: key → value that the cluster does not have yet. */
   readonly #unwritten = new Map<string, string>();
   #messages: Message[] = [];
   readonly #taken: Set<string>;
@@ -262,13 +280,16 @@ export class Journal {
     return `${this.key}losses`;
   }
 
-  /** Returns the operation that counts this owner as if it were lost. */
+  /**
+   * Returns the operation that counts this owner as lost in advance, since a crashed owner cannot
+   * count itself. `survived` and `handedOver` take that back.
+   */
   countOwner(): Operation {
     this.#isCounted = true;
     return put(this.#lossesKey, String(this.losses + 1));
   }
 
-  /** An attempt has ended, and with it the count. Part of the next commit. */
+  /** The process has outlived an attempt, so the next commit resets the number of lost owners. */
   survived(): void {
     if (this.losses === 0 && !this.#isCounted) return;
     this.losses = 0;
@@ -285,7 +306,10 @@ export class Journal {
     else this.#unwritten.set(this.#lossesKey, String(this.losses));
   }
 
-  /** The run has children, so released versions must leave it alone. Part of the next commit. */
+  /**
+   * The run is a parent or a child, so releases without child runs must not execute it. The next
+   * commit writes a key that makes them leave it alone: see `BARRIER_PART`.
+   */
   barOlderVersions(): void {
     if (!this.#hasBarrier) this.#unwritten.set(this.key + BARRIER_PART, BARRIER_TEXT);
     this.#hasBarrier = true;
@@ -348,7 +372,7 @@ export class Journal {
     return last === undefined ? null : decodeURIComponent(last[0]);
   }
 
-  /** A result names a step that has no entry yet. */
+  /** A step has begun that only the field `next` of a result records: see `begins`. */
   get hasNamedStep(): boolean {
     return [...this.entries.values()].some(({ next = [] }) => next.some((step) => !this.entries.has(step)));
   }
@@ -394,21 +418,26 @@ export class Journal {
     this.entries.set(name, entry);
     this.#unwritten.set(`${this.key}s/${name}`, value);
     if (entry.order !== this.#lastOrder) return;
-    // With `next`, the entry of an older version would be read as one of this version.
+    // Only an entry of this release may get `next`. An older entry has no `isOptional`, and with
+    // `next` it would be read as if that were false.
     const takesNext = entry.next === undefined && entry.isOptional !== undefined;
     this.#newest = takesNext ? { name, text: value } : null;
   }
 
   /**
-   * Names a step before its first attempt. The next owner then neither begins the step under
-   * another name, nor takes a message without it, which would change its idempotency key.
+   * Records that a step begins, before its first attempt. After a crash, the next owner then
+   * neither begins the step under another name, nor takes a message first, which would change the
+   * step's idempotency key.
    */
   begins(step: string, entry: JournalEntry): void {
     if (entry.isOptional === false && this.#nameInResult(step)) return;
     if (!this.entries.has(step)) this.set(step, entry);
   }
 
-  /** Costs no operation. Returns false if the next commit writes no result with room for it. */
+  /**
+   * Adds the step to the field `next` of the newest result, which saves the put of an entry.
+   * Returns false if that result is already stored or cannot take it, or if the run is too large.
+   */
   #nameInResult(step: string): boolean {
     if (this.#newest === null || this.#bytes + step.length > MAX_RUN_BYTES - NEXT_BYTES) return false;
     const { name, text } = this.#newest;
@@ -442,7 +471,10 @@ export class Journal {
     );
   }
 
-  /** After the commit of `restart`, the cluster has `messages` for good, and no taken message. */
+  /**
+   * Whether the next round can take `messages` from memory: after the commit of `restart`, the
+   * cluster has exactly these messages, and none of them expires.
+   */
   get passesMessagesOn(): boolean {
     return this.#consumed.size <= MAX_ENTRIES && !this.#messages.some(({ isEarly }) => isEarly);
   }
@@ -522,8 +554,9 @@ export class Journal {
   }
 
   /**
-   * Whether a commit of these parts needs no new stamp. A step must follow, so that a run which
-   * waits has a fresh stamp, and needs no new copy when it is read.
+   * Whether a commit of these parts may keep the stamp, which saves a put. All parts must be new
+   * entries that name a following step. So the last commit before a wait has a new stamp, and a
+   * waiting run needs no new copy when it is read.
    */
   #keepsStamp(parts: readonly string[], now: number): boolean {
     if (!this.#isOwnStamp || now - this.stamp!.number >= KEPT_STAMP_MS) return false;
@@ -586,6 +619,7 @@ export class Journal {
     }
   }
 
+  /** Updates `progressAt` with the time of a result. */
   #notice({ order, end, undoEnd }: JournalEntry): void {
     if (order === undefined) return;
     const time = undoEnd ?? end;

@@ -1,9 +1,15 @@
 /**
- * A run in the memory of its owner. The function of the flow runs from its start, and gets the
- * results that the journal has. A new result is in the journal before the next step begins, because
- * a replay must take the same path.
+ * LiveRun executes one run of a flow in the memory of the instance that owns the run's shard.
  *
- * LiveRun is the driver of a RunMachine: it has the timers and promises, and performs the effects.
+ * A run must survive its process, but a JavaScript function cannot be stored. So each owner calls
+ * the flow's function from its start, and answers its calls from the journal. If an owner dies
+ * between the steps `charge` and `ship`, the next owner returns the stored result of `charge`, and
+ * executes only `ship`. A new result is in the journal before the next step begins, because a
+ * replay must take the same path.
+ *
+ * RunMachine decides, and LiveRun is its driver, with the timers, promises and commits. Whenever
+ * the function is "quiet", which means that all its microtasks have run, LiveRun gives the machine
+ * the facts of the run, and performs the effect that the machine returns.
  *
  * Invariant: as long as a run does more than wait, one of its timers in the cluster is due. So the
  * next owner of the shard continues the run, and need not read the runs that wait.
@@ -51,13 +57,17 @@ type Outcome = { readonly result: unknown } | { readonly error: unknown };
 const RETRY_MS = 1000;
 /** Time after which a held run is replayed. The cause may pass, like the failure of a cache. */
 const HELD_MS = 300_000;
-/** Longest such time. It grows while the function has not ended: it may await a slow promise. */
+/**
+ * Limit of that time, which doubles with each hold if the function has not ended: the function may
+ * await a slow promise, which each replay would begin anew.
+ */
 const MAX_HELD_MS = 3_600_000;
 
 export class LiveRun implements OwnedRun, FailedRun, RunFacts {
   readonly flow: DeclaredFlow;
   readonly id: string;
   readonly shard: Shard;
+  /** The owner's handle of this run, which exists before the journal is read: see run-shell.ts. */
   readonly shell: Shell;
   readonly journal: Journal;
   readonly replay: Replay;
@@ -68,6 +78,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
   readonly mayBeRestored: boolean;
   /** The run has left the memory during a step or undo. */
   wasAbandoned = false;
+  /** This child run has ended, and cannot reach its parent to deliver the outcome. */
   isParentAway = false;
   readonly #owner: RunOwner;
   readonly #code: FlowCode;
@@ -79,6 +90,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
   readonly #scheduler: RunScheduler;
   /** Revision at which the journal was read. */
   readonly #readAt: number;
+  /** No step of the run can have begun before the journal was read. */
   readonly #isFirst: boolean;
   /** Number of open requests that may go to another cell. */
   #farRequests = 0;
@@ -215,7 +227,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     return !this.isTakenOver || (!this.#waits.isEmpty && !this.#waits.hasDueTimer);
   }
 
-  /** The replay can still come further by itself, for example past an added step. */
+  /** The replay is incomplete, but can still advance by itself, for example past an added step. */
   get isReplaying(): boolean {
     return !this.replay.isComplete && this.replay.mismatch === null && !this.hasOpenStep && !this.hasOpenWait;
   }
@@ -252,6 +264,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
 
   // Inputs
 
+  /** The run has got a "place": one of its flow's concurrency slots, which an attempt needs. */
   placed(): void {
     for (const control of this.repairs.controls.values()) control.endWaitForPlace();
     this.check();
@@ -263,7 +276,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     this.reviewPlace();
   }
 
-  /** Begins nothing new. See `Shell.left`. */
+  /** The owner hands over the shard, so the run begins nothing new. See `Shell.left`. */
   stop(): void {
     this.journal.handedOver();
     void this.save();
@@ -271,6 +284,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     this.check();
   }
 
+  /** Removes an idle run from the memory, unless it has work. See `OwnedRun.evict`. */
   evict(): number | null {
     const { activity } = this.#attempts;
     // A run without attempts becomes idle during its own check.
@@ -309,7 +323,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     this.moved();
   }
 
-  /** A step begins, and stores the journal first. */
+  /** Called when a step begins. The step stores the journal itself, so a check may be needless. */
   stepBegins(): void {
     this.#input(() => this.machine.resumed());
     if (!this.replay.isFree || this.order.hasAvailable || this.#waits.hasAny || this.repairs.hasRequests) return;
@@ -329,7 +343,8 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
       this.#error = error;
       this.journal.cancel(storedError(error));
       if (!(await this.saveActive())) return;
-      // Not before: a step that has been cut short must not look like a step that has failed.
+      // End the waits only once the cancel is stored. Otherwise a step that the cancel cuts short
+      // could look, after a crash, like a step that has failed by itself.
       this.#waits.cancel(error, (key) => this.repairs.isAttempting(key), !this.replay.isComplete);
       this.repairs.endWaits(error);
       this.check();
@@ -346,18 +361,22 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     const wasComplete = this.replay.isFree;
     this.replay.ended(thrown === null ? {} : { error: message }, this.failure !== null);
     this.moved();
-    // The failure of a step without `await` may arrive in this turn of the event loop.
+    // Decide at once only if nothing is open. A step that the function has not awaited may still
+    // report its failure in this turn of the event loop, and the check comes after that.
     const isClear = wasComplete && this.replay.isComplete && !isHeld && handle.ignored.length === 0;
     if (isClear && !this.hasOpenStep && !this.hasOpenChildren) this.#contain(() => this.#perform(this.#decide()));
     else this.check();
   }
 
-  /** Looks for something to do when the function has reacted to its last result. */
+  /** Schedules a check for the next turn of the event loop, when the function has reacted. */
   check(): void {
     this.#scheduler.check();
   }
 
-  /** Returns whether the function is quiet. */
+  /**
+   * First half of a check: lets the replay continue, or starts the timer that detects a stalled
+   * replay. Returns whether the function is quiet, so that `#onQuiet` may follow.
+   */
   #look(): boolean {
     const { replay } = this;
     if (replay.quiet(this.now(), this.hasOpenStep || this.hasOpenWait)) {
@@ -374,6 +393,9 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     return true;
   }
 
+  /**
+   * Second half of a check: handles the requests of operators, and performs the machine's effect.
+   */
   async #onQuiet(): Promise<void> {
     try {
       if (this.repairs.hasRequests && !this.isStopping) {
@@ -396,7 +418,10 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     return this.#owner.tryPlace(this, isUrgent);
   }
 
-  /** Gives up the place of the run if the function is quiet, and no step or write needs it. */
+  /**
+   * Frees the run's concurrency slot while the flow only waits, and keeps it for a step or write.
+   * `busy` keeps the slot, `pin` frees it, and `idle` also lets the owner evict the run.
+   */
   reviewPlace(): void {
     if (this.hasLeft) return;
     if (this.isParentAway) return this.#owner.idle(this);
@@ -430,7 +455,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     return this.#input(() => this.machine.decide(this));
   }
 
-  /** Gives the machine an input. If that ends a hold, the next commit removes the reason. */
+  /** Gives the machine an input. If the run is then no longer held, the next commit stores that. */
   #input<T>(give: () => T): T {
     const wasHeld = this.machine.phase === 'held';
     const effect = give();
@@ -444,7 +469,10 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
 
   // Effects
 
-  /** Waits only for short effects: requests of operators must be answered during the undos. */
+  /**
+   * Awaits only short effects. Long ones, such as the undos, run in the background, since the next
+   * checks must answer the requests of operators meanwhile.
+   */
   async #perform(effect: RunEffect | null): Promise<void> {
     switch (effect?.type) {
       case undefined:
@@ -478,7 +506,8 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
 
   async #advance(): Promise<void> {
     this.#calls.storePassed();
-    // First: a child that has ended during an outage comes before a sleep that is due since then.
+    // Children first: if a child has ended during an outage, and a sleep has become due since, the
+    // child must win their race.
     if (this.hasOpenChildren && (await this.children.advance())) return this.check();
     if (await this.#waits.advance(this.hasOpenStep)) return this.check();
     if (this.hasOpenStep || this.#waits.isEmpty) return void (await this.save());
@@ -517,7 +546,10 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     if ((await this.saveActive()) && this.machine.phase === 'held') this.#owner.idle(this);
   }
 
-  /** The failure comes first: code that does not throw would wait for these steps for ever. */
+  /**
+   * The function has thrown while other steps back off. Stores the failure, and only then ends
+   * their retries: after a crash between, code that no longer throws would wait for them for ever.
+   */
   async #giveUp(): Promise<void> {
     const { error } = this.#returned!.outcome as { readonly error: unknown };
     const failure = storedError(error);
@@ -534,7 +566,8 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     const { outcome, handle } = this.#returned!;
     const { next } = this.#calls;
     this.#calls.storePassed();
-    // The failure of a step without `await` would be lost.
+    // If a step has failed that the function never awaited, the run fails with that error, which
+    // would otherwise be lost.
     const mayIgnore = next !== null || 'result' in outcome;
     const ignored = mayIgnore ? (handle.ignored.find(({ failure }) => failure !== null)?.failure ?? null) : null;
     if (ignored === null && next !== null) return await this.#end.continueAsNew(next.state);
@@ -558,7 +591,8 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
   }
 
   async #handOver(): Promise<void> {
-    // The next owner keeps their deadlines, and other code sees how far the run has come.
+    // Store the open waits: the next owner keeps their deadlines, and changed code sees how far the
+    // run has come.
     this.#waits.store();
     const hasChildWork = (this.children.due ?? Infinity) <= this.now();
     if (await (hasChildWork ? this.saveActive() : this.save())) this.leave();
@@ -597,12 +631,13 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     return (await this.#writer.save()) && !this.hasLeft;
   }
 
-  /** Like `save`, before the run does more than wait. */
+  /** Like `save`, and keeps a timer of the run due, so that a next owner would continue the run. */
   async saveActive(): Promise<boolean> {
     const operations = this.#waits.keepDue();
     return (operations.length === 0 || (await this.#writer.write(operations))) && (await this.save());
   }
 
+  /** Stores that an open step waits for another run, which a cancel has to reach. */
   async traceStep(name: string): Promise<void> {
     if (!this.hasLeft && this.#calls.trace(name)) await this.save();
   }

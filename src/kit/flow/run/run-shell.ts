@@ -1,7 +1,14 @@
 /**
- * RunShell stands for a run from the moment at which it gets a place. It collects what happens
- * while the journal is read, and then passes everything on to the LiveRun. No other part knows a
- * run without a journal.
+ * RunShell is the owner's handle of a run in memory, from the moment at which the run gets a
+ * concurrency slot (a "place"). It is a shell around a LiveRun that does not exist yet.
+ *
+ * A LiveRun needs its journal, and reading that takes time. Meanwhile a message may arrive, a timer
+ * may become due, or an operator may cancel the run. The read may be too early to see these events,
+ * and a run that missed one would keep waiting.
+ *
+ * So the shell records such events from the start, reads the journal, and then creates the LiveRun,
+ * which finds them in `wakeUps` and `requests`. No other part has to handle a run without a
+ * journal.
  */
 import { RequestReader } from '../repair/request-reader.ts';
 import type { QueuedRun } from '../run-queue.ts';
@@ -27,7 +34,10 @@ export class RunShell implements Shell, QueuedRun {
   readonly #earlyTimers: string[] = [];
   #isDropped = false;
 
-  /** `holds`: undefined unless this owner has had the run as held, stuck or backing off. */
+  /**
+   * `holds`: see `Shell.holds`. It is 0 if this owner has evicted the run during a back-off, and
+   * undefined unless the run has last left the memory in that way, held or stuck.
+   */
   constructor(owner: RunOwner, flow: DeclaredFlow, id: string, timers: Iterable<string>, holds?: number) {
     this.#owner = owner;
     this.#createdAt = owner.context.environment.wallNow();

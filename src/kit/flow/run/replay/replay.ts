@@ -1,14 +1,19 @@
 /**
- * Replay compares the calls of a flow's function with the journal of its run. Each step, wait and
- * sleep of the journal is a position. Nothing new happens until the function has asked for all
- * positions and has got their results: a step without a result may have one under another name, and
- * would take effect twice. Only `was`, `added` and `removed` let a replay pass.
+ * Replay compares the calls of a flow's function with the journal of its run, and decides which
+ * calls may begin.
  *
- * A call beyond the positions is deferred, since parallel branches ask for new things before their
- * neighbours have replayed. The function may also await promises of its own, for example of a
- * cache. So the code does not fit only if the replay stands still for `REPLAY_MS`.
+ * A deploy can change the code under an open run. If the journal has the step `charge` and the new
+ * code calls it `pay`, executing `pay` would charge the customer twice. So each step, wait and
+ * sleep of the journal is a "position", and nothing new happens until the function has asked for
+ * all positions (made those calls again) and has got their results. Only the options `was`, `added`
+ * and `removed` declare exceptions.
  *
- * Replay is pure: LiveRun tells it the time, and when the function stands still.
+ * An unknown call is no error yet, and is deferred: parallel branches ask for new things before
+ * their neighbours have replayed. The function may also await promises of its own, for example of a
+ * cache. So the code does not fit only if the replay stands still for `REPLAY_MS`. Replay then sets
+ * `mismatch`, and the run is held: it executes and undoes nothing until a replay fits.
+ *
+ * Replay is pure (ADR 0042): LiveRun tells it the time, and when the function stands still.
  */
 import { isOpenWait } from '../../record/describe-run.ts';
 import type { JournalEntry, RunDecisions, StoredMessage } from '../../records.ts';
@@ -70,8 +75,9 @@ export class Replay implements ReplayFacts {
   /** Open waits and sleeps whose time is over, and that the function has passed. */
   readonly passedWaits = new Set<string>();
   /**
-   * Waits and sleeps whose time is over, if only they have made the replay skip an added call. They
-   * may also lie before the call, so the function confirms the skip by asking for one of them.
+   * Elapsed waits and sleeps that were the only evidence that the run is past an added call, which
+   * was therefore skipped. They may also lie before that call, and the code may now leave them out.
+   * If the function asks for one of them, the skip was right. If it goes on without, `isMisled`.
    */
   readonly assumedAhead = new Set<string>();
   isMisled = false;
@@ -93,7 +99,8 @@ export class Replay implements ReplayFacts {
   /** Waits in which an older version has left the run, until the function asks for them. */
   readonly #olderWaits = new Set<string>();
   /**
-   * Removed steps and waits that the function has not asked for → their place among the results.
+   * Removed steps and waits that the function has not asked for → the order of their results. An
+   * open one counts as half a step after the result that it followed.
    */
   readonly #removed = new Map<string, number>();
   readonly #deferred = new Map<string, DeferredCall>();
@@ -104,6 +111,7 @@ export class Replay implements ReplayFacts {
   /** Reason for a hold that no further call can remove. */
   #conflict: string | null = null;
   #outcome: Mismatch['outcome'] = null;
+  /** The function has stood still at least once during this replay. */
   #hasStoodStill = false;
   #pauses = 0;
   /** The function has not moved for `PAUSE_MS` or longer. */
@@ -145,7 +153,7 @@ export class Replay implements ReplayFacts {
     this.#stopAtSleeps();
   }
 
-  /** `lastEnd`: time of the newest result. */
+  /** Notes whether the function must ask for this entry. `lastEnd`: time of the newest result. */
   #expect(name: string, entry: JournalEntry, lastEnd: number): void {
     const { type, isOptional, order, after, message, at = Infinity } = entry;
     const hasEffect = type === 'step' || type === 'tx' || type === 'child' || message !== undefined;
@@ -193,6 +201,7 @@ export class Replay implements ReplayFacts {
     return this.#begun.has(name);
   }
 
+  /** Returns the step's name in the journal, after `was` and the decisions of an operator. */
   identifyStep(given: string, { was, added }: StepChanges): IdentifiedCall {
     const own = encodeURIComponent(given);
     const decided = this.#decisions.steps?.find(({ name }) => name === given);
@@ -203,6 +212,7 @@ export class Replay implements ReplayFacts {
     return { name, added: decided?.added ?? added, isDecided: decided?.added !== undefined };
   }
 
+  /** Like `identifyStep`, for a wait or sleep. Reserves the name, so that no other call gets it. */
   identifyWait(call: WaitIdentity & StepChanges, { inStep, isInner, from }: WaitOrigin, now: number): IdentifiedCall {
     const sleep = inStep === undefined ? this.#unnamedSleep(call, from) : undefined;
     const stored = sleep && this.#sleeps.find(sleep, now, isInner || this.isComplete);
@@ -275,7 +285,8 @@ export class Replay implements ReplayFacts {
     if (order === undefined || isOptional === true) return;
     this.#reached = Math.max(this.#reached, order);
     if (!this.#owed.delete(name)) return;
-    // A result comes before an earlier result only after the function has stood still.
+    // Results leave their stored order only after the function has stood still. So it has left out
+    // the elapsed waits and sleeps before this result: stop expecting them.
     for (const [earlier, earlierOrder] of this.#owed) {
       if (earlierOrder > order) break;
       if (this.#isPassable(earlier, now)) this.#pass(earlier);
@@ -294,7 +305,8 @@ export class Replay implements ReplayFacts {
   ended(outcome: NonNullable<Mismatch['outcome']>, hasFailed: boolean): void {
     this.#outcome = outcome;
     this.#moved();
-    // A throw must not fail a run that an older version has left in a later wait.
+    // An older version has left the run in a wait that the function has not reached. Make that wait
+    // a position, so that the throw holds the run, and does not undo it.
     if (outcome.error !== undefined && !hasFailed) for (const name of this.#olderWaits) this.#unasked.add(name);
   }
 
@@ -306,12 +318,14 @@ export class Replay implements ReplayFacts {
     const { name, added } = call;
     if (added === undefined || (isAborting && !this.isComplete)) return this.isComplete ? 'begin' : null;
     if (added === 'run') return 'begin';
-    // Code without the wait may have taken the run past it, in a rollback. A step may have an
-    // effect.
+    // The run has begun this added call before. A step continues, since it may have had an effect.
+    // A wait is deferred: during a rollback, code without the wait may have taken the run past it.
     if (this.#begun.has(name)) return this.isComplete || !isWaitName(name) ? 'begin' : null;
     // A removed step or wait is no position, but shows how far the run has come.
     const ahead = [...this.#removed].flatMap(([each, place]) => (place > this.#reached ? each : []));
-    // The call may take the place of an open one, and a wait may lie on either side of a new step.
+    // A removed call ahead does not always prove that the run is past the added call. If it is
+    // open, the added call may be its replacement. A removed wait may lie before or after an added
+    // step.
     const doubtful =
       ahead.find((each) => this.#entries.get(each)?.order === undefined) ??
       (!isWaitName(name) && ahead.every(isWaitName) ? ahead[0] : undefined);
@@ -321,7 +335,7 @@ export class Replay implements ReplayFacts {
       if (this.isComplete && !call.isDecided && [...this.#olderWaits].every(isOver)) this.#assume(this.#olderWaits);
       return 'skip';
     }
-    // To skip the call would be a guess, and to run it too.
+    // Both skipping and running the call would be a guess, so hold the run for an operator.
     if (doubtful !== undefined && this.isComplete) this.refuse(doubtReason(name, doubtful));
     return this.isComplete ? 'begin' : null;
   }
@@ -386,6 +400,7 @@ export class Replay implements ReplayFacts {
     this.mismatch = this.#conflict;
   }
 
+  /** If the replay is complete, lets the deferred calls go on, in the order of their arrival. */
   #release(): void {
     if (!this.isComplete) return;
     for (const call of this.#deferred.values()) {
@@ -420,7 +435,10 @@ export class Replay implements ReplayFacts {
     this.order.limit = this.#sleeps.limit;
   }
 
-  /** A sleep waits for a call with its own time until the replay stands still. */
+  /**
+   * Matches deferred sleep calls with stored sleeps. At first only the same duration or deadline
+   * counts. The weaker rules of StoredSleeps apply once the function has stood still.
+   */
   #matchSleeps(now: number): readonly SleepMatch[] {
     const hasAllCalls = this.#hasAllCalls;
     const likeness = hasAllCalls ? 'any' : this.#hasStoodStill ? 'position' : 'same';
@@ -434,12 +452,13 @@ export class Replay implements ReplayFacts {
     }
   }
 
+  /** Returns the order of the first outstanding result that the function cannot leave out. */
   #firstNeededOrder(now: number): number {
     for (const [name, order] of this.#owed) if (!this.#isPassable(name, now)) return order;
     return Infinity;
   }
 
-  /** Returns whether a call has got a sleep. */
+  /** Lets each matched call continue as its stored sleep. Returns whether there was a match. */
   #bind(matches: readonly SleepMatch[]): boolean {
     if (matches.length === 0) return false;
     const calls = new Map([...this.#deferred.values()].map((call) => [call.sleep, call]));
@@ -457,7 +476,10 @@ export class Replay implements ReplayFacts {
     return this.#outcome === null ? this.#deferred.size > 0 : this.#outcome.error === undefined;
   }
 
-  /** The function has gone on without waits and sleeps whose time is over. */
+  /**
+   * Completes a replay that lacks only elapsed waits and sleeps, if the function has gone on
+   * without them. Returns whether it did so.
+   */
   #passElapsed(now: number): boolean {
     if (!this.#hasGoneOn || !this.#areAllPassable(now)) return false;
     for (const name of this.#unasked) this.#pass(name);
@@ -470,9 +492,13 @@ export class Replay implements ReplayFacts {
     return this.#unasked.size > 0 && [...this.#unasked].every((name) => this.#isPassable(name, now));
   }
 
+  /**
+   * Whether the function may leave out this position, as `if (ms > 0) await run.sleep(ms)` does
+   * once the time is over.
+   */
   #isPassable(name: string, now: number): boolean {
     const entry = this.#entries.get(name);
-    // The function would take a message that has come in time for a timeout.
+    // An open wait with an unread message must not pass as timed out: the message may be in time.
     if (entry?.order === undefined && this.#messages.some(({ message }) => name.startsWith(kindOf(message))))
       return false;
     return this.#unasked.has(name) && entry !== undefined && isElapsed(entry, now);

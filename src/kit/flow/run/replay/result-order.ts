@@ -1,15 +1,21 @@
 /**
- * Order in which the function of a flow gets its results. A replay repeats the order: otherwise a
- * `Promise.race` of two steps could have another winner than before the crash.
+ * ResultOrder hands results to the function of a flow one at a time, and in a replay in the order
+ * that the journal has stored.
  *
- * The function gets one result, and reacts to it before it gets the next one. It has reacted when
- * it begins a step or a wait, or when the event loop has run all its microtasks.
+ * Suppose that a flow races the steps `a` and `b`, and `b` has won before a crash. In the replay
+ * both results are available at once. If each were returned when asked for, `a` would win, and the
+ * run would take another path than the one that has had effects.
+ *
+ * So the function gets one result, and reacts to it before it gets the next one. It has reacted
+ * when it begins a step or a wait, or when the event loop has run all its microtasks ("quiet").
+ * Stored results come before new ones. Only an optional result, or `isChanged`, breaks the order.
  */
 import type { JournalEntry } from '../../records.ts';
 
 interface StoredResult {
   readonly name: string;
   readonly order: number;
+  /** Number of steps and waits that the function had begun when it first got the result. */
   readonly begun: number;
   /** The function may ask for the result at another time, or not at all. */
   readonly isOptional: boolean;
@@ -25,7 +31,10 @@ export class ResultOrder {
   #begunBefore = -1;
   /** True if the event loop has run all microtasks since the last result. */
   #isQuiet = false;
-  /** The code may have changed. The function then gets its results when it does nothing else. */
+  /**
+   * The code may have changed, so the stored order may be impossible. A quiet function then gets an
+   * available result even if it has not asked for an earlier one.
+   */
   isChanged: boolean;
   /**
    * The function reads `run.now()`, which each result advances. So it gets a result only when no
@@ -102,12 +111,13 @@ export class ResultOrder {
     return true;
   }
 
+  /** Returns the name of the result that the function may get now, or null. */
   #next(): string | null {
     const index = this.#stored.findIndex(({ name }) => this.#available.has(name));
     const stored = this.#stored[index];
     const hasReacted = this.#begun > this.#begunBefore;
-    // The results of the journal come first, each when the function has begun as much as before, or
-    // does nothing else.
+    // Stored results come first. Each is due when the function has begun as many calls as it had
+    // the first time, or else when the function is quiet.
     const first = this.#stored.findIndex(({ isOptional }) => !isOptional);
     const isNext = stored === undefined ? first === -1 : stored.isOptional || index === first;
     const isExpected = isNext && (stored === undefined || stored.begun <= this.#begun);

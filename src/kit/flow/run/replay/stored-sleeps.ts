@@ -1,11 +1,13 @@
 /**
- * StoredSleeps gives the sleeps without names in a journal to the calls of a replay.
+ * StoredSleeps decides which unnamed sleep of the journal a `run.sleep` call of a replay continues.
  *
- * Numbers do not tell these sleeps apart, since parallel branches may ask in another order than
- * before. Durations do not either: they may be random, or computed from the clock. With
- * `if (ms > 0) await run.sleep(ms)`, a replay even leaves a sleep out. So a sleep is known by its
- * place, which is the newest result when it began. The replay stops there, and gives the sleep to
- * the first waiting call that resembles it most:
+ * Suppose that one branch sleeps an hour before a reminder, and another 14 days before a payout. If
+ * a replay swaps the two, the payout comes after an hour. Counting the calls does not work, since
+ * branches may ask in another order than before. Durations may be random, or computed from the
+ * clock. With `if (ms > 0) await run.sleep(ms)`, a replay even leaves a sleep out.
+ *
+ * So a sleep is known by its "place": the order of the newest result when the sleep began. The
+ * replay stops there, and gives the sleep to the first waiting call that resembles it most:
  *
  * 1. A call with the same duration or deadline.
  * 2. If the result has led straight to as many calls as there are sleeps, the call in its position.
@@ -28,17 +30,22 @@ export interface SleepCall extends SleepTime {
 
 export interface SleepMatch {
   readonly call: SleepCall;
+  /** Name of the sleep in the journal, such as `sleep/2`. */
   readonly storedAs: string;
   /** Null unless the match is a guess. Then the call's duration counts from this time. */
   readonly guessedFrom: number | null;
 }
 
-/** Last rule of the list above that may be used. Further calls may still come before `any`. */
+/**
+ * Weakest rule of the file's head that may be used: 1, 2 or 3. `any` is for the time when no
+ * further call is expected, since a later call might fit better.
+ */
 export type Likeness = 'same' | 'position' | 'any';
 
 interface StoredSleep extends SleepTime {
   readonly name: string;
   readonly entry: JournalEntry;
+  /** Order of the newest result when the sleep began: its point in the history of the run. */
   readonly place: number;
   /** Steps and waits that began when the sleep had ended. */
   readonly followers: readonly string[];
@@ -50,14 +57,18 @@ const ROW_GAP_MS = 2;
 export class StoredSleeps {
   /** Sleeps that no call has got. Each is also in one of the next four sets, ordered by place. */
   readonly #free = new Map<string, StoredSleep>();
+  /** The replay has not come to the places of these sleeps yet. */
   readonly #ahead = new Set<StoredSleep>();
   /** The replay has come to these sleeps, and stops for them. */
   readonly #here = new Set<StoredSleep>();
   /** The replay has gone on without these sleeps. A slow branch may still ask for them. */
   readonly #behind = new Set<StoredSleep>();
-  /** No positions: an earlier replay has passed them, or a step may have called them. */
+  /**
+   * The function need not ask for these: an earlier replay passed them, or a step may call them.
+   */
   readonly #optional = new Set<StoredSleep>();
   readonly #index = new SleepIndex<StoredSleep>();
+  /** Deferred calls of `run.sleep` that have no stored sleep yet. */
   readonly #waiting = new Set<SleepCall>();
   readonly #isUnasked: (name: string) => boolean;
 
@@ -95,7 +106,10 @@ export class StoredSleeps {
     return this.#here.size > 0 || (this.#waiting.size > 0 && this.#behind.size > 0);
   }
 
-  /** The function has all results before `nextOrder`. Returns whether a sleep lies there. */
+  /**
+   * The function has got all results before `nextOrder`, so the replay has come to the sleeps that
+   * began until then. Returns whether there are new ones.
+   */
   arrive(nextOrder: number): boolean {
     const before = this.#here.size;
     for (const sleep of this.#ahead) {
@@ -106,7 +120,7 @@ export class StoredSleeps {
     return this.#here.size > before;
   }
 
-  /** Stops no longer for the sleeps that the function has left out, or with `all` for any. */
+  /** Lets the replay move past the sleeps that the function has left out; with `all`, past any. */
   goOn(now: number, all: boolean): void {
     for (const sleep of this.#here) {
       if (!all && !this.#isLeftOut(sleep, now)) continue;
@@ -122,7 +136,7 @@ export class StoredSleeps {
   find(call: SleepCall, now: number, beginsAtOnce: boolean): string | null {
     const next = this.#waiting.size === 0 ? first(this.#here) : undefined;
     if (next !== undefined && isSame(call, next)) return next.name;
-    // `sleep(Math.max(0, due - Date.now()))` after `due`.
+    // `sleep(Math.max(0, due - Date.now()))` asks for 0 ms after `due`, and is still that sleep.
     const isOver = call.ms === 0 && call.isPrompt && this.#here.size === 1;
     if (next?.place === call.reached && isOver && isElapsed(next.entry, now) && !this.#isLeftOut(next, now))
       return next.name;
@@ -143,7 +157,7 @@ export class StoredSleeps {
     this.#waiting.delete(call);
   }
 
-  /** A call has got the name. */
+  /** A call has got the sleep with this name, so no other call can get it. */
   take(name: string): void {
     const sleep = this.#free.get(name);
     if (sleep === undefined) return;
@@ -168,7 +182,7 @@ export class StoredSleeps {
     return same.length > 0 || likeness !== 'any' ? same : this.#matchSimilar(now);
   }
 
-  /** The run would be held, so calls also get the sleeps that the function seemed to leave out. */
+  /** Last resort before the run is held: also matches the sleeps that seemed to be left out. */
   matchRest(now: number): SleepMatch[] {
     const sleeps = [...this.#behind, ...this.#optional];
     const fits = (call: SleepCall, sleep: StoredSleep): boolean => {
@@ -182,6 +196,7 @@ export class StoredSleeps {
     return inOrder(ordered, calls, fits).map(([call, sleep]) => this.#matchOf(call, sleep, now, false));
   }
 
+  /** Rule 1: the same duration or deadline. */
   #matchSame(now: number): SleepMatch[] {
     const arrived = new SleepIndex<StoredSleep>();
     for (const sleep of [...this.#behind, ...this.#here]) arrived.add(sleep);
@@ -193,7 +208,7 @@ export class StoredSleeps {
     });
   }
 
-  /** Without promises of its own, the function repeats the order of its calls. */
+  /** Rule 2. A function that awaits no promise of its own repeats the order of its calls. */
   #matchPositions(now: number): SleepMatch[] {
     const sleeps = [...this.#here];
     const calls = [...this.#waiting].filter(({ isPrompt, reached }) => isPrompt && reached === sleeps[0]?.place);
@@ -207,6 +222,7 @@ export class StoredSleeps {
     return sleeps.every(fits) ? sleeps.map((sleep, i) => this.#matchOf(calls[i]!, sleep, now, false)) : [];
   }
 
+  /** Rule 3: pairs sleeps and calls within groups of similar durations, and then the rest. */
   #matchSimilar(now: number): SleepMatch[] {
     const nextPlace = first(this.#ahead)?.place ?? Infinity;
     // If the function has left a sleep out, a call may belong to a later sleep of another branch.
@@ -214,6 +230,7 @@ export class StoredSleeps {
     const arrived = [...this.#behind, ...this.#here].filter((sleep) => !this.#isLeftOut(sleep, now));
     const sleeps = new Set(arrived.filter((sleep) => !(this.#mayBeLeftOut(sleep, now) && isBesideLater(sleep))));
     const calls = new Set(this.#waiting);
+    // A "rival" is another call or sleep that could be meant, which makes a match less certain.
     const hasRival = calls.size > 1 || sleeps.size > 1 || arrived.some(isBesideLater);
     const matches: SleepMatch[] = [];
     const pair = (someSleeps: readonly StoredSleep[], someCalls: readonly SleepCall[]): void => {
@@ -242,15 +259,16 @@ export class StoredSleeps {
 
   /** Whether a call may get a sleep that has another duration and another deadline. */
   #mayGuess(call: SleepCall, sleep: StoredSleep, now: number, hasRival: boolean): boolean {
-    // A wrong call would not ask for the followers, so the replay would go no further.
+    // Safe even if wrong: a wrong call would not ask for the followers, so the run would be held.
     if (this.#isNeeded(sleep)) return true;
     if (this.#isPast(call, sleep, now) || this.#isLeftOut(sleep, now) || this.#hasSleepAhead(call)) return false;
     if (call.deadline === null && isElapsed(sleep.entry, now)) return false;
-    // A sleep that has ended cannot last longer.
+    // A guess must last as long as the call asks for, but an ended sleep cannot be extended.
     const { guessedFrom } = this.#matchOf(call, sleep, now, hasRival);
     return sleep.entry.order === undefined || guessedFrom === null || guessedFrom + call.ms <= now;
   }
 
+  /** Builds the match, and decides whether it is a guess: see `SleepMatch.guessedFrom`. */
   #matchOf(call: SleepCall, sleep: StoredSleep, now: number, hasRival: boolean): SleepMatch {
     const match = { call, storedAs: sleep.name };
     const isOver = isElapsed(sleep.entry, now);
@@ -270,17 +288,23 @@ export class StoredSleeps {
     return isElapsed(sleep.entry, now) && !this.#isNeeded(sleep);
   }
 
-  /** The function has asked for all that followed the sleep. */
+  /** The sleep has elapsed, and the function has asked for all its followers without it. */
   #isLeftOut(sleep: StoredSleep, now: number): boolean {
     return sleep.followers.length > 0 && this.#mayBeLeftOut(sleep, now);
   }
 
-  /** A sleep that the function has left out must not end a later sleep. */
+  /**
+   * Whether the call comes after a sleep that the function may have left out. It is then a later
+   * sleep, which would end at once if it got the elapsed one.
+   */
   #isPast(call: SleepCall, sleep: StoredSleep, now: number): boolean {
     return call.reached > sleep.place && this.#mayBeLeftOut(sleep, now);
   }
 
-  /** The call has come before its place, since a promise of its branch was faster than before. */
+  /**
+   * Whether a sleep with the call's duration or deadline lies further ahead. The call is then
+   * probably early, because a promise of its branch was faster than before.
+   */
   #hasSleepAhead(call: SleepCall): boolean {
     return this.#index.find(call, (sleep) => this.#ahead.has(sleep)) !== undefined;
   }
