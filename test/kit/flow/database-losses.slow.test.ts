@@ -581,30 +581,35 @@ test('a stale copy that an earlier release has left a month ago stays out, also 
   expect([world.effects, world.reports]).toEqual([['paid', 'shipped'], [expect.stringContaining('stays out')]]);
 });
 
-test('a child whose copy has stayed out goes on from it when its parent starts it again', async () => {
-  const world = await LedgerWorld.create();
-  let banks = 0;
-  const code: Code = (orders) => {
-    const payout = orders.flow('payout', async (run) => {
-      await run.step(`pay at ${await run.step('choose', () => ++banks)}`, world.effect('paid'));
-      await run.waitFor('receipt');
-    });
-    return orders.flow('checkout', (run) => run.waitFor('ordered').then(() => run.child(payout, 'wage', null)));
-  };
-  await world.up(code);
-  await world.start();
-  const older = await world.snapshot();
-  const key = `${new ServiceKeys('orders').ends}${shardOf('wage')}/0`;
-  await world.cluster.run(world.cluster.client().put(key, String(Math.floor(world.now) + 3 * 86_400_000)));
-  const newer = await world.snapshot();
-  await world.restore(older);
-  await world.up(code);
-  await send(world, 'ordered');
-  await world.restore(newer);
-  await world.up(code);
-  await sendDirectly(world, 'receipt', 'payout', 'wage');
-  expect([(await world.order()).state, world.effects]).toEqual(['finished', ['paid']]);
-});
+test.each([1, 2])(
+  'a child whose copy of round %i has stayed out goes on from it at a repeated start',
+  async (rounds) => {
+    const world = await LedgerWorld.create();
+    let banks = 0;
+    const code: Code = (orders) => {
+      const payout = orders.flow('payout', async (run, round: number): Promise<unknown> => {
+        if (round === 1) await run.step(`pay at ${await run.step('choose', () => ++banks)}`, world.effect('paid'));
+        if (round < rounds) return run.continueAsNew(round + 1);
+        await run.step('notify', () => null);
+        return await run.waitFor('receipt');
+      });
+      return orders.flow('checkout', (run) => run.waitFor('ordered').then(() => run.child(payout, 'wage', 1)));
+    };
+    await world.up(code);
+    await world.start();
+    const older = await world.snapshot();
+    const key = `${new ServiceKeys('orders').ends}${shardOf('wage')}/0`;
+    await world.cluster.run(world.cluster.client().put(key, String(Math.floor(world.now) + 3 * 86_400_000)));
+    const newer = await world.snapshot();
+    await world.restore(older);
+    await world.up(code);
+    await send(world, 'ordered');
+    await world.restore(newer);
+    await world.up(code);
+    await sendDirectly(world, 'receipt', 'payout', 'wage');
+    expect([(await world.order()).state, world.effects]).toEqual(['finished', ['paid']]);
+  },
+);
 
 const PAYOUT: Flow<number, unknown> = { name: 'payout' };
 

@@ -14,8 +14,9 @@
 import type { RunName } from '../record/describe-run.ts';
 import type { RunHistory } from '../record/run-history.ts';
 import { refusalOf } from '../record/runs-table.ts';
+import type { RunRecord } from '../records.ts';
 import type { Journal } from '../run/journal.ts';
-import { selectCopies } from './copies-table.ts';
+import { selectCopies, selectParts } from './copies-table.ts';
 import type { StoredCopy } from './copies-table.ts';
 import { putBack, write } from './put-back.ts';
 import type { CopyOwner } from './put-back.ts';
@@ -36,8 +37,12 @@ export async function catchUp(
   const { stamp, needsNewCopy, entries, record } = journal;
   if (!needsNewCopy && stamp === null && record.mayRepeat === true) {
     // The run looks new, but the outbox or a parent may have repeated its start after a restore. If
-    // `putBack` has left a copy of this round in the database, the run continues from it.
-    const own = (await copiesOf(owner, history, name)).filter(({ copy }) => isCopyOfRound(copy, record.run));
+    // `putBack` has left a copy of this run in the database, the run continues from it.
+    const own: StoredCopy[] = [];
+    for (const stored of await copiesOf(owner, history, name)) {
+      if (isCopyOfRound(stored.copy, record.run) || (await originOfCopy(owner, history, stored)) === record.run)
+        own.push(stored);
+    }
     return own.length === 0 || !(await putBack(owner, history, own));
   }
   if (!needsNewCopy && (stamp === null || !hadOtherOwner)) return true;
@@ -61,6 +66,12 @@ export async function catchUp(
   const lacking = isCurrent ? {} : { commit: { stamp: journal.stamp! }, taken: journal.record.taken ?? [] };
   await history.copies.change(name, { ...lacking, dropped: [...known] });
   return true;
+}
+
+/** Returns the id of the first round of a run that has continued as new. */
+async function originOfCopy(owner: CopyOwner, history: RunHistory, stored: StoredCopy): Promise<string | undefined> {
+  const parts = await history.read((sql) => selectParts(sql, owner.context.service, stored), owner.stopping);
+  return (JSON.parse(parts.get('') ?? '{}') as Partial<RunRecord>).origin;
 }
 
 async function copiesOf(owner: CopyOwner, history: RunHistory, name: RunName): Promise<readonly StoredCopy[]> {
