@@ -6,10 +6,10 @@ import { expect, test } from 'vitest';
 import { serve } from './wire.ts';
 
 /** Limit for the script and the styles together, compressed. */
-const MAX_BYTES = 60_000;
+const MAX_BYTES = 59_600;
 
 /** Limit for the script of the flows, which the page loads after its start. */
-const MAX_FLOWS_BYTES = 15_000;
+const MAX_FLOWS_BYTES = 15_400;
 
 const HTML = { accept: 'text/html,application/xhtml+xml,*/*;q=0.8' };
 

@@ -198,11 +198,14 @@ test('a stream has the whole map, and then the changes', async () => {
   expect(JSON.parse(stream.events.at(-1)!.data!)).toMatchObject({ code: 'ERR_CLOSED' });
 });
 
-test('a stream that cannot begin is answered with a problem', async () => {
+test('a stream that cannot begin is answered with a problem, for an EventSource as an event', async () => {
   const { node, send } = await serve();
   node.error = new KvorumError('ERR_NO_LEADER', 'there is no leader');
-  const answer = await send('/v1/shards/a', { headers: { accept: 'text/event-stream' } });
+  const headers = { accept: 'text/event-stream' };
+  const answer = await send('/v1/shards/a?timeout=4s', { headers });
   expect([answer.status, answer.json['code']]).toEqual([503, 'ERR_NO_LEADER']);
+  const event = await send('/v1/shards/a', { headers });
+  expect([event.status, event.text]).toEqual([200, expect.stringMatching(/^event: error\ndata: .*ERR_NO_LEADER/mu)]);
 });
 
 test('a client that hangs up ends its watch', async () => {

@@ -468,7 +468,9 @@ test('the overview lists the cells, the worst first, and other pages link to the
     { index: 0, state: 'healthy', nodes: 3, ready: 3, url: `${server.url}/` },
     { index: 1, state: 'degraded', nodes: 3, ready: 2, url: 'http://cell-1.test/' },
   ];
-  await page.route('**/v1/cells*', (route) => route.fulfill({ json: { index: 0, cells } }));
+  await page.route('**/v1/cells*', (route) =>
+    route.fulfill({ headers: { 'x-raft-term': '1' }, json: { index: 0, cells } }),
+  );
   await page.goto(server.url);
   await page.getByRole('heading', { name: 'Cell 1 degraded' }).waitFor();
   const rows = page.locator('section', { has: page.getByRole('heading', { name: 'Cells' }) }).locator('li');

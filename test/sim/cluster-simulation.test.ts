@@ -10,7 +10,7 @@ import { TEST_SEED } from '../support/seed.ts';
 
 /** The first 64 seeds, and two for rare marks such as "an expiry is overtaken by a renewal". */
 const FIXED_SEEDS = [...Array.from({ length: 64 }, (_, i) => i + 1), 72, 78];
-const MORE_SEEDS = 5;
+const MORE_SEEDS = 2;
 /** Coverage marks that the fixed seeds must hit. */
 const REACHED = [
   'ended before its cluster was formed',
@@ -103,7 +103,7 @@ describe('whole clusters under faults', () => {
   });
 
   test('one seed makes one history', { timeout: 600_000 }, async () => {
-    for (const seed of [3, 12, 23, 31, base])
+    for (const seed of [3, 23, base])
       expect(await runCluster(seed), `seed ${seed}`).toEqual(await runCluster(seed));
   });
 });

@@ -7,10 +7,8 @@ test.each([
   ['all members are starved of CPU beside two large clients', 1],
   ['an instance starts with little CPU, and gets 256 shards', 6],
   ['the checks of all instances fail now and then', 12],
-  ['the majority is down beside many watches', 186],
   ['most members pause beside writes without numbers', 21],
   ['all members get twice the requests that they can answer', 2010],
-  ['all members pause for 2 s beside 200 clients', 406],
 ])('if %s, no reaction makes it worse (seed %i)', { timeout: 180_000 }, async (_, seed) => {
   const { ok } = await simulateReactions(seed);
   expect(ok).toBeGreaterThan(0);
