@@ -103,8 +103,7 @@ describe('whole clusters under faults', () => {
   });
 
   test('one seed makes one history', { timeout: 600_000 }, async () => {
-    for (const seed of [3, 23, base])
-      expect(await runCluster(seed), `seed ${seed}`).toEqual(await runCluster(seed));
+    for (const seed of [3, 23, base]) expect(await runCluster(seed), `seed ${seed}`).toEqual(await runCluster(seed));
   });
 });
 
