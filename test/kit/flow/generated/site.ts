@@ -135,10 +135,10 @@ export class Site {
     for (const at of this.#cellsOf(cell)) {
       const [client, entries] = [this.#clients[at]!, this.#snapshots[at]!];
       await this.cluster.run(client.deleteRange({ prefix: 'kit/' }));
-      for (let i = 0; i < entries.length; i += 100) {
-        const then = entries
-          .slice(i, i + 100)
-          .map(({ key, value, contentType }) => put(key, value, { contentType: contentType ?? undefined }));
+      for (const batch of batchesOf(entries)) {
+        const then = batch.map(({ key, value, contentType }) =>
+          put(key, value, { contentType: contentType ?? undefined }),
+        );
         await this.cluster.run(client.txn({ then }));
       }
     }
@@ -155,4 +155,21 @@ export class Site {
     if (set.length > 1) await cluster.run(initCells(clients, { random: () => cluster.random.float() }));
     return clients;
   }
+}
+
+/** A real restore keeps the revisions, which order the messages of a run. So no batch joins two. */
+function batchesOf(entries: readonly Entry[]): Entry[][] {
+  const batches: Entry[][] = [];
+  const revisions = new Map<string, number>();
+  for (const entry of entries) {
+    const run = /^(.*)m\/[^/]*$/su.exec(entry.key)?.[1];
+    const isLater = run !== undefined && (revisions.get(run) ?? entry.createRevision) !== entry.createRevision;
+    if (isLater || (batches.at(-1)?.length ?? 100) === 100) {
+      batches.push([]);
+      revisions.clear();
+    }
+    batches.at(-1)!.push(entry);
+    if (run !== undefined) revisions.set(run, entry.createRevision);
+  }
+  return batches;
 }
