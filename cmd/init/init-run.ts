@@ -43,7 +43,7 @@ export interface InitOptions {
 export interface InitResult {
   readonly dir: string;
   readonly members: readonly { readonly name: string; readonly address: string; readonly url: string }[];
-  /** What was done, and what was left as it is. */
+  /** Lines about the files that were written or kept. */
   readonly notes: readonly string[];
   readonly text: string;
 }

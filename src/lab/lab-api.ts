@@ -109,7 +109,7 @@ export interface LabRunOptions {
   readonly out?: string | undefined;
 }
 
-/** What a client is about to do, in the words of the model. */
+/** Operation that a client begins, in the words of the model. */
 export interface LabOperation {
   /** Such as `add` or `read`. */
   readonly op: string;
@@ -140,7 +140,7 @@ export interface LabClient {
 export interface LabResult {
   /** `violation`: the service has broken its promise. `void`: the run proves nothing. */
   readonly verdict: 'ok' | 'violation' | 'void';
-  /** What happened, with the seed and the path of the report: the message for your assertion. */
+  /** Message for your assertion: the outcome, the seed and the path of the report. */
   readonly summary: string;
   /** Path of the HTML page; null if none was kept. */
   readonly report: string | null;

@@ -26,7 +26,7 @@ const ASK_TIMEOUT_MS = 2000;
 /** Below the election timeout, and above the time that a client needs to try the other nodes. */
 const LAG_MS = 500;
 
-/** What an aimed fault can see and touch. */
+/** Parts of the lab that an aimed fault uses. */
 export interface Scope {
   readonly lab: Lab;
   readonly instances: readonly Instance[];

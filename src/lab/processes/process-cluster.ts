@@ -41,7 +41,7 @@ export interface View {
   readonly revision: number;
 }
 
-/** What distinguishes one node of a new cluster. `args` and `wrap` follow those of the cluster. */
+/** Options of one node of a new cluster. `args` and `wrap` follow those of the cluster. */
 export interface NodeOptions extends Partial<Pick<NodeSpec, 'args' | 'env' | 'wrap' | 'entry' | 'dataDir'>> {
   /** Default: `--secret-file` names the secret of the cluster. */
   readonly secretFile?: string;

@@ -54,7 +54,7 @@ export class BackupSchedule {
   #dueMs: number;
   /** Time in the name of the last backup that this member has seen. */
   #lastTimeMs = 0;
-  /** The attempt in progress. One that hangs in the file system stays, so it takes one thread. */
+  /** The attempt in progress. A hung attempt stays here, so it blocks only one thread. */
   #attempt: { readonly abort: AbortController; steppedMs: number } | null = null;
   #failure: BackupFailure | null = null;
   #failures = 0;

@@ -60,7 +60,7 @@ export interface NewCluster {
   readonly time: number;
   readonly nextRevision: number;
   readonly endedLeases: number;
-  /** What happens to the access tokens of the old cluster; null if it had no access policy. */
+  /** Fate of the access tokens of the old cluster; null if it had no access policy. */
   readonly tokens: 'kept' | 'ended' | null;
 }
 

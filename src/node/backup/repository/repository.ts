@@ -9,7 +9,7 @@ export interface SnapshotTarget {
   discard(): Promise<void>;
 }
 
-/** What is left of a file whose writer was interrupted, or is still writing. */
+/** Incomplete file whose writer was interrupted, or is still writing. */
 export interface Leftover {
   readonly name: string;
   discard(): Promise<void>;

@@ -63,7 +63,7 @@ export class Applier {
   /** Slice of the entries in this turn; null until they begin. */
   #slice: Slice | null = null;
   /**
-   * Whose turn it is while entries and reads both wait: positive for the entries, negative for the
+   * Next turn while entries and reads both wait: positive for the entries, negative for the
    * reads. A slice of entries subtracts 1, and a slice of reads adds `ENTRY_SHARE`.
    */
   #balance = 0;
