@@ -68,11 +68,11 @@ export interface GateTiming {
 }
 
 /**
- * `freeing`: frees something or keeps it alive, so no other load and no limit of its caller delays
+ * `priority`: frees something or keeps it alive, so no other load and no limit of its caller delays
  * it. `waiting`: may wait for any time. `login`: needs no token. `probe`: needs no token, and is
  * answered even under overload and while closing.
  */
-export type RequestClass = 'ordinary' | 'freeing' | 'waiting' | 'login' | 'probe';
+export type RequestClass = 'ordinary' | 'priority' | 'waiting' | 'login' | 'probe';
 
 export interface GateRules {
   readonly method: string;
@@ -107,7 +107,7 @@ export interface Applicant {
 }
 
 /**
- * Place of one request within the limits of the server. If `takePlace`, `reserveBody` or
+ * Slot of one request within the limits of the server. If `takeSlot`, `reserveBody` or
  * `becomeStream` returns false, the request waits until `onTurn` of its applicant. They throw
  * ERR_OVERLOADED or ERR_RATE_LIMITED if it cannot wait.
  */
@@ -121,7 +121,7 @@ export interface GatePass {
   /** Runs a part of the request for its caller, whose permissions the node checks. */
   run<T>(task: () => T): T;
   /** Counts the request as in progress. Precedes the methods below. */
-  takePlace(applicant: Applicant): boolean;
+  takeSlot(applicant: Applicant): boolean;
   /**
    * Reserves memory for the size that the request can reach. Also called when a request that waits
    * has received more.

@@ -58,8 +58,8 @@ export const GROUP_CALLS = {
     get: { number: 148, takes: ['space'], options: 'call', answer: 'shardMap' },
     watch: { number: 149, takes: ['space'], options: 'call', kind: 'streams', answer: 'shardMap' },
     join: { number: 150, takes: ['space'], options: 'shardsJoin', lifted: 'name' },
-    sync: { number: 151, takes: ['space', 'shardSync'], options: 'call', isFreeing: true },
-    leave: { number: 152, takes: ['space', 'lease'], options: 'shardsLeave', isFreeing: true },
+    sync: { number: 151, takes: ['space', 'shardSync'], options: 'call', isPriority: true },
+    leave: { number: 152, takes: ['space', 'lease'], options: 'shardsLeave', isPriority: true },
     move: { number: 153, takes: ['space', 'shardMove'], options: 'mutation' },
   },
   inspect: {

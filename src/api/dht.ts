@@ -147,12 +147,12 @@ export interface NodeDht {
 /** The DHT of an embedded node, which can also publish services of this node. */
 export interface OwnDht extends NodeDht {
   /**
-   * Publishes that this node hosts an instance of a service. `said` is the description of the
+   * Publishes that this node hosts an instance of a service. `json` is the description of the
    * instance, a JSON object as text; null ends the publication.
    *
    * Resolves when the node has noted the request. It publishes the record under `service/<service>`
    * within a second, and renews it until the node closes. `client.services.register` calls this by
    * itself if the client belongs to an embedded node.
    */
-  host(service: string, instance: string, said: string | null): Promise<void>;
+  host(service: string, instance: string, json: string | null): Promise<void>;
 }

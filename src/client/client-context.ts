@@ -123,7 +123,7 @@ export class ClientContext {
     const timing = { extraMs: Math.min(MAX_HELD_MS, ttlMs / 10), overdueMs: Math.max(timeoutMs / 2, ttlMs / 10) };
     return this.caller.run(
       'idempotent',
-      { internal: true, isFreeing: true, isRenewal: true, signal, timeoutMs, ...timing },
+      { internal: true, isPriority: true, isRenewal: true, signal, timeoutMs, ...timing },
       async (transport, attempt) => {
         const sentAt = this.leaseNow();
         return { ttlMs: (await send(transport, attempt)).ttlMs, sentAt };

@@ -37,7 +37,7 @@ export interface Call {
    */
   header(revision?: number): Message<'ResponseHeader'>;
   /**
-   * Declares that the call only waits from now on, so that it leaves its place to other requests.
+   * Declares that the call only waits from now on, so that it leaves its slot to other requests.
    * Throws ERR_OVERLOADED or ERR_RATE_LIMITED if too many calls wait.
    */
   becomeWaiter(): void;

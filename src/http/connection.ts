@@ -52,7 +52,7 @@ export class Connection {
   waiting = false;
   /** Calls in progress; those of them that take something; and the streams and waiters. */
   calls = 0;
-  takingCalls = 0;
+  ordinaryCalls = 0;
   lastingCalls = 0;
   /** The connection is new or had a call since the table of connections has examined it. */
   wasUsed = true;

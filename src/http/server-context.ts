@@ -153,11 +153,11 @@ export class ServerContext {
       maxEventLoopDelayMs: options.maxEventLoopDelayMs ?? 400,
     };
     this.limiter = new RequestLimiter(limits, (reason) => this.shed(reason));
-    const { taking, connections } = this.limiter;
+    const { ordinary, connections } = this.limiter;
     this.shares = new CallerShares(() => this.access?.limits ?? null, {
-      // A caller without a request may always wait for a place.
-      requests: () => Math.max(1, taking.requests.free),
-      // The connection is counted already, so it has a place more.
+      // A caller without a request may always wait for a slot.
+      requests: () => Math.max(1, ordinary.requests.free),
+      // The connection is counted already, so it has a slot more.
       connections: () => connections.capacity - connections.size + 1,
     });
     this.streams = new EventStreams({

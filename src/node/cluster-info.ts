@@ -109,7 +109,7 @@ export function unhealthyMembers({
   return unhealthy;
 }
 
-function own(sources: MemberSources, said: Member | undefined): MemberInfo {
+function own(sources: MemberSources, gossiped: Member | undefined): MemberInfo {
   const { id, name, replica, address, http, pid } = sources;
   const status = replica.core.status();
   const peerId = replica.machine.members.find((record) => record.id === id)?.peerId ?? '';
@@ -123,7 +123,7 @@ function own(sources: MemberSources, said: Member | undefined): MemberInfo {
     pid,
     health: 'alive',
     ...httpsField(sources.https),
-    ...saidBy(said),
+    ...gossipFieldsOf(gossiped),
     matchIndex: status.persistedIndex,
     appliedIndex: replica.machine.appliedIndex,
     ...ownVersions(sources.supportedLevel),
@@ -136,7 +136,7 @@ function own(sources: MemberSources, said: Member | undefined): MemberInfo {
 function peer(
   sources: MemberSources,
   { id, name, peerId, address }: MemberRecord,
-  said: Member | undefined,
+  gossiped: Member | undefined,
 ): MemberInfo {
   const { inspector, replica, transport, lastSeen } = sources;
   const linked = transport.peer(id);
@@ -148,12 +148,12 @@ function peer(
     name,
     peerId,
     role: roleOf(replica, id),
-    addresses: [linked?.address ?? said?.addresses[0] ?? seen?.address ?? address],
-    http: (linked?.hello.http ?? said?.http ?? seen?.http ?? '') || null,
+    addresses: [linked?.address ?? gossiped?.addresses[0] ?? seen?.address ?? address],
+    http: (linked?.hello.http ?? gossiped?.http ?? seen?.http ?? '') || null,
     ...httpsField(linked === undefined ? (seen?.https ?? '') : httpsOf(linked.hello)),
     pid: linked?.hello.pid ?? seen?.pid ?? null,
-    health: healthOf(said?.state, linked !== undefined),
-    ...saidBy(said),
+    health: healthOf(gossiped?.state, linked !== undefined),
+    ...gossipFieldsOf(gossiped),
     matchIndex: progress.find((follower) => follower.id === id)?.match ?? null,
     appliedIndex: reported?.isFresh === true ? reported.appliedIndex : null,
     ...(linked === undefined ? (seen?.versions ?? UNKNOWN) : versionsOf(linked.hello)),
@@ -176,7 +176,7 @@ function agent(member: Member, { transport }: MemberSources): MemberInfo {
     pid: linked?.hello.pid ?? null,
     // An agent's links are opened on demand, so a missing link says nothing about its health.
     health: healthOf(state, true),
-    ...saidBy(member),
+    ...gossipFieldsOf(member),
     matchIndex: null,
     appliedIndex: null,
     ...(linked === undefined ? UNKNOWN : versionsOf(linked.hello)),
@@ -222,7 +222,7 @@ function sicknessField({ hosts }: MemberSources, id: string): Pick<MemberInfo, '
   return sickness === null ? {} : { sickness };
 }
 
-function saidBy(member: Member | undefined): Pick<MemberInfo, 'metadata' | 'incarnation'> {
+function gossipFieldsOf(member: Member | undefined): Pick<MemberInfo, 'metadata' | 'incarnation'> {
   if (member === undefined) return { metadata: null, incarnation: null };
   return { metadata: decodeMetadata(member.metadata), incarnation: member.incarnation };
 }

@@ -47,7 +47,7 @@ export interface JoinedNode {
   readonly transfer: Transfer;
   readonly members: MemberManager;
   readonly discovery: PeerDiscovery;
-  readonly notes: AckedIndexRecorder;
+  readonly ackedIndexes: AckedIndexRecorder;
   readonly inspector: Inspector;
   readonly exporter: SnapshotExporter;
   readonly lastBackup: LastBackup;
@@ -71,7 +71,7 @@ export interface JoinedNodeOptions {
   /** Number of the Raft group. */
   readonly group: number;
   readonly map: ClusterMap;
-  readonly memory: PeerHistory;
+  readonly history: PeerHistory;
   readonly replica: Replica;
   readonly runtime: PeerRuntime;
   readonly cluster: () => ClusterInfo;
@@ -88,7 +88,7 @@ export interface JoinedNodeOptions {
 }
 
 export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
-  const { group, map, memory, replica, runtime } = options;
+  const { group, map, history, replica, runtime } = options;
   const { backup, limits, logger, metadata, name, store: storeSettings, gossip, timing } = runtime.options;
   const context = runtime.context(map.clusterId, group, options.staged);
   const { env, identity, transport } = context;
@@ -144,7 +144,7 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
   };
   const voters: VoterView = new VoterView({
     status: () => replica.core.status(),
-    standingOf: (id) => repairer.standingOf(id),
+    trustLevelOf: (id) => repairer.trustLevelOf(id),
     isSick: (id) => hosts.sicknessOf(id) !== null,
     distanceMs: (id) => hosts.meter.distanceMs(id),
     askForLinks: () => void inspector.exchange.read(),
@@ -256,7 +256,7 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
         if (isLeader && transport.peer(id) === undefined) replica.peerLost(id);
       },
     }),
-    notes: new AckedIndexRecorder({ replica, memory, send }),
+    ackedIndexes: new AckedIndexRecorder({ replica, history, send }),
     inspector,
   };
   return joined;

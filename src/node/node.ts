@@ -421,7 +421,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
   async join(): Promise<void> {
     const { failure } = this.#runtime.store.group(GROUP).state;
     if (failure !== null && this.#startup.bootstrap.map === null) throw failure;
-    const { admission, memory } = await this.#openPeerPort();
+    const { admission, history } = await this.#openPeerPort();
     const map = await this.#startup.enter(this.#runtime.transport);
     const replica = await this.#openReplica(map.clusterId);
     const { mark, isUsable } = replica.trust;
@@ -431,7 +431,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     const joined = createJoinedNode({
       group: GROUP,
       map,
-      memory,
+      history,
       replica,
       runtime: this.#runtime,
       cluster: () => this.cluster(),
@@ -500,7 +500,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
         this.#joined?.stateLead.entryApplied();
       },
       isDisputed: () =>
-        this.#joined?.comparison.isDisputed((id) => this.#joined?.repairer.standingOf(id) === 'trusted') === true,
+        this.#joined?.comparison.isDisputed((id) => this.#joined?.repairer.trustLevelOf(id) === 'trusted') === true,
       repairFailed: (error) => this.#joined?.repairer.failed(error),
       stateReplaced: () => {
         this.#joined?.comparison.stateReplaced();
@@ -532,7 +532,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
   }
 
   #startBeats(joined: JoinedNode): void {
-    const { comparison, diskChecker, inspector, notes, members, repairer, replica, services, stalls } = joined;
+    const { comparison, diskChecker, inspector, ackedIndexes, members, repairer, replica, services, stalls } = joined;
     const { env } = this.#runtime;
     replica.trust.subscribe(() => {
       stalls.update();
@@ -542,7 +542,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     repairer.tick();
     stalls.update();
     const note = (): void => {
-      if (notes.tick(env.now())) this.#commitLater();
+      if (ackedIndexes.tick(env.now())) this.#commitLater();
       joined.keptPolicy.tick();
       inspector.tick();
       stalls.tick();

@@ -9,7 +9,7 @@ import { type AgentGate } from './peers/agent-gate.ts';
 import { isAgent } from './peers/peer-kinds.ts';
 import type { ClusterClock } from './peers/cluster-clock.ts';
 import type { CopyReports } from './peers/copy-reports.ts';
-import { dropStranger, isOfAnother, type ClusterStartup } from './membership/cluster-startup.ts';
+import { dropForeignPeer, isOfOtherCluster, type ClusterStartup } from './membership/cluster-startup.ts';
 import { decodeAnswers, decodePropose, decodeStored } from './replica/forwarding.ts';
 import { FRAME } from './peers/frame-kinds.ts';
 import type { JoinedNode } from './joined-node.ts';
@@ -70,7 +70,7 @@ export class PeerDispatcher {
       if (channel !== 'client') transport().hangUpTokenLinks(from);
       return;
     }
-    links().heard(from);
+    links().frameReceived(from);
     // An agent is a peer that also calls.
     const calls = !agents.has(from) || (channel === 'client' && frame[0] === FRAME.requests);
     if (calls && remote.has(from)) return remote.frame(from, channel, frame);
@@ -81,7 +81,7 @@ export class PeerDispatcher {
     // repeats the message.
     if (joined === null || this.#options.hasFailed()) return;
     if (!agents.passes(from, channel, credential) || joined.discovery.frame(from, channel, frame)) return;
-    const { inspector, replica, transfer, members, notes } = joined;
+    const { inspector, replica, transfer, members, ackedIndexes } = joined;
     switch (channel) {
       case 'raft':
         return replica.raftFrame(from, frame);
@@ -94,7 +94,7 @@ export class PeerDispatcher {
         if (this.#options.secrets.frame(from, (id) => isMember(replica, id), frame)) return;
         if (joined.comparison.frame(from, frame) || joined.repairer.frame(from, frame)) return;
         if (joined.hosts.frame(from, frame) || joined.health.frame(from, frame)) return;
-        if (frame[0] === FRAME.stored) return notes.stored(from, decodeStored(frame));
+        if (frame[0] === FRAME.stored) return ackedIndexes.stored(from, decodeStored(frame));
         if (transfer.frame(from, frame) || members.frame(from, frame) || inspector.frame(from, frame)) return;
         throw new KvorumError('ERR_INVALID_ARGUMENT', `a client frame of unknown kind ${frame[0] ?? 'none'}`);
       default:
@@ -110,11 +110,11 @@ export class PeerDispatcher {
     if (event.type === 'refused') return this.#refused(event);
     const { peer } = event;
     const clusterId = startup.bootstrap.map?.clusterId ?? null;
-    if (event.type === 'up' && isOfAnother(peer.hello, clusterId)) {
-      return dropStranger(transport(), peer.id, peer.hello, clusterId);
+    if (event.type === 'up' && isOfOtherCluster(peer.hello, clusterId)) {
+      return dropForeignPeer(transport(), peer.id, peer.hello, clusterId);
     }
     const joined = this.#options.joined();
-    joined?.notes.linkChanged(peer.id);
+    joined?.ackedIndexes.linkChanged(peer.id);
     const { address, hello: said } = peer;
     // Agents are unlimited in number, and gossip reports them. Their links open and close with
     // their use.

@@ -39,7 +39,7 @@ export interface PeerPortOptions {
 
 export interface PeerPort {
   readonly admission: PeerAdmission;
-  readonly memory: PeerHistory;
+  readonly history: PeerHistory;
 }
 
 /** Rejects with ERR_ADDRESS_IN_USE, or with ERR_CONFIG if this machine lacks the address. */
@@ -47,12 +47,12 @@ export async function openPeerPort(options: PeerPortOptions): Promise<PeerPort> 
   const { agents, group, joined, remote, runtime, secrets, lastHellos, startup } = options;
   const { clock, env, store } = runtime;
   const { logger, name } = runtime.options;
-  const memory = new PeerHistory(store.node);
+  const history = new PeerHistory(store.node);
   const remembered = (): void => {
-    if (memory.stage(env.now())) options.staged();
+    if (history.stage(env.now())) options.staged();
   };
   const copies = new CopyReports({
-    memory,
+    history,
     peers: () => runtime.transport.peers(),
     send: (to, channel, parts) => runtime.transport.send(to, channel, parts),
     noted: remembered,
@@ -63,7 +63,7 @@ export async function openPeerPort(options: PeerPortOptions): Promise<PeerPort> 
     bootstrap: startup.bootstrap,
     firstStart: startup.firstStart,
     joining: () => startup.joining,
-    memory,
+    history,
     conflicts: new ProcessConflicts({
       now: () => env.now(),
       soon: (task) => env.soon(task),
@@ -114,5 +114,5 @@ export async function openPeerPort(options: PeerPortOptions): Promise<PeerPort> 
   );
   const { peerId, bootEpoch } = runtime.identity;
   logger.info({ node: name, peerId, bootEpoch, address: runtime.address }, 'listening for peers');
-  return { admission, memory };
+  return { admission, history };
 }

@@ -44,11 +44,11 @@ export function readinessOf(state: NodeState): Readiness {
     check('joined', true, `cluster ${clusterId}`);
     check('leader', leader !== null, leader === null ? 'no leader is known' : `${named} leads`);
     check('caught-up', replica.caughtUp, `applied ${appliedIndex} of ${committed} known to be committed`);
-    const { mark, standing } = replica.trust;
+    const { mark, level } = replica.trust;
     // The next check reports a withdrawn member.
-    const isStuck = stall !== null && standing !== 'withdrawn';
+    const isStuck = stall !== null && level !== 'withdrawn';
     check('applying', !isStuck, isStuck ? `stalled: ${STALL_REASONS[stall]}` : 'committed entries can be applied');
-    check('same-state', standing !== 'withdrawn', STATES[standing === 'withdrawn' ? mark!.kind : standing]);
+    check('same-state', level !== 'withdrawn', STATES[level === 'withdrawn' ? mark!.kind : level]);
     if (state.awaitsPolicy) check('policy', false, 'waiting for the first access policy');
   }
   return { ready: checks.every(({ ok }) => ok), checks };

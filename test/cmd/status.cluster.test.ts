@@ -9,13 +9,13 @@ test.each([
   ['trusted', /ready$/mu],
   ['withdrawn', /not ready \(the state is damaged, and awaits its repair\)$/mu],
   ['degraded', / {2}ready \(the state is damaged, and no member can repair it: .*\)$/mu],
-])('shows the health of a %s member', async (standing, shown) => {
+])('shows the health of a %s member', async (level, shown) => {
   const replica = {
     softState: { leader: '1' },
     core: { status: () => ({ commit: 1 }) },
     machine: { appliedIndex: 1, members: [] },
     caughtUp: true,
-    trust: { standing, mark: { kind: 'damaged' } },
+    trust: { level, mark: { kind: 'damaged' } },
   };
   const state = {
     failure: null,

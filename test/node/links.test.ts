@@ -258,7 +258,7 @@ test('nor is it looked whether a link is idle', async () => {
   links.send(b.id, 'ping', byte(1), () => [b.transport.address]);
   await harness.until(() => links.isLinked(b.id), 'linked');
   links.close();
-  links.heard(b.id);
+  links.frameReceived(b.id);
   await harness.pass(200_000);
   expect(links.isLinked(b.id)).toBe(true);
 });
@@ -275,7 +275,7 @@ test('a link without messages in either direction is closed after about a minute
   for (let i = 0; i < 5; i++) {
     await harness.pass(40_000);
     speak(b);
-    links.heard(c.id);
+    links.frameReceived(c.id);
     expect(links.size).toBe(2);
   }
   await harness.pass(40_000);

@@ -139,7 +139,7 @@ describe('a member with a healthy donor', () => {
     await cluster.advance(100);
     n2.crash();
     await cluster.run(n2.start());
-    expect(trustOf(n2)).toMatchObject({ standing: 'withdrawn', mark: { kind: 'diverged' } });
+    expect(trustOf(n2)).toMatchObject({ level: 'withdrawn', mark: { kind: 'diverged' } });
     void n3.start();
     await healed(n2, 30_000);
     expect((await cluster.run(n2.node.counters.get('never-written'))).value).toBe(0);
@@ -186,7 +186,7 @@ describe('a member with a healthy donor', () => {
     n3.crash();
     await cluster.advance(10_000);
     expect(full.mock.calls.length).toBeLessThanOrEqual(4);
-    expect([trustOf(n2).standing, stateKeys(n2.disk).length]).toEqual(['withdrawn', before]);
+    expect([trustOf(n2).level, stateKeys(n2.disk).length]).toEqual(['withdrawn', before]);
     await cluster.run(n1.node.put('needs', 'the vote of n2'));
     full.mockRestore();
     await healed(n2, 20_000);
@@ -286,7 +286,7 @@ describe('a member without a donor', () => {
       await expect(cluster.run(node.node.put('config', 'next', { prev: true }))).rejects.toMatchObject({
         code: 'ERR_CORRUPT',
       });
-      expect([await get(node, 'intact'), trustOf(node).standing, node.node.readiness().ready]).toEqual([
+      expect([await get(node, 'intact'), trustOf(node).level, node.node.readiness().ready]).toEqual([
         'value',
         'degraded',
         true,
@@ -306,7 +306,7 @@ describe('a member without a donor', () => {
     flip(n1, await store(n1, 'config'));
     await expect(get(n1, 'config')).rejects.toMatchObject({ code: 'ERR_CORRUPT' });
     for (let i = 0; i < 5; i++) {
-      expect(trustOf(n1).standing).toBe('degraded');
+      expect(trustOf(n1).level).toBe('degraded');
       await store(n1, 'other');
     }
     await cluster.run(n1.node.members.promote('n2'));
@@ -345,7 +345,7 @@ describe('a member without a donor', () => {
     await nested(PUT);
     await nested(RANGE);
     await expect(nested({ ...RANGE, revision: 3 })).rejects.toMatchObject(refused);
-    expect(trustOf(node).standing).toBe('degraded');
+    expect(trustOf(node).level).toBe('degraded');
   });
 
   test('does not start, and discards nothing, if it cannot know which key a lost record had', async () => {
@@ -370,8 +370,7 @@ describe('a member without a donor', () => {
       flip(node, records[at]!);
     }
     await cluster.run(Promise.all(nodes.map((node) => node.start())));
-    for (const node of nodes)
-      expect([await get(node, 'config'), trustOf(node).standing]).toEqual(['current', 'degraded']);
+    for (const node of nodes) expect([await get(node, 'config'), trustOf(node).level]).toEqual(['current', 'degraded']);
     await cluster.run(nodes[0].node.compact(nodes[0].node.head().revision));
     for (const node of nodes) await healed(node, 70_000);
   });

@@ -13,7 +13,7 @@ function factsOf(flaws: Flaws, cuts: readonly string[] = []): VoterFacts {
     isSilent: (id) => flaws[id] === 'silent',
     isBehind: (id) => flaws[id] === 'behind',
     isSick: (id) => flaws[id] === 'sick',
-    standingOf: (id) => (flaws[id] === 'withdrawn' || flaws[id] === 'degraded' ? flaws[id] : 'trusted'),
+    trustLevelOf: (id) => (flaws[id] === 'withdrawn' || flaws[id] === 'degraded' ? flaws[id] : 'trusted'),
     areLinked: (id, other) => !cuts.includes(id + other) && !cuts.includes(other + id),
   };
 }

@@ -283,7 +283,7 @@ export class ObservedNode implements NodeView {
       }
       ({ repairs } = trust);
       if (trust.mark === null) return;
-      observer.marks.hit(`marked: ${trust.mark.kind}, ${trust.standing}${trust.isUsable ? '' : ', unusable'}`);
+      observer.marks.hit(`marked: ${trust.mark.kind}, ${trust.level}${trust.isUsable ? '' : ', unusable'}`);
       if (this.#core?.status().role === 'leader') observer.marks.hit('a leader is marked');
       if (observer.mayBeMarked.has(simNode)) return;
       observer.onViolation(new Error(`${simNode.name} has no damage, and is marked: ${trust.mark.reason}`));

@@ -184,7 +184,7 @@ export interface CallSpec<F = unknown> {
    * The call frees something or keeps it alive, so no other load and no limit of its caller delays
    * it. A limited service keeps its leases, locks and shards, or its load would move to others.
    */
-  readonly isFreeing?: true;
+  readonly isPriority?: true;
   /** Encoding of the answer. Default: as it is. */
   readonly answer?: 'shardMap' | 'dhtRecord' | 'dhtRecords' | 'nestedTxn';
   /** Both ends of the binary protocol encode the call by hand, because it is frequent or large. */

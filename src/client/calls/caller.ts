@@ -49,7 +49,7 @@ export interface RunOptions extends RaceTiming {
   /** A call of the client itself, which continues while the client closes. */
   readonly internal?: boolean;
   /** A renewal or release. Nodes take these under any load, so it ignores their `Retry-After`. */
-  readonly isFreeing?: boolean;
+  readonly isPriority?: boolean;
   /** A renewal waits for no turn: its lease could expire meanwhile. */
   readonly isRenewal?: boolean;
   /** The call opens a stream. */
@@ -215,7 +215,7 @@ export class Caller {
           this.#throwIfClosed(options);
         }
         const restMs = endpoint.restUntil - this.environment.now();
-        if (restMs > 0 && options.isFreeing !== true) {
+        if (restMs > 0 && options.isPriority !== true) {
           if (this.environment.now() + restMs >= deadline) {
             throw last === null ? overloaded(endpoint) : giveUp(last);
           }
@@ -325,17 +325,17 @@ export class Caller {
   }
 
   /** Returns null for a call that waits for no turn. A wait for a lock would keep it for long. */
-  #turnsOf({ waitMs = 0, isRenewal, isStream, isFreeing }: RunOptions): Turns | null {
+  #turnsOf({ waitMs = 0, isRenewal, isStream, isPriority }: RunOptions): Turns | null {
     if (waitMs > 0 || isRenewal === true) return null;
-    return this.#turns[isStream === true ? 'stream' : isFreeing === true ? 'release' : 'short'];
+    return this.#turns[isStream === true ? 'stream' : isPriority === true ? 'release' : 'short'];
   }
 
   /** Returns an endpoint for the second attempt of a late call, or null. */
-  #chooseOther(tried: readonly Endpoint[], deadline: number, { isFreeing = false }: RunOptions): Endpoint | null {
+  #chooseOther(tried: readonly Endpoint[], deadline: number, { isPriority = false }: RunOptions): Endpoint | null {
     const now = this.environment.now();
     if (now >= deadline) return null;
     if (this.endpoints.size === 1) this.endpoints.lookUp(now);
-    return this.endpoints.best(now, (each) => !tried.includes(each) && (isFreeing || each.restUntil <= now));
+    return this.endpoints.best(now, (each) => !tried.includes(each) && (isPriority || each.restUntil <= now));
   }
 
   /**
@@ -459,7 +459,7 @@ export class Caller {
           'idempotent',
           {
             internal: true,
-            isFreeing: true,
+            isPriority: true,
             isRenewal: true,
             timeoutMs: Math.max(1, deadline - this.environment.now()),
           },
@@ -476,7 +476,7 @@ export class Caller {
     try {
       await this.run(
         'idempotent',
-        { internal: true, isFreeing: true, timeoutMs: REVOKE_TIMEOUT_MS },
+        { internal: true, isPriority: true, timeoutMs: REVOKE_TIMEOUT_MS },
         (transport, attempt) => transport.call('leases', 'revoke', [id], attempt),
       );
     } catch {

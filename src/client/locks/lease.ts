@@ -193,7 +193,7 @@ export async function releaseOrExpire(
 async function retryRelease(context: ClientContext, endsBy: number, send: Send<unknown>): Promise<void> {
   try {
     const timeoutMs = Math.max(1, endsBy - context.leaseNow());
-    await context.caller.run('idempotent', { internal: true, isFreeing: true, timeoutMs }, send);
+    await context.caller.run('idempotent', { internal: true, isPriority: true, timeoutMs }, send);
   } catch (error) {
     if (!KvorumError.is(error)) throw error;
     // Either the lease or lock had ended before, or the cluster was unreachable until it expired.

@@ -149,7 +149,7 @@ export class WatchSender {
     this.#answerProgress();
   }
 
-  /** Ends the stream once it has nothing left to send. Else the stream would keep its place. */
+  /** Ends the stream once it has nothing left to send. Else the stream would keep its slot. */
   endWithLastWatch(): void {
     this.#isLast = true;
     this.#wake?.();

@@ -75,7 +75,7 @@ export class Gateway {
     const { req: message } = response;
     const pass = route.enter({ socket: message.socket, headers: message.headers, token: undefined, message });
     const { refusal } = pass;
-    if (refusal === null) pass.takePlace(PROBE);
+    if (refusal === null) pass.takeSlot(PROBE);
     const { status, type, text } =
       refusal === null ? await find() : { status: refusal.status, type: PLAIN_TEXT, text: `${refusal.message}\n` };
     sendText(this.#server.gate, response, status, type, text);

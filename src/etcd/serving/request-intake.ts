@@ -1,6 +1,6 @@
 /**
  * RequestIntake receives the requests of one call within the bounds of the server. It waits for a
- * place, for memory, and for the turn to decode a large request, and slows the client meanwhile.
+ * slot, for memory, and for the turn to decode a large request, and slows the client meanwhile.
  */
 import { performance } from 'node:perf_hooks';
 import { setImmediate } from 'node:timers';
@@ -28,7 +28,7 @@ export interface ReceivingCall extends Pick<Applicant, 'maxWaitMs'> {
   readonly timeoutMs: number | undefined;
   /** Stops or resumes the delivery of received bytes. */
   setPaused(isPaused: boolean): void;
-  /** Counts the call as a stream. Returns false if it must wait for its place. */
+  /** Counts the call as a stream. Returns false if it must wait for its slot. */
   becomeStream(): boolean;
   /** Starts the handler with the only request, or with the requests of a two-way stream. */
   start(input: object): void;
@@ -79,9 +79,9 @@ export class RequestIntake implements Applicant, AsyncIterable<object> {
     return this.#isPaused || bufferedBytes >= READ_BYTES ? bufferedBytes + PAUSED_BYTES : bufferedBytes;
   }
 
-  /** Takes a place among the requests, or waits for one. Throws if the call cannot wait. */
+  /** Takes a slot among the requests, or waits for one. Throws if the call cannot wait. */
   begin(): void {
-    if (this.#pass.takePlace(this)) this.#enter();
+    if (this.#pass.takeSlot(this)) this.#enter();
     else this.#await(() => this.#enter());
   }
 
@@ -157,7 +157,7 @@ export class RequestIntake implements Applicant, AsyncIterable<object> {
     this.#call.setPaused(isPaused);
   }
 
-  /** Goes on with a call that has its place among the requests. */
+  /** Goes on with a call that has its slot among the requests. */
   #enter(): void {
     if (this.#call.endpoint.kind !== 'twoWay') {
       this.#phase = 'reading';

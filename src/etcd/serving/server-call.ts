@@ -42,7 +42,7 @@ const PATIENT: ReadonlySet<string> = new Set(['Range', 'Put', 'DeleteRange', 'Tx
 
 /**
  * Methods that only wait for a commit, and pass `writeOptions`. While the leader stays, they wait
- * until their deadline. Freeing calls need not, because they pass the waiting writes.
+ * until their deadline. Priority calls need not, because they pass the waiting writes.
  */
 const WRITES: ReadonlySet<string> = new Set(['Put', 'DeleteRange', 'Txn', 'Compact', 'LeaseGrant', 'Proclaim']);
 
@@ -234,10 +234,10 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Rece
   }
 
   becomeStream(): boolean {
-    const hasPlace = this.#pass.becomeStream();
+    const hasSlot = this.#pass.becomeStream();
     this.onLasting();
     this.#armDeadline();
-    return hasPlace;
+    return hasSlot;
   }
 
   /** Admits the call, or answers with the reason for refusing it. */

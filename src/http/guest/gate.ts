@@ -18,11 +18,11 @@ const MAX_LOGINS = 2000;
 
 export function createGate(context: ServerContext, serveStream: ApiGate['serveStream']): ApiGate {
   const { node, access, audit, logger, httpTokens, options, streams } = context;
-  const [taking, renewing, waiters, watches] = [
-    new PlaceCounts(),
-    new PlaceCounts(),
-    new PlaceCounts(),
-    new PlaceCounts(),
+  const [ordinary, renewing, waiters, watches] = [
+    new SlotCounts(),
+    new SlotCounts(),
+    new SlotCounts(),
+    new SlotCounts(),
   ];
   return {
     node,
@@ -43,7 +43,7 @@ export function createGate(context: ServerContext, serveStream: ApiGate['serveSt
     serveStream,
     route: (rules) => {
       const route = routeOf(context, rules, {
-        streams: rules.class === 'freeing' ? renewing : taking,
+        streams: rules.class === 'priority' ? renewing : ordinary,
         waiters,
         watches,
       });
@@ -53,11 +53,11 @@ export function createGate(context: ServerContext, serveStream: ApiGate['serveSt
   };
 }
 
-/** Places by caller. One connection can have many, so the share of connections is no limit. */
+/** Slots by caller. One connection can have many, so the share of connections is no limit. */
 interface LastingCounts {
-  readonly streams: PlaceCounts;
-  readonly waiters: PlaceCounts;
-  readonly watches: PlaceCounts;
+  readonly streams: SlotCounts;
+  readonly waiters: SlotCounts;
+  readonly watches: SlotCounts;
 }
 
 interface Route extends ServedRoute, LastingCounts {
@@ -65,7 +65,7 @@ interface Route extends ServedRoute, LastingCounts {
   readonly operationId: string;
   readonly acceptsExpiredLogin: boolean;
   /** Requests in progress by address; null if the route needs a token. */
-  readonly openRequests: PlaceCounts | null;
+  readonly openRequests: SlotCounts | null;
 }
 
 function routeOf(context: ServerContext, rules: GateRules, counts: LastingCounts): Route {
@@ -77,12 +77,12 @@ function routeOf(context: ServerContext, rules: GateRules, counts: LastingCounts
     metrics: context.metrics.of({ method, path }),
     open,
     always: rules.class === 'probe',
-    isFreeing: rules.class === 'freeing',
+    isPriority: rules.class === 'priority',
     isLogin: rules.class === 'login',
     mutating: true,
     acceptsExpiredLogin,
     ...counts,
-    openRequests: open ? new PlaceCounts() : null,
+    openRequests: open ? new SlotCounts() : null,
   };
 }
 
@@ -106,7 +106,7 @@ class GuestPass extends Pass<Route> implements GatePass {
     this.refusal = this.#admitCaller();
   }
 
-  takePlace(applicant: Applicant): boolean {
+  takeSlot(applicant: Applicant): boolean {
     return this.load.enter(applicant);
   }
 
@@ -115,14 +115,14 @@ class GuestPass extends Pass<Route> implements GatePass {
   }
 
   becomeStream(): boolean {
-    const { taking, freeing } = this.server.limiter;
-    const { streams } = this.route.isFreeing === true ? freeing : taking;
+    const { ordinary, priority } = this.server.limiter;
+    const { streams } = this.route.isPriority === true ? priority : ordinary;
     this.#releaseLasting = this.#holdShare(this.route.streams, streams.free);
-    const hasPlace = this.load.becomeStream();
+    const hasSlot = this.load.becomeStream();
     this.#isStream = true;
     this.server.guestStreams++;
     this.end(200);
-    return hasPlace;
+    return hasSlot;
   }
 
   override becomeWaiter(): void {
@@ -162,8 +162,8 @@ class GuestPass extends Pass<Route> implements GatePass {
     return this.#request.socket.remoteAddress ?? '';
   }
 
-  /** Counts a place of the caller. Throws ERR_RATE_LIMITED if it has as many as are free. */
-  #holdShare(counts: PlaceCounts, free: number): () => void {
+  /** Counts a slot of the caller. Throws ERR_RATE_LIMITED if it has as many as are free. */
+  #holdShare(counts: SlotCounts, free: number): () => void {
     const key = callerKey(this.caller, this.#address);
     const usage = { own: counts.of(key), free: Math.max(1, free) };
     const refusal = this.server.access?.limits?.streamRefusal(this.caller, usage) ?? null;
@@ -200,8 +200,8 @@ class GuestPass extends Pass<Route> implements GatePass {
   }
 }
 
-/** PlaceCounts counts the places that each caller holds within a shared limit. */
-class PlaceCounts {
+/** SlotCounts counts the slots that each caller holds within a shared limit. */
+class SlotCounts {
   total = 0;
   readonly #byCaller = new Map<string, number>();
 
@@ -209,7 +209,7 @@ class PlaceCounts {
     return this.#byCaller.get(key) ?? 0;
   }
 
-  /** Counts a place, until the first call of the returned function. */
+  /** Counts a slot, until the first call of the returned function. */
   hold(key: string): () => void {
     let isHeld = true;
     this.#add(key, 1);

@@ -14,9 +14,9 @@ const RESERVE_DIVISOR = 22;
 /** Counts the connections that have calls of one kind. */
 class Occupancy {
   #connections = 0;
-  readonly #field: 'takingCalls' | 'lastingCalls';
+  readonly #field: 'ordinaryCalls' | 'lastingCalls';
 
-  constructor(field: 'takingCalls' | 'lastingCalls') {
+  constructor(field: 'ordinaryCalls' | 'lastingCalls') {
     this.#field = field;
   }
 
@@ -38,7 +38,7 @@ class Occupancy {
 export class ConnectionTable {
   readonly capacity: number;
   readonly #reserve: number;
-  readonly #taking = new Occupancy('takingCalls');
+  readonly #ordinary = new Occupancy('ordinaryCalls');
   readonly #lasting = new Occupancy('lastingCalls');
   /** In the order in which they are examined for closing. */
   readonly #sockets = new Set<Socket>();
@@ -75,18 +75,18 @@ export class ConnectionTable {
     this.#sockets.delete(socket);
   }
 
-  /** Counts a call that takes something. Returns false if the other connections are reserved. */
-  beginTaking(connection: Connection): boolean {
-    return this.#taking.add(connection, this.capacity - this.#reserve);
+  /** Counts a call without priority. Returns false if the other connections are reserved. */
+  beginOrdinary(connection: Connection): boolean {
+    return this.#ordinary.add(connection, this.capacity - this.#reserve);
   }
 
-  endTaking(connection: Connection): void {
-    this.#taking.remove(connection);
+  endOrdinary(connection: Connection): void {
+    this.#ordinary.remove(connection);
   }
 
   /** Counts a stream or a waiter. Returns false if the other connections are reserved. */
-  beginLasting(connection: Connection, isFreeing: boolean): boolean {
-    return this.#lasting.add(connection, this.capacity - (isFreeing ? 1 : 2) * this.#reserve);
+  beginLasting(connection: Connection, isPriority: boolean): boolean {
+    return this.#lasting.add(connection, this.capacity - (isPriority ? 1 : 2) * this.#reserve);
   }
 
   endLasting(connection: Connection): void {

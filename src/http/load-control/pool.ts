@@ -1,5 +1,5 @@
 /**
- * Pool hands out a limited amount, such as places or bytes, in the order of the requests for it.
+ * Pool hands out a limited amount, such as slots or bytes, in the order of the requests for it.
  * Its queue is limited by the memory that the waiting requests hold.
  */
 

@@ -49,8 +49,8 @@ const SMALL_PART = 1 / 4;
 const STREAMS_PART = 1 / 4;
 
 export class RequestLimiter {
-  readonly taking: Lane;
-  readonly freeing: Lane;
+  readonly ordinary: Lane;
+  readonly priority: Lane;
   readonly logins: Lane;
   /** Calls that wait for a lock, an election or a barrier. They are a queue, so they have none. */
   readonly waiters: Pool;
@@ -78,13 +78,13 @@ export class RequestLimiter {
         streams: new Pool(limits.maxStreams, STREAMS_PART * queueBytes, wake),
       };
     };
-    this.taking = lane(1);
-    this.freeing = lane(SMALL_PART);
+    this.ordinary = lane(1);
+    this.priority = lane(SMALL_PART);
     this.logins = lane(SMALL_PART);
     this.waiters = new Pool(limits.maxWaiters, 0, wake);
     this.connections = new ConnectionTable(limits.maxConnections, () => void shed('connections'));
     this.#delay = new LoopDelay(limits.maxEventLoopDelayMs, () =>
-      this.taking.requests.allow(this.#delay.late ? STARTS_WHILE_LATE : Infinity),
+      this.ordinary.requests.allow(this.#delay.late ? STARTS_WHILE_LATE : Infinity),
     );
   }
 
@@ -93,7 +93,7 @@ export class RequestLimiter {
   }
 
   get queuedRequests(): number {
-    return [this.taking, this.freeing, this.logins].reduce(
+    return [this.ordinary, this.priority, this.logins].reduce(
       (sum, { requests, bodyBytes, streams }) =>
         sum + requests.queueLength + bodyBytes.queueLength + streams.queueLength,
       0,
@@ -123,7 +123,7 @@ export class RequestLimiter {
   /** Refuses the requests and streams that have not started, so that they go to another node. */
   stopAccepting(): void {
     this.closing = true;
-    for (const { requests, streams } of [this.taking, this.freeing, this.logins]) {
+    for (const { requests, streams } of [this.ordinary, this.priority, this.logins]) {
       requests.refuseAll();
       streams.refuseAll();
     }

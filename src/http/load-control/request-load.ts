@@ -1,5 +1,5 @@
 /**
- * RequestLoad is what one request holds of the bounds of the server: a place, memory for its body,
+ * RequestLoad is what one request holds of the bounds of the server: a slot, memory for its body,
  * and its connection. If a bound is reached, the request waits in the queue of that bound. It is
  * refused only if its time is over, or the queue is full.
  *
@@ -18,11 +18,11 @@ import type { Lane, RequestLimiter } from './request-limiter.ts';
 /** Memory of the objects of a request, in bytes. */
 const REQUEST_BYTES = 8 * 1024;
 
-/** A body up to this size is part of its place, so it never waits behind large bodies. */
+/** A body up to this size is part of its slot, so it never waits behind large bodies. */
 const SMALL_BODY_BYTES = 4 * 1024;
 
-/** A stream or a waiter keeps its request. It takes one more place for each of these bytes. */
-const BYTES_A_PLACE = 16 * 1024;
+/** A stream or a waiter keeps its request. It takes one more slot for each of these bytes. */
+const BYTES_A_SLOT = 16 * 1024;
 
 interface Wait extends Demand {
   readonly pool: Pool;
@@ -42,9 +42,9 @@ export class RequestLoad {
   /** Set by `enter`. */
   #applicant: Applicant | null = null;
   #wait: Wait | null = null;
-  /** Pool of the places that the request holds. */
-  #places: Pool | null = null;
-  #placeCount = 0;
+  /** Pool of the slots that the request holds. */
+  #slots: Pool | null = null;
+  #slotCount = 0;
   #bodyBytes = 0;
   /** Part of the pool of body bytes that the request holds. */
   #reservedBytes = 0;
@@ -54,12 +54,12 @@ export class RequestLoad {
 
   constructor(
     limiter: RequestLimiter,
-    { always, isFreeing = false, isLogin = false }: RouteRules,
+    { always, isPriority = false, isLogin = false }: RouteRules,
     connection: Connection,
     headers: IncomingHttpHeaders,
   ) {
     this.#limiter = limiter;
-    this.#lane = always ? null : isFreeing ? limiter.freeing : isLogin ? limiter.logins : limiter.taking;
+    this.#lane = always ? null : isPriority ? limiter.priority : isLogin ? limiter.logins : limiter.ordinary;
     this.#connection = connection;
     this.#headers = headers;
   }
@@ -68,17 +68,17 @@ export class RequestLoad {
     return this.#wait !== null;
   }
 
-  get #isTaking(): boolean {
-    return this.#lane !== null && this.#lane !== this.#limiter.freeing;
+  get #isOrdinary(): boolean {
+    return this.#lane !== null && this.#lane !== this.#limiter.priority;
   }
 
-  /** Takes a place among the requests in progress. */
+  /** Takes a slot among the requests in progress. */
   enter(applicant: Applicant): boolean {
     const limiter = this.#limiter;
     const lane = this.#lane;
     const connection = this.#connection;
     // The request cannot wait for this bound: it would occupy the connection meanwhile.
-    if (this.#isTaking && !limiter.connections.beginTaking(connection)) throw limiter.shed('connections');
+    if (this.#isOrdinary && !limiter.connections.beginOrdinary(connection)) throw limiter.shed('connections');
     this.#applicant = applicant;
     this.#isEntered = true;
     connection.calls++;
@@ -113,23 +113,23 @@ export class RequestLoad {
     return true;
   }
 
-  /** Gives up the place of a request for that of a stream. */
+  /** Gives up the slot of a request for that of a stream. */
   becomeStream(): boolean {
     if (this.#limiter.closing) throw this.#limiter.shed('closing');
-    const pool = (this.#lane ?? this.#limiter.taking).streams;
+    const pool = (this.#lane ?? this.#limiter.ordinary).streams;
     const count = this.#beginLasting(pool);
-    this.#releasePlaces();
+    this.#releaseSlots();
     this.#releaseBody();
     this.#setInflight(false);
     return this.#acquire(pool, count);
   }
 
-  /** Gives up the place of a request for that of a call that only waits. Throws ERR_OVERLOADED. */
+  /** Gives up the slot of a request for that of a call that only waits. Throws ERR_OVERLOADED. */
   becomeWaiter(): void {
     const pool = this.#limiter.waiters;
     const count = this.#beginLasting(pool);
     if (!pool.take(count)) throw this.#limiter.shed('waiters');
-    this.#releasePlaces();
+    this.#releaseSlots();
     this.#releaseBody();
     this.#hold(pool, count);
   }
@@ -139,21 +139,21 @@ export class RequestLoad {
     if (!this.#isEntered) return;
     this.#isEntered = false;
     this.#withdraw();
-    this.#releasePlaces();
+    this.#releaseSlots();
     this.#releaseBody();
     const { connections } = this.#limiter;
     this.#connection.calls--;
-    if (this.#isTaking) connections.endTaking(this.#connection);
+    if (this.#isOrdinary) connections.endOrdinary(this.#connection);
     if (this.#isLasting) connections.endLasting(this.#connection);
     this.#setInflight(false);
   }
 
-  /** Returns the number of places that the call needs in `pool`. */
+  /** Returns the number of slots that the call needs in `pool`. */
   #beginLasting(pool: Pool): number {
     const limiter = this.#limiter;
-    this.#isLasting ||= limiter.connections.beginLasting(this.#connection, this.#lane === limiter.freeing);
+    this.#isLasting ||= limiter.connections.beginLasting(this.#connection, this.#lane === limiter.priority);
     if (!this.#isLasting) throw limiter.shed('connections');
-    return Math.min(pool.capacity, Math.floor(this.#bodyBytes / BYTES_A_PLACE) + 1);
+    return Math.min(pool.capacity, Math.floor(this.#bodyBytes / BYTES_A_SLOT) + 1);
   }
 
   #acquire(pool: Pool, count: number): boolean {
@@ -167,8 +167,8 @@ export class RequestLoad {
       this.#reservedBytes = amount;
       return;
     }
-    this.#places = pool;
-    this.#placeCount = amount;
+    this.#slots = pool;
+    this.#slotCount = amount;
     if (pool === this.#lane?.requests) this.#setInflight(true);
   }
 
@@ -201,9 +201,9 @@ export class RequestLoad {
     wait.pool.withdraw(wait);
   }
 
-  #releasePlaces(): void {
-    this.#places?.release(this.#placeCount);
-    this.#places = null;
+  #releaseSlots(): void {
+    this.#slots?.release(this.#slotCount);
+    this.#slots = null;
   }
 
   #releaseBody(): void {

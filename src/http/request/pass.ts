@@ -1,6 +1,6 @@
 /**
  * Pass takes one request through the HTTP port, for the HTTP API and for a guest alike. Its holder
- * asks for `portRefusal`, finds the caller and calls `admit`, takes a place with `load`, does the
+ * asks for `portRefusal`, finds the caller and calls `admit`, takes a slot with `load`, does the
  * work in `run`, and calls `end`.
  */
 import type { IncomingMessage } from 'node:http';
@@ -86,7 +86,7 @@ export class Pass<Route extends ServedRoute = ServedRoute> {
     const { counted } = connection;
     // Most connections have a single caller, whose share is known.
     const share = counted?.caller === caller ? counted.share : shares.of(caller, from);
-    if (route.isFreeing !== true) {
+    if (route.isPriority !== true) {
       const refusal =
         (counted === null ? shares.connectionRefusal(caller, from) : null) ??
         shares.requestRefusal(caller, from, share);
@@ -117,7 +117,7 @@ export class Pass<Route extends ServedRoute = ServedRoute> {
     return this.caller === null ? recorded() : runAs(this.caller, recorded);
   }
 
-  /** Leaves the place of the request to others, because it only waits. Throws ERR_OVERLOADED. */
+  /** Leaves the slot of the request to others, because it only waits. Throws ERR_OVERLOADED. */
   becomeWaiter(): void {
     this.load.becomeWaiter();
     this.leaveShare();

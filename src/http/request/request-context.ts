@@ -62,9 +62,9 @@ export class RequestContext implements BodyReader, Applicant {
   readonly #pass: Pass;
   /** Continues the request after its wait for a limit. */
   #afterWait: (() => void) | null = null;
-  /** Time that the request has waited for its place. */
+  /** Time that the request has waited for its slot. */
   #queuedMs = 0;
-  /** Source of a stream that waits for its place. */
+  /** Source of a stream that waits for its slot. */
   #source: EventSource | null = null;
   /** Status of an error that was sent as an event. */
   #refusedWith: number | null = null;
@@ -83,7 +83,7 @@ export class RequestContext implements BodyReader, Applicant {
     this.#pass.connection.last = response;
   }
 
-  /** Runs `handle` when the request has a place, or answers with the reason for refusing it. */
+  /** Runs `handle` when the request has a slot, or answers with the reason for refusing it. */
   begin(handle: (context: RequestContext) => void): void {
     try {
       if (!this.#admit()) return;
@@ -172,7 +172,7 @@ export class RequestContext implements BodyReader, Applicant {
   }
 
   /**
-   * Declares a long wait: the call ends as soon as the client is gone, and leaves its place to
+   * Declares a long wait: the call ends as soon as the client is gone, and leaves its slot to
    * other requests. Throws ERR_OVERLOADED if too many calls wait.
    */
   wait(): void {
@@ -180,7 +180,7 @@ export class RequestContext implements BodyReader, Applicant {
     this.#pass.connection.waiting = true;
   }
 
-  /** Parses the query. Its `timeout` is what the wait for a place has left. */
+  /** Parses the query. Its `timeout` is what the wait for a slot has left. */
   query<S extends QuerySpec>(spec: S): QueryOf<S> {
     const options = parseQuery(this.#rawQuery, spec);
     if (this.#queuedMs === 0 || typeof options['timeout'] !== 'number') return options;

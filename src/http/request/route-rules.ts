@@ -37,8 +37,8 @@ export interface RouteRules {
    */
   readonly always: boolean;
   /** Frees something or keeps it alive: no other load and no limit of its caller delays it. */
-  readonly isFreeing?: boolean;
-  /** Takes no place of a caller with a token. */
+  readonly isPriority?: boolean;
+  /** Takes no slot of a caller with a token. */
   readonly isLogin?: boolean;
   /** May change something: an internal error leaves its outcome unknown. */
   readonly mutating: boolean;

@@ -113,7 +113,7 @@ export const ELECTION_ROUTES: readonly Route[] = [
   {
     ...WRITES,
     operationId: 'resign',
-    isFreeing: true,
+    isPriority: true,
     method: 'POST',
     path: '/v1/elections/{name}/resign',
     tag: 'elections',

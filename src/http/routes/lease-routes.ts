@@ -148,7 +148,7 @@ export const LEASE_ROUTES: readonly Route[] = [
   {
     ...WRITES,
     operationId: 'renewLease',
-    isFreeing: true,
+    isPriority: true,
     method: 'POST',
     path: '/v1/leases/{id}/renew',
     tag: 'leases',
@@ -162,7 +162,7 @@ export const LEASE_ROUTES: readonly Route[] = [
   {
     ...WRITES,
     operationId: 'revokeLease',
-    isFreeing: true,
+    isPriority: true,
     method: 'DELETE',
     path: '/v1/leases/{id}',
     tag: 'leases',

@@ -161,7 +161,7 @@ export const LOCK_ROUTES: readonly Route[] = [
   {
     ...WRITES,
     operationId: 'renewLock',
-    isFreeing: true,
+    isPriority: true,
     method: 'POST',
     path: '/v1/locks/{name}/renew',
     tag: 'locks',
@@ -175,7 +175,7 @@ export const LOCK_ROUTES: readonly Route[] = [
   {
     ...WRITES,
     operationId: 'releaseLock',
-    isFreeing: true,
+    isPriority: true,
     method: 'POST',
     path: '/v1/locks/{name}/release',
     tag: 'locks',

@@ -195,7 +195,7 @@ function reportInstance(context: RequestContext): void {
 async function report(
   node: KvorumNode,
   { name, instance }: Names,
-  said: { readonly status: InstanceStatus; readonly note: string | null },
+  reported: { readonly status: InstanceStatus; readonly note: string | null },
   lease: string | undefined,
   options: CallOptions,
 ): Promise<number | null> {
@@ -207,9 +207,9 @@ async function report(
       throw new KvorumError('ERR_NOT_FOUND', `service ${JSON.stringify(name)} has no such instance`);
     }
     if (lease !== undefined && entry.lease !== lease) throw lost(name, instance);
-    if (current.status === said.status && current.note === said.note) return null;
+    if (current.status === reported.status && current.note === reported.note) return null;
     try {
-      return await write(node, entry, { ...current, ...said }, options);
+      return await write(node, entry, { ...current, ...reported }, options);
     } catch (error) {
       // If the lease has ended since the read, the instance is gone or was replaced: read it again.
       if (!KvorumError.is(error, 'ERR_CAS_FAILED') && !KvorumError.is(error, 'ERR_LEASE_NOT_FOUND')) throw error;
@@ -218,8 +218,8 @@ async function report(
   }
 }
 
-async function write(node: KvorumNode, entry: KvEntry, said: ServiceInstance, options: CallOptions): Promise<number> {
-  const { revision } = await node.put(instanceKey(said.name, said.instance), encodeRecord(said), {
+async function write(node: KvorumNode, entry: KvEntry, record: ServiceInstance, options: CallOptions): Promise<number> {
+  const { revision } = await node.put(instanceKey(record.name, record.instance), encodeRecord(record), {
     ...options,
     contentType: CONTENT_TYPE,
     condition: { type: 'modRevision', revision: entry.modRevision },

@@ -348,7 +348,7 @@ export const SHARD_ROUTES: readonly Route[] = [
   {
     ...WRITES,
     operationId: 'syncShards',
-    isFreeing: true,
+    isPriority: true,
     method: 'POST',
     path: '/v1/shards/{space}/instances/{instance}/sync',
     tag: 'shards',
@@ -364,7 +364,7 @@ export const SHARD_ROUTES: readonly Route[] = [
   {
     ...WRITES,
     operationId: 'leaveShardSpace',
-    isFreeing: true,
+    isPriority: true,
     method: 'DELETE',
     path: '/v1/shards/{space}/instances/{instance}',
     tag: 'shards',

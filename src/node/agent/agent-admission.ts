@@ -8,7 +8,7 @@ import { checkProtocol } from '../peers/protocol-check.ts';
 import type { JoinClient } from '../membership/join-client.ts';
 import { isClient } from '../peers/peer-kinds.ts';
 
-export interface AgentStanding {
+export interface AgentMembership {
   /** Null until the agent has joined. */
   readonly clusterId: string | null;
   /** Set on an agent that joins, or has joined in this process. */
@@ -16,7 +16,7 @@ export interface AgentStanding {
 }
 
 export function judgePeer(
-  { clusterId, joining }: AgentStanding,
+  { clusterId, joining }: AgentMembership,
   hello: Hello,
   credential: PeerCredential,
 ): AdmissionResult {

@@ -16,7 +16,7 @@ import type { OwnDht } from '../../api/dht.ts';
 import { DhtApi } from '../dht/dht-api.ts';
 import { PeerDiscovery } from '../dht/peer-discovery.ts';
 import { PeerRuntime } from '../peers/peer-runtime.ts';
-import { dropStranger, isOfAnother, keepLinksOf } from '../membership/cluster-startup.ts';
+import { dropForeignPeer, isOfOtherCluster, keepLinksOf } from '../membership/cluster-startup.ts';
 import { registerGossipMetrics } from '../gossip/metrics.ts';
 import { commit } from '../platform/identity.ts';
 import { loadContacts } from '../platform/join-records.ts';
@@ -30,7 +30,7 @@ import type { RemoteNode } from '../remote/remote-node.ts';
 import type { NodeServer } from '../types/server.ts';
 import { isFirstRelease } from '../types/versions.ts';
 import type { AnswerHead, ClusterInfo, KvorumNode, Limits, NodeOptions, Readiness } from '../../api/kvorum-node.ts';
-import { judgePeer, type AgentStanding } from './agent-admission.ts';
+import { judgePeer, type AgentMembership } from './agent-admission.ts';
 import { MemberCalls } from './member-calls.ts';
 import { AgentView } from './view.ts';
 import { SecretUpdates } from '../peers/secret-updates.ts';
@@ -217,7 +217,7 @@ export class Agent extends MemberCalls implements KvorumNode {
     await this.#runtime.listen(
       {
         hello: () => this.#hello(),
-        admit: (hello, credential) => judgePeer(this.#standing, hello, credential),
+        admit: (hello, credential) => judgePeer(this.#membership, hello, credential),
         frame: (from, channel, frame, credential) => this.#frame(from, channel, frame, credential),
         arriving: (from) => this.#upstream.arriving(from),
         peer: (event) => this.#peer(event),
@@ -252,7 +252,7 @@ export class Agent extends MemberCalls implements KvorumNode {
       settings,
       role: () => 'agent',
       hasReplica: () => false,
-      memberChanged: (effect) => this.#heard(effect),
+      memberChanged: (effect) => this.#memberChanged(effect),
     });
     const view = new AgentView({
       ...context,
@@ -284,7 +284,7 @@ export class Agent extends MemberCalls implements KvorumNode {
    * link is closed as well: if the member is alive after all, it would answer calls that have
    * already failed.
    */
-  #heard({ event, id }: MemberEffect): void {
+  #memberChanged({ event, id }: MemberEffect): void {
     if (event === 'dead' && this.#upstream.has(id)) {
       this.#upstream.down(id);
       this.#runtime.transport.hangUp(id);
@@ -301,7 +301,7 @@ export class Agent extends MemberCalls implements KvorumNode {
 
   // Peers.
 
-  get #standing(): AgentStanding {
+  get #membership(): AgentMembership {
     return { clusterId: this.#map?.clusterId ?? null, joining: this.#joining };
   }
 
@@ -317,7 +317,7 @@ export class Agent extends MemberCalls implements KvorumNode {
     if (this.#joining?.frame(from, channel, frame) === true) return;
     const joined = this.#joined;
     if (joined === null || this.#failure !== null) return;
-    this.#runtime.links.heard(from);
+    this.#runtime.links.frameReceived(from);
     if (joined.discovery.frame(from, channel, frame)) return;
     if (channel === 'client') {
       if (!this.#secrets.frame(from, (id) => joined.view.isMember(id), frame)) this.#upstream.frame(from, frame);
@@ -335,8 +335,8 @@ export class Agent extends MemberCalls implements KvorumNode {
     }
     const { peer } = event;
     const clusterId = this.#map?.clusterId ?? null;
-    if (event.type === 'up' && isOfAnother(peer.hello, clusterId)) {
-      dropStranger(this.#runtime.transport, peer.id, peer.hello, clusterId);
+    if (event.type === 'up' && isOfOtherCluster(peer.hello, clusterId)) {
+      dropForeignPeer(this.#runtime.transport, peer.id, peer.hello, clusterId);
     } else if (event.type === 'up') {
       // This member gives agents the agent key, so the secret is not needed any more.
       const wouldGiveKey = !isAgent(peer.hello) && !isFirstRelease(peer.hello);

@@ -34,7 +34,7 @@ const ASK_EVERY_MS = 1000;
  * Lifetime of an answer: longer than one lost answer or a change of the member, shorter than the
  * silence of a lost member.
  */
-const TOLD_HOLDS_MS = 3 * ASK_EVERY_MS;
+const REPORT_VALID_MS = 3 * ASK_EVERY_MS;
 /** Number of members with kept links. More would not be safer, and each link costs a member. */
 const MAX_KEPT = 5;
 /**
@@ -49,8 +49,8 @@ export class AgentView {
   readonly #options: AgentViewOptions;
   #kept: ReadonlySet<string> = new Set();
   #members: ReadonlySet<NodeId> = new Set();
-  #told: ClusterInfo | null = null;
-  #toldMs = -Infinity;
+  #reported: ClusterInfo | null = null;
+  #reportedMs = -Infinity;
   #asking = false;
   /** Addresses from the options and the DHT, while no member is linked. */
   #found: NameFollower | null = null;
@@ -95,14 +95,14 @@ export class AgentView {
 
   cluster(): ClusterInfo {
     const { clusterId, env, name, gossip, upstream } = this.#options;
-    const holds = env.now() - this.#toldMs < TOLD_HOLDS_MS;
-    if (this.#told !== null && holds && upstream.size > 0) {
+    const holds = env.now() - this.#reportedMs < REPORT_VALID_MS;
+    if (this.#reported !== null && holds && upstream.size > 0) {
       // Gossip tells the agent sooner whether members are healthy.
-      const members = this.#told.members.map((told) => {
-        const heard = gossip.member(told.id);
-        return heard === undefined ? told : { ...told, health: healthOf(heard) };
+      const members = this.#reported.members.map((reported) => {
+        const heard = gossip.member(reported.id);
+        return heard === undefined ? reported : { ...reported, health: healthOf(heard) };
       });
-      return { ...this.#told, name, members };
+      return { ...this.#reported, name, members };
     }
     const { revision, term } = upstream;
     return { clusterId, name, leader: null, term, revision, members: gossip.members().filter(isShown).map(described) };
@@ -181,9 +181,9 @@ export class AgentView {
     this.#asking = true;
     upstream.node
       .clusterInfo({ timeoutMs: ASK_EVERY_MS })
-      .then((told) => {
-        this.#told = told;
-        this.#toldMs = env.now();
+      .then((reported) => {
+        this.#reported = reported;
+        this.#reportedMs = env.now();
       })
       // The next request follows soon. Until then the last answer is valid for a while.
       .catch(() => undefined)

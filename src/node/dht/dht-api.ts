@@ -21,7 +21,7 @@ import type { Value } from '../../api/kvorum-node.ts';
 import { decodeNodeRecord } from './node-record.ts';
 import type { DhtDriver, DriverQuery, QueryOutcome } from './driver.ts';
 import { decodeNamedValue, MAX_BODY_BYTES } from './named-value.ts';
-import type { ServicePublisher, Said } from './service-publisher.ts';
+import type { ServicePublisher, InstanceFields } from './service-publisher.ts';
 import { keyOf, parseName } from './names.ts';
 
 const DEFAULT_TTL_MS = 24 * 3_600_000;
@@ -94,23 +94,23 @@ export class DhtApi implements OwnDht {
     });
   }
 
-  async host(service: string, instance: string, said: string | null): Promise<void> {
+  async host(service: string, instance: string, json: string | null): Promise<void> {
     checkName(instance);
     if (parseName(`service/${checkName(service)}`) === null) throw invalid('service must be a text of 1 to 512 bytes');
-    const parsed = said === null ? null : checkSaid(said);
+    const parsed = json === null ? null : parseInstanceFields(json);
     // oxlint-disable-next-line typescript/require-await -- what it throws is a rejection
     await this.#serve(async ({ hosting }) => hosting.host(service, instance, parsed));
   }
 }
 
-function checkSaid(said: string): Said {
+function parseInstanceFields(json: string): InstanceFields {
   let value: unknown;
   try {
-    value = JSON.parse(said);
+    value = JSON.parse(json);
   } catch (cause) {
     throw new KvorumError('ERR_INVALID_ARGUMENT', 'what an instance says of itself must be JSON', { cause });
   }
-  if (typeof value === 'object' && value !== null && !Array.isArray(value)) return value as Said;
+  if (typeof value === 'object' && value !== null && !Array.isArray(value)) return value as InstanceFields;
   throw invalid('what an instance says of itself must be a JSON object');
 }
 
@@ -186,10 +186,10 @@ function checkValue(value: Value): Uint8Array {
 }
 
 function reportOf(name: string, { result, steps }: QueryOutcome, driver: DhtDriver): DhtReport {
-  const peerOf = ({ id, peerId, name: said, addresses }: Contact): DhtPeer => ({
+  const peerOf = ({ id, peerId, name: peerName, addresses }: Contact): DhtPeer => ({
     id: driver.idOf(peerId),
     peerId,
-    name: said,
+    name: peerName,
     addresses,
     position: hex(id),
   });

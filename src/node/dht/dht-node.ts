@@ -9,7 +9,7 @@ import type { Peer } from '../../transport/types.ts';
 import type { GossipDriver } from '../gossip/driver.ts';
 import type { NodeContext } from '../peers/node-context.ts';
 import { decodeNodeRecord } from './node-record.ts';
-import { DhtDriver, type Known } from './driver.ts';
+import { DhtDriver, type SeedContact } from './driver.ts';
 import { decodeNamedValue } from './named-value.ts';
 import { ServicePublisher } from './service-publisher.ts';
 import { registerDhtMetrics } from './metrics.ts';
@@ -80,7 +80,7 @@ export class DhtNode {
   }
 
   /** Starts with members that are known from elsewhere. */
-  start(contacts: readonly Known[]): void {
+  start(contacts: readonly SeedContact[]): void {
     for (const contact of contacts) this.driver.addContact(contact);
     for (const member of this.#options.gossip.members()) {
       if (member.state === 'alive' && member.addresses.length > 0) this.driver.addContact(member);
@@ -97,7 +97,7 @@ export class DhtNode {
   }
 
   /** Gossip has news of another member. The DHT notices dead contacts by itself. */
-  heard({ event, id }: Pick<MemberEffect, 'event' | 'id'>): void {
+  memberChanged({ event, id }: Pick<MemberEffect, 'event' | 'id'>): void {
     const member = this.#options.gossip.member(id);
     if (member === undefined) return;
     if (event === 'left') this.driver.removeContact(member.peerId);

@@ -38,7 +38,7 @@ export interface DhtDriverOptions {
   readonly tuning?: Partial<DhtTuning>;
 }
 
-export interface Known {
+export interface SeedContact {
   readonly peerId: string;
   readonly name: string;
   /** HOST:PORT, the best first. */
@@ -181,7 +181,7 @@ export class DhtDriver {
   }
 
   /** Adds a peer that is known to be alive. The first one is the entry to the DHT. */
-  addContact(known: Known): void {
+  addContact(known: SeedContact): void {
     if (this.#closed || known.peerId === this.#options.identity.peerId) return;
     this.#core.addContact(contactOf(known), this.#options.env.now());
     this.#turn();
@@ -356,7 +356,7 @@ const REQUESTS: ReadonlySet<string> = new Set(['Ping', 'FindNode', 'FindRecords'
  * Contact for other nodes. They refuse an answer if a field in it exceeds its limit, so such a
  * contact is sent without name and addresses.
  */
-function contactOf({ peerId, name, addresses }: Known): Contact {
+function contactOf({ peerId, name, addresses }: SeedContact): Contact {
   const id = dhtIdOf(peerId);
   return parseContact({ id, peerId, name, addresses }) ?? { id, peerId, name: '', addresses: [] };
 }

@@ -7,7 +7,7 @@ import type { Channel, Peer } from '../../transport/types.ts';
 import { GossipDriver } from '../gossip/driver.ts';
 import type { NodeContext } from '../peers/node-context.ts';
 import { DhtNode } from './dht-node.ts';
-import type { Known } from './driver.ts';
+import type { SeedContact } from './driver.ts';
 
 export interface PeerDiscoveryOptions extends NodeContext {
   readonly metadata: Uint8Array;
@@ -43,7 +43,7 @@ export class PeerDiscovery {
   }
 
   /** `linked`: peers that are not known to be members. */
-  start(members: readonly Known[], linked: readonly Known[] = []): void {
+  start(members: readonly SeedContact[], linked: readonly SeedContact[] = []): void {
     this.gossip.start([...linked, ...members]);
     this.dht.start(members);
   }
@@ -89,7 +89,7 @@ export class PeerDiscovery {
 
   #memberChanged(effect: MemberEffect): void {
     const { env, memberChanged } = this.#options;
-    this.dht.heard(effect);
+    this.dht.memberChanged(effect);
     memberChanged(effect);
     if (effect.event !== 'dead') return;
     // A dead agent disappears from the list of members then.

@@ -45,7 +45,7 @@ const MAX_RETRIES = 6;
 export class SelfPublisher {
   readonly #options: SelfPublisherOptions;
   /** Last published description, as text. */
-  #told = '';
+  #publishedText = '';
   #isProvider = false;
   #cancel: (() => void) | null = null;
   /** The record waits for its turn among many nodes, or until this process is healthy. */
@@ -59,7 +59,7 @@ export class SelfPublisher {
 
   /** The description of this node may have changed. */
   changed(): void {
-    if (this.#left || this.#text() === this.#told) return;
+    if (this.#left || this.#text() === this.#publishedText) return;
     if (this.#cancel !== null) {
       if (!this.#isUrgent || !this.#isPutOff) return;
       this.#cancel();
@@ -130,7 +130,7 @@ export class SelfPublisher {
   #publishNow(): void {
     this.#cancel = null;
     this.#isPutOff = false;
-    this.#told = this.#text();
+    this.#publishedText = this.#text();
     this.#publish().then(
       (findings) => {
         if (findings.some(({ result }) => result.outcome === 'alone')) this.#retry();
@@ -141,9 +141,9 @@ export class SelfPublisher {
 
   #publish(): Promise<QueryOutcome[]> {
     const { card, driver, provides } = this.#options;
-    const said = card();
-    const body = encodeNodeRecord(said);
-    const publishing = [driver.publish('put', { name: `node/${said.id}`, body, republish: true })];
+    const own = card();
+    const body = encodeNodeRecord(own);
+    const publishing = [driver.publish('put', { name: `node/${own.id}`, body, republish: true })];
     if (provides()) publishing.push(driver.publish('provide', { name: this.#groupName, body, republish: true }));
     else if (this.#isProvider) publishing.push(driver.retract(this.#groupName));
     this.#isProvider = provides();

@@ -16,7 +16,7 @@ export interface ServicePublisherOptions {
 }
 
 /** Description of an instance: a JSON object. */
-export type Said = Readonly<Record<string, unknown>>;
+export type InstanceFields = Readonly<Record<string, unknown>>;
 
 /** Changes within this time are published together, since health checks can flap. */
 const SETTLE_MS = 500;
@@ -26,7 +26,7 @@ const MAX_SERVICES = 256;
 const MAX_INSTANCES = 256;
 
 interface Hosted {
-  readonly instances: Map<string, Said>;
+  readonly instances: Map<string, InstanceFields>;
   /** Ends the wait before a publication; null: published. */
   cancel: (() => void) | null;
   published: boolean;
@@ -52,21 +52,21 @@ export class ServicePublisher {
    * Sets the description of an instance; null removes it. Throws ERR_OVERLOADED above the limit of
    * services.
    */
-  host(service: string, instance: string, said: Said | null): void {
+  host(service: string, instance: string, fields: InstanceFields | null): void {
     if (this.#closed) return;
     const hosted = this.#services.get(service) ?? {
-      instances: new Map<string, Said>(),
+      instances: new Map<string, InstanceFields>(),
       cancel: null,
       published: false,
       readyMs: 0,
     };
-    if (said === null) {
+    if (fields === null) {
       if (!hosted.instances.delete(instance)) return;
     } else {
       const isNew = !hosted.instances.has(instance);
       const isFull = hosted.instances.size >= MAX_INSTANCES || (isNew && this.#isFull(service));
       if (isNew && isFull) throw new KvorumError('ERR_OVERLOADED', 'this node hosts more than it can tell of');
-      hosted.instances.set(instance, said);
+      hosted.instances.set(instance, fields);
     }
     this.#services.set(service, hosted);
     const { env } = this.#options;
@@ -125,11 +125,11 @@ export class ServicePublisher {
  * Returns a JSON list of as many instances as a record holds, without their metadata if it would be
  * too large.
  */
-function bodyOf(instances: ReadonlyMap<string, Said>): Uint8Array {
-  let list = [...instances].map(([instance, said]) => ({ ...said, instance }));
+function bodyOf(instances: ReadonlyMap<string, InstanceFields>): Uint8Array {
+  let list = [...instances].map(([instance, fields]) => ({ ...fields, instance }));
   let body = Buffer.from(JSON.stringify(list), 'utf8');
   if (body.length > MAX_BODY_BYTES) {
-    list = list.map((said) => ({ ...said, metadata: {} }));
+    list = list.map((fields) => ({ ...fields, metadata: {} }));
     body = Buffer.from(JSON.stringify(list), 'utf8');
   }
   while (body.length > MAX_BODY_BYTES && list.length > 0) {

@@ -75,7 +75,7 @@ export class GossipDriver {
   /** Addresses of members that have not told theirs yet. */
   readonly #contacts = new Map<MemberId, readonly string[]>();
   readonly #listeners = new Set<() => void>();
-  #told: Pick<Details, 'role' | 'addresses' | 'http'>;
+  #announced: Pick<Details, 'role' | 'addresses' | 'http'>;
   readonly #timer: DueTimer;
   #cancelRemember: (() => void) | null = null;
   /** Ends the wait of `leave`. */
@@ -90,7 +90,7 @@ export class GossipDriver {
     const { env, identity, clusterId, name, metadata, store, settings = {} } = options;
     const signatures = new Signatures(identity.privateKey);
     this.#signatures = signatures;
-    this.#told = { role: options.role(), addresses: options.addresses(), http: options.http() };
+    this.#announced = { role: options.role(), addresses: options.addresses(), http: options.http() };
     this.#core = createGossip({
       ...settings,
       clusterId,
@@ -100,7 +100,7 @@ export class GossipDriver {
         bootEpoch: identity.bootEpoch,
         name,
         metadata,
-        ...this.#told,
+        ...this.#announced,
       },
       known: store === null ? [] : loadRemembered(store).filter(({ id }) => id !== identity.id),
       random: () => env.random(),
@@ -192,11 +192,12 @@ export class GossipDriver {
   refresh(): void {
     if (this.#closed) return;
     const { role, addresses, http } = this.#options;
-    const told = this.#told;
+    const announced = this.#announced;
     const now = { role: role(), addresses: addresses(), http: http() };
-    const isSame = now.role === told.role && now.http === told.http && sameTexts(now.addresses, told.addresses);
+    const isSame =
+      now.role === announced.role && now.http === announced.http && sameTexts(now.addresses, announced.addresses);
     if (isSame) return;
-    this.#told = now;
+    this.#announced = now;
     this.#core.setDetails(now);
     this.#turn();
   }
@@ -272,8 +273,8 @@ export class GossipDriver {
   }
 
   #addressesOf(id: MemberId): readonly string[] {
-    const said = this.#core.member(id)?.addresses ?? [];
-    return said.length > 0 ? said : (this.#contacts.get(id) ?? []);
+    const gossiped = this.#core.member(id)?.addresses ?? [];
+    return gossiped.length > 0 ? gossiped : (this.#contacts.get(id) ?? []);
   }
 
   #member(effect: MemberEffect): void {

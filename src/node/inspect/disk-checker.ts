@@ -90,7 +90,7 @@ export class DiskChecker {
     const { env, group, replica } = this.#options;
     const sinceMs = env.now() - this.#lastEndMs;
     if (sinceMs < MIN_INTERVAL_MS || this.#running !== null || this.#isClosed) return;
-    if (replica.loading || replica.trust.standing === 'withdrawn') return;
+    if (replica.loading || replica.trust.level === 'withdrawn') return;
     const mib = (replica.machine.kv.bytes + group.log.bytes * LOG_WEIGHT) / 2 ** 20;
     if (sinceMs >= Math.min(MAX_INTERVAL_MS, mib * INTERVAL_MS_PER_MIB)) void this.#checkInBackground();
   }

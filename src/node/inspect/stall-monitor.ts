@@ -66,8 +66,8 @@ export class StallMonitor {
 
   /** Begins or ends a stall. Called by each tick, and at once when the trust has changed. */
   update(cause = this.#causeOfLag()): void {
-    const { mark, standing } = this.#options.replica.trust;
-    if (standing === 'withdrawn') this.#set(mark!.kind);
+    const { mark, level } = this.#options.replica.trust;
+    if (level === 'withdrawn') this.#set(mark!.kind);
     else if (this.#writeMs >= HUNG_WRITE_MS) this.#set('disk');
     else this.#set(this.#behindMs >= BEHIND_MS ? cause : null);
   }

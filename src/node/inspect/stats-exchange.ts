@@ -51,7 +51,7 @@ export interface Reported extends ReturnType<typeof createSeries> {
   readonly isFresh: boolean;
 }
 
-interface Known extends Omit<Reported, 'isFresh'> {
+interface StoredReport extends Omit<Reported, 'isFresh'> {
   readonly atMs: number;
   /** Reports were lost, so the series have to be asked for again. */
   readonly hasGap: boolean;
@@ -60,7 +60,7 @@ interface Known extends Omit<Reported, 'isFresh'> {
 export class StatsExchange {
   readonly startedMs: number;
   readonly #options: StatsExchangeOptions;
-  readonly #known = new Map<NodeId, Known>();
+  readonly #reports = new Map<NodeId, StoredReport>();
   /** Members that this node reports to, and until when. */
   readonly #readers = new Map<NodeId, number>();
   #readUntil = Number.NEGATIVE_INFINITY;
@@ -106,7 +106,7 @@ export class StatsExchange {
     this.#readUntil = now + REPORT_FOR_MS;
     if (isFirst) {
       // Reports since the last reader are missing, so the series begin anew.
-      this.#known.clear();
+      this.#reports.clear();
       this.#ping(now);
       if (this.#ask(now) > 0) {
         this.#firstReports = new Promise((resolve) => {
@@ -124,9 +124,9 @@ export class StatsExchange {
   }
 
   of(id: NodeId): Reported | null {
-    const known = this.#known.get(id);
-    if (known === undefined) return null;
-    return { ...known, isFresh: this.#options.env.now() - known.atMs < FRESH_MS };
+    const stored = this.#reports.get(id);
+    if (stored === undefined) return null;
+    return { ...stored, isFresh: this.#options.env.now() - stored.atMs < FRESH_MS };
   }
 
   /**
@@ -182,8 +182,8 @@ export class StatsExchange {
     this.#askedAt = now;
     let asked = 0;
     for (const id of this.#options.members()) {
-      const known = this.#known.get(id);
-      const all = known === undefined || known.hasGap;
+      const stored = this.#reports.get(id);
+      const all = stored === undefined || stored.hasGap;
       if (this.#send(id, { type: 'ask', all }) && all) asked++;
     }
     return asked;
@@ -211,7 +211,7 @@ export class StatsExchange {
 
   #take(from: NodeId, report: Report, atMs: number): void {
     const { endMs, startedMs, appliedIndex, roundTripMs, leaderSinceMs, second, minute, all, status } = report;
-    const before = this.#known.get(from);
+    const before = this.#reports.get(from);
     // A report without the series until now is of no use alone: they were asked for, and will come.
     if (before === undefined && all === null) return;
     const series = all === null && before !== undefined ? before : createSeries();
@@ -222,8 +222,8 @@ export class StatsExchange {
     if (second !== null) seconds.push(second, endMs);
     if (minute !== null) minutes.push(minute, endMs);
     const reported = { startedMs, appliedIndex, roundTripMs, leaderSinceMs, status };
-    this.#known.set(from, { seconds, minutes, ...reported, atMs, hasGap });
-    const isComplete = this.#options.members().every((id) => this.#known.has(id) || !this.#speaks(id));
+    this.#reports.set(from, { seconds, minutes, ...reported, atMs, hasGap });
+    const isComplete = this.#options.members().every((id) => this.#reports.has(id) || !this.#speaks(id));
     if (isComplete) this.#reported?.();
   }
 

@@ -242,7 +242,7 @@ export class Bootstrap {
     this.#others.set(from, facts);
     this.#proposal.noteCluster({ ...hello, clusterId: facts.map?.clusterId ?? null });
     // Answer a peer that has no map yet. A peer with a map does not ask.
-    if (this.#map !== null && facts.map === null) this.#tell(from);
+    if (this.#map !== null && facts.map === null) this.#sendFacts(from);
     this.#consider();
     return true;
   }
@@ -283,7 +283,7 @@ export class Bootstrap {
       const facts = factsOf(peer.hello);
       if (facts !== undefined) this.#others.set(peer.id, facts);
       // The facts may have changed since this node sent its Hello.
-      if (this.#map === null || facts?.map === null) this.#tell(peer.id);
+      if (this.#map === null || facts?.map === null) this.#sendFacts(peer.id);
       this.#consider();
     } else this.#others.delete(peer.id);
   }
@@ -407,12 +407,12 @@ export class Bootstrap {
       const names = map.members.map(({ name }) => name).join(', ');
       this.#options.log?.(`cluster ${map.clusterId} of ${names} is formed`);
     }
-    for (const id of this.#others.keys()) this.#tell(id);
+    for (const id of this.#others.keys()) this.#sendFacts(id);
     if (decision.type === 'adopt') this.#settle?.resolve(map);
     else this.#consider();
   }
 
-  #tell(id: NodeId): void {
+  #sendFacts(id: NodeId): void {
     const body = encodeControl(this.facts());
     this.#transport?.send(id, 'client', [Uint8Array.of(FACTS_FRAME), body]);
   }
@@ -421,7 +421,7 @@ export class Bootstrap {
     this.#cancelRepeat = this.#schedule(REPEAT_MS, () => {
       this.#sinceLogMs += REPEAT_MS;
       this.#search.tick(REPEAT_MS, this.#isSearching);
-      for (const id of this.#others.keys()) this.#tell(id);
+      for (const id of this.#others.keys()) this.#sendFacts(id);
       this.#consider();
       if (this.#settle !== null) this.#repeat();
     });

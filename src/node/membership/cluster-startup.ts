@@ -36,14 +36,14 @@ export class ClusterStartup {
   /** Set on a node that is to join a running cluster, or has joined one since it started. */
   joining: JoinClient | null = null;
   readonly #options: ClusterStartupOptions;
-  readonly #tell: (message: string) => void;
+  readonly #log: (message: string) => void;
 
   /** Throws ERR_CONFIG. */
   constructor(options: ClusterStartupOptions) {
     this.#options = options;
     const { store, group, identity, env, credentials, featureLevel } = options;
     const { advertise, initialCluster, join, joins, listen, logger, name } = options.options;
-    this.#tell = (message) => logger.info({ node: name }, message);
+    this.#log = (message) => logger.info({ node: name }, message);
     this.firstStart = new FirstStartCheck(options);
     this.bootstrap = new Bootstrap({
       store,
@@ -54,7 +54,7 @@ export class ClusterStartup {
       // node reach its own public address.
       ...(join !== null && { join: join.filter((address) => address !== listen && address !== advertise) }),
       featureLevel,
-      log: this.#tell,
+      log: this.#log,
       stage: (map) => stageFirstEntries(group, store.group(group), map),
       schedule: (delayMs, task) => env.after(delayMs, task),
     });
@@ -69,7 +69,7 @@ export class ClusterStartup {
     const { store, identity, env, options } = this.#options;
     const { name, replaces, role } = options;
     const { bootEpoch } = identity;
-    return new JoinClient({ store, env, name, bootEpoch, addresses, role, replaces, isWiped, log: this.#tell });
+    return new JoinClient({ store, env, name, bootEpoch, addresses, role, replaces, isWiped, log: this.#log });
   }
 
   /**
@@ -111,7 +111,7 @@ export class ClusterStartup {
       } catch (error) {
         if (join === null || !(await bootstrap.withdraw())) throw error;
       }
-      this.#tell(`the cluster is formed already, and this node has no data: it joins as a new member`);
+      this.#log(`the cluster is formed already, and this node has no data: it joins as a new member`);
       // The members in `join` may have been replaced meanwhile.
       const joining = this.#joinClient([...new Set([...join, ...others])], true);
       this.joining = joining;
@@ -125,7 +125,7 @@ export class ClusterStartup {
       } catch (error) {
         if (!joining.hasFoundNoCluster) throw error;
       }
-      this.#tell('reached no member of the cluster for 30 s: waiting to form a new one with the first members');
+      this.#log('reached no member of the cluster for 30 s: waiting to form a new one with the first members');
       this.joining = null;
       bootstrap.startOver();
     }
@@ -165,7 +165,7 @@ export class ClusterStartup {
       name,
       initialCluster: { [name]: address() },
       featureLevel,
-      log: this.#tell,
+      log: this.#log,
       stage: (map) => stageFirstEntries(group, store.group(group), map),
     });
   }
@@ -178,17 +178,17 @@ export class ClusterStartup {
  */
 export function keepLinksOf(transport: Transport, clusterId: string): void {
   for (const { id, hello } of Array.from(transport.peers())) {
-    if (isOfAnother(hello, clusterId)) dropStranger(transport, id, hello, clusterId);
+    if (isOfOtherCluster(hello, clusterId)) dropForeignPeer(transport, id, hello, clusterId);
     else transport.hangUpTokenLinks(id);
   }
 }
 
 /** True for a peer of another cluster that was admitted before this node belonged to one. */
-export function isOfAnother({ clusterId: theirs }: Hello, clusterId: string | null): boolean {
+export function isOfOtherCluster({ clusterId: theirs }: Hello, clusterId: string | null): boolean {
   return clusterId !== null && theirs !== null && theirs !== clusterId;
 }
 
-export function dropStranger(
+export function dropForeignPeer(
   transport: Pick<Transport, 'drop'>,
   id: NodeId,
   { name, clusterId: theirs }: Hello,

@@ -386,14 +386,14 @@ export class JoinClient {
 
   #onRefused(): void {
     const others = [...this.#dialled].filter((address) => !this.#isOwn(address)).length;
-    let strangers = 0;
+    let foreignPeers = 0;
     for (const refusal of this.#refused.values()) {
       // A refusal that this node issued says nothing about this node.
       if (refusal.by === 'us') continue;
-      if (isOfStranger(refusal)) {
+      if (isFromOtherCluster(refusal)) {
         // If one peer has another secret or does not accept the join token, that peer is wrong. If
         // all do so, this node is.
-        if (++strangers === others && this.#given!.isComplete) return this.#reject(refusal);
+        if (++foreignPeers === others && this.#given!.isComplete) return this.#reject(refusal);
         if (refusal.code === 'ERR_BAD_TOKEN') this.#tokenRefusedMs ??= this.#options.env.now();
       } else if (this.#isFinal(refusal.code)) return this.#reject(refusal);
     }
@@ -462,6 +462,6 @@ export class JoinClient {
  * True for a refusal before either side had proved anything, or by a peer without the secret that
  * the join token was made from.
  */
-function isOfStranger({ code, isProved }: JoinRefusal): boolean {
+function isFromOtherCluster({ code, isProved }: JoinRefusal): boolean {
   return !isProved && (code === 'ERR_WRONG_SECRET' || code === 'ERR_BAD_TOKEN');
 }

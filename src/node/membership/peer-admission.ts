@@ -27,7 +27,7 @@ export interface PeerAdmissionOptions {
   readonly firstStart: Pick<FirstStartCheck, 'hello'>;
   /** Set on a node that is to join a running cluster. */
   readonly joining: () => JoinClient | null;
-  readonly memory: PeerHistory;
+  readonly history: PeerHistory;
   readonly conflicts: ProcessConflicts;
   readonly copies: CopyReports;
   /** Called when `memory` has a new record that must be on disk soon. */
@@ -110,14 +110,14 @@ export class PeerAdmission {
         removed: known?.removed ?? [],
         leaving: known?.leaving ?? [],
         featureLevel: this.#options.featureLevel(),
-        remembered: (id) => this.#options.memory.get(id),
+        remembered: (id) => this.#options.history.get(id),
       },
       hello,
     );
     if (!result.ok) {
       const same = [this.#admitted, this.#joining].some((of) => of.get(hello.id) === process);
       if (result.code !== 'ERR_MEMBER_REPLACED' || typeof process !== 'string' || !same) {
-        if (isStartOfCopy(this.#options.memory.get(hello.id), hello)) this.#refuseCopy(hello);
+        if (isStartOfCopy(this.#options.history.get(hello.id), hello)) this.#refuseCopy(hello);
         return result;
       }
       const message = `handshake of ${hello.name} is out of date; reconnect`;
@@ -131,7 +131,7 @@ export class PeerAdmission {
       if (typeof process === 'string') this.#noteJoining(hello.id, process);
       return result;
     }
-    const { memory, remembered } = this.#options;
+    const { history, remembered } = this.#options;
     const start = startsOf(hello)?.at(-1);
     const conflict = this.#options.conflicts.judge(hello);
     if (conflict === 'copy') {
@@ -142,9 +142,9 @@ export class PeerAdmission {
       const message = `another process of ${hello.name} is connected to this node; reconnect`;
       return { ok: false, code: 'ERR_UNAVAILABLE', message };
     }
-    memory.noteEpoch(hello.id, hello.bootEpoch);
+    history.noteEpoch(hello.id, hello.bootEpoch);
     if (start !== undefined) {
-      memory.noteStart(hello.id, [hello.bootEpoch, start[1]]);
+      history.noteStart(hello.id, [hello.bootEpoch, start[1]]);
       remembered();
     }
     if (typeof process === 'string') this.#admitted.set(hello.id, process);
@@ -167,7 +167,7 @@ export class PeerAdmission {
   forget(id: string): void {
     this.#admitted.delete(id);
     this.#joining.delete(id);
-    this.#options.memory.forget(id);
+    this.#options.history.forget(id);
     this.#options.conflicts.forget(id);
   }
 }

@@ -13,7 +13,7 @@ import { isStartId } from '../platform/starts.ts';
 import { isFirstRelease } from '../types/versions.ts';
 
 export interface CopyReportsOptions {
-  readonly memory: PeerHistory;
+  readonly history: PeerHistory;
   readonly peers: () => readonly Peer[];
   readonly send: (to: NodeId, channel: Channel, parts: readonly Uint8Array[]) => boolean;
   /** Something was noted that must be written soon. */
@@ -29,14 +29,14 @@ export class CopyReports {
 
   /** This node has refused a start because it was on a copy of the member's data directory. */
   refused(member: NodeId, startId: string): void {
-    const { memory, noted, peers } = this.#options;
-    memory.noteCopy(member, startId);
+    const { history, noted, peers } = this.#options;
+    history.noteCopy(member, startId);
     noted();
-    for (const peer of peers()) this.#tell(peer, member, startId);
+    for (const peer of peers()) this.#sendReport(peer, member, startId);
   }
 
   peerUp(peer: Peer): void {
-    for (const [member, startId] of this.#options.memory.copies()) this.#tell(peer, member, startId);
+    for (const [member, startId] of this.#options.history.copies()) this.#sendReport(peer, member, startId);
   }
 
   /** Returns true for a frame of this kind. */
@@ -44,12 +44,12 @@ export class CopyReports {
     if (bytes[0] !== FRAME.copy) return false;
     const [member, startId] = unpackBody(bytes, 'copy');
     if (typeof member !== 'string' || !isStartId(startId)) throw malformedFrame('copy');
-    this.#options.memory.noteCopy(member, startId);
+    this.#options.history.noteCopy(member, startId);
     this.#options.noted();
     return true;
   }
 
-  #tell({ id, hello }: Peer, member: NodeId, startId: string): void {
+  #sendReport({ id, hello }: Peer, member: NodeId, startId: string): void {
     if (id === member || isAgent(hello) || isClient(hello)) return;
     // A node of the first release closes the link for an unknown frame.
     if (isFirstRelease(hello)) return;

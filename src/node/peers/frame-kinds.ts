@@ -25,7 +25,7 @@ export const FRAME = {
   digest: 15,
   shardLoads: 16,
   clock: 17,
-  standing: 18,
+  trust: 18,
   hosts: 19,
   vitals: 20,
 } as const;

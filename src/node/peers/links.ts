@@ -173,7 +173,7 @@ export class LinkPool {
   }
 
   /** A frame has arrived from this peer. */
-  heard(id: NodeId): void {
+  frameReceived(id: NodeId): void {
     if (this.#used.has(id)) this.#use(id);
   }
 

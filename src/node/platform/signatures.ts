@@ -18,7 +18,7 @@ const SIGNATURE_BYTES = 64;
 /** Peers whose keys and ids are cached; each takes about 1 KiB. */
 const MAX_PEERS = 4096;
 
-interface Known {
+interface PeerKey {
   readonly id: MemberId;
   readonly publicKey: Uint8Array;
   /** Created when it is first needed. */
@@ -29,7 +29,7 @@ export class Signatures {
   readonly #key: KeyObject;
   readonly #maxPeers: number;
   /** The least recently used first. */
-  readonly #peers = new Map<PeerId, Known>();
+  readonly #peers = new Map<PeerId, PeerKey>();
 
   constructor(privateKey: PrivateKey, maxPeers = MAX_PEERS) {
     invariant(privateKey.type === 'Ed25519', 'The identity of a node is an Ed25519 key');
@@ -49,7 +49,7 @@ export class Signatures {
   }
 
   verify(peerId: PeerId, bytes: Uint8Array, signature: Uint8Array): boolean {
-    const known = this.#known(peerId);
+    const known = this.#peerKeyOf(peerId);
     if (known === null || signature.length !== SIGNATURE_BYTES) return false;
     known.key ??= publicKeyOf(known.publicKey);
     return verify(null, bytes, known.key, signature);
@@ -57,10 +57,10 @@ export class Signatures {
 
   /** Returns the member id, or null if `peerId` is not the peer id of an Ed25519 key. */
   idOf(peerId: PeerId): MemberId | null {
-    return this.#known(peerId)?.id ?? null;
+    return this.#peerKeyOf(peerId)?.id ?? null;
   }
 
-  #known(peerId: PeerId): Known | null {
+  #peerKeyOf(peerId: PeerId): PeerKey | null {
     let known = this.#peers.get(peerId);
     if (known === undefined) {
       const read = readPeerId(peerId);
@@ -77,7 +77,7 @@ export class Signatures {
   }
 }
 
-function readPeerId(text: PeerId): Known | null {
+function readPeerId(text: PeerId): PeerKey | null {
   let peerId;
   try {
     peerId = peerIdFromString(text);

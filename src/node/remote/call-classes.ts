@@ -10,7 +10,7 @@ import { METHOD } from './protocol.ts';
  * `stream`: the call opens a stream, and the limit of streams holds for it. `part`: it reads events
  * of a stream that was admitted, and a refusal would end that stream.
  */
-export type CallClass = 'ordinary' | 'freeing' | 'waiting' | 'stream' | 'part';
+export type CallClass = 'ordinary' | 'priority' | 'waiting' | 'stream' | 'part';
 
 const CLASSES: ReadonlyMap<unknown, CallClass> = new Map([
   [METHOD.watch, 'stream'],
@@ -20,8 +20,8 @@ const CLASSES: ReadonlyMap<unknown, CallClass> = new Map([
     .map((spec): [number, CallClass] => [spec.number, classOfSpec(spec)]),
 ]);
 
-function classOfSpec({ isFreeing, kind }: CallSpec): CallClass {
-  if (isFreeing === true) return 'freeing';
+function classOfSpec({ isPriority, kind }: CallSpec): CallClass {
+  if (isPriority === true) return 'priority';
   if (kind === undefined) return 'ordinary';
   return kind === 'waits' ? 'waiting' : 'stream';
 }
@@ -33,15 +33,15 @@ export function classOf(method: unknown): CallClass {
 export class CallClasses {
   /** Most calls are ordinary, and are not listed. */
   readonly #classes = new Map<number, Exclude<CallClass, 'ordinary'>>();
-  readonly #counts = { freeing: 0, waiting: 0, stream: 0, part: 0 };
+  readonly #counts = { priority: 0, waiting: 0, stream: 0, part: 0 };
 
   /** Returns the number of open calls of a class. `total`: those of all classes. */
   count(callClass: CallClass, total: number): number {
     return callClass === 'ordinary' ? total - this.#classes.size : this.#counts[callClass];
   }
 
-  isFreeing(id: number): boolean {
-    return this.#classes.get(id) === 'freeing';
+  isPriority(id: number): boolean {
+    return this.#classes.get(id) === 'priority';
   }
 
   add(id: number, callClass: CallClass): void {

@@ -229,11 +229,12 @@ export class Requester {
     this.#outBytes = 0;
     if (this.#send(requests, ids)) return;
     // The queue of the link may still have room for the few bytes of renewals and releases.
-    const isFreeing = (id: number): boolean => this.#classes.isFreeing(id);
-    const freeing = requests.filter((_, at) => isFreeing(ids[at]!));
-    const isSent = freeing.length > 0 && freeing.length < requests.length && this.#send(freeing, ids.filter(isFreeing));
+    const isPriority = (id: number): boolean => this.#classes.isPriority(id);
+    const priority = requests.filter((_, at) => isPriority(ids[at]!));
+    const isSent =
+      priority.length > 0 && priority.length < requests.length && this.#send(priority, ids.filter(isPriority));
     const error = new KvorumError('ERR_OVERLOADED', 'the node does not take requests as fast as they come');
-    this.#refuse(isSent ? ids.filter((id) => !isFreeing(id)) : ids, error);
+    this.#refuse(isSent ? ids.filter((id) => !isPriority(id)) : ids, error);
   }
 
   #send(requests: readonly Uint8Array[], ids: readonly number[]): boolean {

@@ -150,7 +150,7 @@ export class RemoteServer {
         refusal: (method) => {
           if (!this.#shares.active) return null;
           this.#shares.count(caller);
-          return classOf(method) === 'freeing' ? null : this.#shares.requestRefusal(caller, id, share);
+          return classOf(method) === 'priority' ? null : this.#shares.requestRefusal(caller, id, share);
         },
         openCalls: (change) => {
           share.requests += change;

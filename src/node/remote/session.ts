@@ -281,7 +281,7 @@ export class Session implements Outlet {
     answer.then(
       (result) => {
         const sent = [id, ANSWER.result, result];
-        if (this.#classes.isFreeing(id)) this.#freed.add(sent);
+        if (this.#classes.isPriority(id)) this.#freed.add(sent);
         if (this.#settle(id)) this.push(sent, sizeOf(result));
       },
       (error: unknown) => this.#failed(id, error),

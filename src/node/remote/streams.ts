@@ -62,7 +62,7 @@ export class WatchStream implements ServedStream {
   /** Ends the waits for the budget. It is created on first use. */
   #abort: AbortController | null = null;
   /** Last revision that the reader knows. */
-  #told: number;
+  #sentRevision: number;
   /** The stream waits for its turn, or for the watch. */
   #waiting = false;
   #closed = false;
@@ -82,7 +82,7 @@ export class WatchStream implements ServedStream {
     this.#outlet = outlet;
     this.#place = outlet.push([id, ANSWER.opened, watch.position], ITEM_BYTES);
     this.#flush = outlet.flushes;
-    this.#told = watch.position - 1;
+    this.#sentRevision = watch.position - 1;
   }
 
   grant(batches: number, bytes: number): void {
@@ -93,7 +93,8 @@ export class WatchStream implements ServedStream {
 
   beat(): void {
     const revision = this.#watch.position - 1;
-    if (revision > this.#told && this.#batches > 0 && !this.#isSendingLong) this.#tell({ revision, events: [] });
+    if (revision > this.#sentRevision && this.#batches > 0 && !this.#isSendingLong)
+      this.#sendBatch({ revision, events: [] });
   }
 
   close(): void {
@@ -127,7 +128,7 @@ export class WatchStream implements ServedStream {
           this.#announce(batch, this.#announced);
           continue;
         }
-        this.#tell(batch);
+        this.#sendBatch(batch);
         // A batch without events is a long scan of the history.
         if (batch.events.length === 0) return this.#again();
       }
@@ -142,7 +143,7 @@ export class WatchStream implements ServedStream {
     const [oldest] = announced.keys();
     if (announced.size > STREAM_BATCHES + 1) announced.delete(oldest!);
     const bytes = encodeAnnouncement(long.revision);
-    this.#told = long.revision;
+    this.#sentRevision = long.revision;
     this.#batches--;
     this.#bytes -= bytes.length;
     this.#push([this.#id], bytes);
@@ -169,7 +170,7 @@ export class WatchStream implements ServedStream {
         this.#push([this.#id], bytes);
         position = part.next;
       }
-      this.#told = long.revision;
+      this.#sentRevision = long.revision;
       this.#isSendingLong = false;
       this.#again();
     } catch (error) {
@@ -193,8 +194,8 @@ export class WatchStream implements ServedStream {
     this.#outlet.later(this.#pump);
   }
 
-  #tell(batch: WatchBatch): void {
-    this.#told = batch.revision;
+  #sendBatch(batch: WatchBatch): void {
+    this.#sentRevision = batch.revision;
     this.#batches--;
     const bytes = encodeBatch(batch, false);
     this.#bytes -= bytes.length;

@@ -19,14 +19,14 @@ import type { Replica } from './replica.ts';
 
 export interface AckedIndexRecorderOptions {
   readonly replica: Replica;
-  readonly memory: PeerHistory;
+  readonly history: PeerHistory;
   readonly send: (to: NodeId, channel: Channel, parts: readonly Uint8Array[]) => boolean;
 }
 
 export class AckedIndexRecorder {
   readonly #options: AckedIndexRecorderOptions;
   /** Last index of this node's log that was sent to each peer over the current link. */
-  readonly #told = new Map<NodeId, number>();
+  readonly #sentIndexes = new Map<NodeId, number>();
 
   constructor(options: AckedIndexRecorderOptions) {
     this.#options = options;
@@ -36,31 +36,31 @@ export class AckedIndexRecorder {
    * A link to the peer was replaced or closed: the last notice may be lost, so it is sent again.
    */
   linkChanged(peer: NodeId): void {
-    this.#told.delete(peer);
+    this.#sentIndexes.delete(peer);
   }
 
   /** Called periodically. Returns true if records were staged for the store's next write. */
   tick(now: number): boolean {
-    const { replica, memory, send } = this.#options;
+    const { replica, history, send } = this.#options;
     const { group } = replica;
     if (replica.softState.role === 'leader') {
       const { progress, commit, persistedIndex } = replica.core.status();
-      for (const { id, match } of progress) memory.noteIndex(id, group, Math.min(match, commit));
+      for (const { id, match } of progress) history.noteIndex(id, group, Math.min(match, commit));
       // Without this notice, no member could recognize an old copy of the leader's own disk.
       const stored = Math.min(persistedIndex, commit);
       for (const { id } of progress) {
-        if (stored <= (this.#told.get(id) ?? 0)) continue;
-        if (send(id, 'client', encodeStored({ group, index: stored }))) this.#told.set(id, stored);
+        if (stored <= (this.#sentIndexes.get(id) ?? 0)) continue;
+        if (send(id, 'client', encodeStored({ group, index: stored }))) this.#sentIndexes.set(id, stored);
       }
     }
-    return memory.stage(now);
+    return history.stage(now);
   }
 
   /** A leader has announced the last index on its own disk. */
   stored(from: NodeId, { group, index }: StoredFrame): void {
-    const { replica, memory } = this.#options;
+    const { replica, history } = this.#options;
     if (group !== replica.group || !replica.machine.members.some(({ id }) => id === from)) return;
     // Only committed entries count, because they are never truncated.
-    memory.noteIndex(from, group, Math.min(index, replica.core.status().commit));
+    history.noteIndex(from, group, Math.min(index, replica.core.status().commit));
   }
 }

@@ -53,13 +53,13 @@ export interface ProposalPipelineOptions {
   readonly tracer: Tracer | null;
   readonly send: (to: NodeId, channel: Channel, parts: readonly Uint8Array[]) => boolean;
   /**
-   * The disk is slower than the state machine: only freeing entries for now. Other callers wait in
+   * The disk is slower than the state machine: only priority entries for now. Other callers wait in
    * a bounded queue.
    */
   readonly congested: () => boolean;
   /** Returns the duration of a recent synced write. */
   readonly syncMs: () => number;
-  readonly applier: Pick<Applier, 'isBehind' | 'takesFreeing'>;
+  readonly applier: Pick<Applier, 'isBehind' | 'takesPriority'>;
   readonly budget: Budget;
   readonly costOf: (operation: Operation) => Cost;
   /** Returns the error for a command that this leader could not apply; null for any other. */
@@ -108,7 +108,7 @@ export class ProposalPipeline {
     const window = new ProposalWindow();
     for (const batch of this.#unapplied) window.addAll(batch.window);
     const takesOthers = delayMs === 0 && !window.hasLong && !congested();
-    const admits = window.admitter({ takesFreeing: applier.takesFreeing, takesOthers, hasRoom: this.#hasRoom });
+    const admits = window.admitter({ takesPriority: applier.takesPriority, takesOthers, hasRoom: this.#hasRoom });
     const taken = proposals.take(MAX_BATCH_COUNT, MAX_BATCH_BYTES, admits).filter(this.#isApplicable);
     this.#isHoldingBack = proposals.queued > 0;
     if (taken.length === 0) return;
@@ -179,7 +179,7 @@ export class ProposalPipeline {
     if (leader === id || (paused !== null && paused.leader === leader && paused.until > now)) return;
     const admits = proposals
       .forwardedWindow(leader)
-      .admitter({ takesFreeing: true, takesOthers: true, hasRoom: this.#hasRoom });
+      .admitter({ takesPriority: true, takesOthers: true, hasRoom: this.#hasRoom });
     while (proposals.queued > 0) {
       const taken = proposals.take(MAX_BATCH_COUNT, MAX_BATCH_BYTES, admits);
       this.#isHoldingBack = taken.length === 0;

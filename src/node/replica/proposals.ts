@@ -9,7 +9,7 @@ import { isKeepAlive, isUpgrade } from '../../machine/command.ts';
 import type { CommandResult } from '../../machine/types.ts';
 import type { Span } from '../../base/tracing.ts';
 import { TransientMap } from '../../base/transient-map.ts';
-import { isFreeingCommand, ProposalWindow, type CostedCommand } from './pacing/proposal-window.ts';
+import { isPriorityCommand, ProposalWindow, type CostedCommand } from './pacing/proposal-window.ts';
 
 export interface Proposal extends CostedCommand {
   /** Encoded command, without its time stamp. */
@@ -94,11 +94,11 @@ export class Proposals {
   /**
    * Queues a proposal, or ends it at once with ERR_OVERLOADED. Renewals of leases have twice the
    * room: an overload must not end the locks and shards of clients that are alive, whose return
-   * would add to it. Other freeing commands have half of that reserve, so they cannot use it up.
+   * would add to it. Other priority commands have half of that reserve, so they cannot use it up.
    * An upgrade is a single command of an operator, and would never find room under steady load.
    */
   add(proposal: Proposal): void {
-    const factor = isKeepAlive(proposal.data) || isUpgrade(proposal.data) ? 2 : isFreeingCommand(proposal) ? 1.5 : 1;
+    const factor = isKeepAlive(proposal.data) || isUpgrade(proposal.data) ? 2 : isPriorityCommand(proposal) ? 1.5 : 1;
     if (
       this.pending >= factor * this.#limits.maxPending ||
       (this.#queue.length > 0 && this.#queuedBytes + proposal.data.length > factor * this.#limits.maxQueuedBytes)

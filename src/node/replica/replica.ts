@@ -305,7 +305,7 @@ export class Replica {
 
   /** Entries wait for a disk or a quorum, and the next renewal cannot be appended before them. */
   get isLogBlocked(): boolean {
-    const takesRenewals = this.#applier.isBehind && this.#applier.takesFreeing;
+    const takesRenewals = this.#applier.isBehind && this.#applier.takesPriority;
     return this.#store.log.lastIndex() > this.#machine.appliedIndex && !takesRenewals;
   }
 

@@ -19,7 +19,7 @@ export interface TransferOptions {
   readonly env: Environment;
   readonly replica: Replica;
   readonly bootEpoch: number;
-  readonly voters: Pick<VoterView, 'standingOf' | 'successor'>;
+  readonly voters: Pick<VoterView, 'trustLevelOf' | 'successor'>;
   readonly hosts: Pick<HostMonitor, 'chosen'>;
   send(to: NodeId, channel: Channel, parts: readonly Uint8Array[]): boolean;
 }
@@ -67,7 +67,7 @@ export class Transfer {
   #begin(to: NodeId | null): void {
     const { replica, voters } = this.#options;
     const successor = to ?? voters.successor();
-    if (to !== null && voters.standingOf(to) === 'withdrawn') {
+    if (to !== null && voters.trustLevelOf(to) === 'withdrawn') {
       throw new KvorumError('ERR_UNAVAILABLE', `member ${to} cannot lead before its state is repaired; retry later`);
     }
     if (replica.transferLeadership(successor)) return;

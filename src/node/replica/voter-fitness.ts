@@ -5,7 +5,7 @@
  * An answered heartbeat proves little. A voter whose disk hangs answers it, and so does a voter
  * behind a NAT that reaches only the leader. Neither keeps the cluster writing if another one goes.
  */
-import type { Standing } from './repair/state-trust.ts';
+import type { TrustLevel } from './repair/state-trust.ts';
 
 /** The reasons why a voter is not fit, worst first, in the words of messages. */
 export const FLAWS = {
@@ -27,7 +27,7 @@ export interface VoterFacts {
   readonly isBehind: (id: string) => boolean;
   readonly areLinked: (id: string, other: string) => boolean;
   /** A judge that only counts votes needs none of the following. */
-  readonly standingOf?: (id: string) => Standing;
+  readonly trustLevelOf?: (id: string) => TrustLevel;
   readonly isSick?: (id: string) => boolean;
   readonly distanceMs?: (id: string) => number;
 }
@@ -43,13 +43,13 @@ export function judgeVoters(voters: readonly string[], facts: VoterFacts): Judge
   const answering = voters.filter((id) => !facts.isSilent(id));
   const flawsOf = (id: string): Flaw[] => {
     if (!answering.includes(id)) return ['silent'];
-    const standing = facts.standingOf?.(id);
+    const level = facts.trustLevelOf?.(id);
     const others = answering.filter((other) => other !== id);
     const missing = others.filter((other) => !facts.areLinked(id, other)).length;
     const has: Record<Flaw, boolean> = {
       silent: false,
-      withdrawn: standing === 'withdrawn',
-      degraded: standing === 'degraded',
+      withdrawn: level === 'withdrawn',
+      degraded: level === 'degraded',
       behind: facts.isBehind(id),
       sick: facts.isSick?.(id) === true,
       // With more than half of its links, a voter does not depend on a single other one.

@@ -1,11 +1,11 @@
 /** VoterView gathers what the leader knows of the voters, for `judgeVoters`. */
 import type { NodeId, RaftStatus } from '../../raft/types.ts';
-import type { Standing } from './repair/state-trust.ts';
+import type { TrustLevel } from './repair/state-trust.ts';
 import { judgeVoters, type JudgedVoter } from './voter-fitness.ts';
 
 export interface VoterViewOptions {
   readonly status: () => RaftStatus;
-  readonly standingOf: (id: NodeId) => Standing;
+  readonly trustLevelOf: (id: NodeId) => TrustLevel;
   readonly isSick: (id: NodeId) => boolean;
   readonly distanceMs: (id: NodeId) => number;
   /** Makes the members report their links for some seconds. */
@@ -21,8 +21,8 @@ export class VoterView {
     this.#options = options;
   }
 
-  standingOf(id: NodeId): Standing {
-    return this.#options.standingOf(id);
+  trustLevelOf(id: NodeId): TrustLevel {
+    return this.#options.trustLevelOf(id);
   }
 
   /**
@@ -30,11 +30,11 @@ export class VoterView {
    * links between followers, which count as missing until they are reported.
    */
   judge(voters: readonly NodeId[], index: number, provesLinks = false): JudgedVoter[] {
-    const { areLinked, askForLinks, distanceMs, isSick, standingOf, status } = this.#options;
+    const { areLinked, askForLinks, distanceMs, isSick, trustLevelOf, status } = this.#options;
     const { id: ownId, configurationIndex, persistedIndex, progress } = status();
     const followerOf = (id: NodeId) => progress.find((follower) => follower.id === id);
     return judgeVoters(voters, {
-      standingOf,
+      trustLevelOf,
       isSick,
       distanceMs,
       isSilent: (id) => id !== ownId && followerOf(id)?.active !== true,
@@ -49,7 +49,7 @@ export class VoterView {
   }
 
   /** Judges the other voters, which must have stored the log up to `index`. */
-  rivals(index: number): JudgedVoter[] {
+  candidates(index: number): JudgedVoter[] {
     const { id: ownId, configuration } = this.#options.status();
     return this.judge(configuration.voters, index).filter(({ id }) => id !== ownId);
   }
@@ -60,6 +60,6 @@ export class VoterView {
     const getsLog = (id: NodeId): boolean => progress.some((one) => one.id === id && one.state !== 'snapshot');
     const canLead = ({ id, flaws: [worst] }: JudgedVoter): boolean =>
       worst !== 'silent' && worst !== 'withdrawn' && getsLog(id);
-    return this.rivals(commit).find(canLead)?.id ?? null;
+    return this.candidates(commit).find(canLead)?.id ?? null;
   }
 }

@@ -42,8 +42,8 @@ class Request {
   isEnded = false;
   callerAtTurn: unknown;
 
-  constructor(limiter: RequestLimiter, steps: readonly Step[] = [], isFreeing = false) {
-    const rules = { open: false, always: false, mutating: true, isFreeing };
+  constructor(limiter: RequestLimiter, steps: readonly Step[] = [], isPriority = false) {
+    const rules = { open: false, always: false, mutating: true, isPriority };
     this.load = new RequestLoad(limiter, rules, connectionOf(new EventEmitter() as Socket), {});
     this.steps = [(load) => load.enter(this), ...steps];
     this.advance();
@@ -94,7 +94,7 @@ const anyAction = fc.oneof(
 test('under any load the bounds hold, a renewal passes at once, and every request ends', async () => {
   const property = fc.asyncProperty(fc.array(anyAction, { maxLength: 150, size: 'max' }), async (actions) => {
     const limiter = limiterOf();
-    const pools = [...Object.values(limiter.taking), ...Object.values(limiter.freeing), limiter.waiters];
+    const pools = [...Object.values(limiter.ordinary), ...Object.values(limiter.priority), limiter.waiters];
     const requests: Request[] = [];
     for (const action of actions) {
       const open = requests.filter(({ isEnded }) => !isEnded);
@@ -165,8 +165,8 @@ test('while the event loop is late, a few requests start, and the others wait fo
   expect(limiter.inflightRequests).toBe(32);
   expect(new Request(limiter, [], true).load.isWaiting).toBe(false);
   sampleAfter(750);
-  expect(limiter.taking.requests.used).toBe(64);
+  expect(limiter.ordinary.requests.used).toBe(64);
   sampleAfter(50);
   sampleAfter(50);
-  expect(limiter.taking.requests.used).toBe(500);
+  expect(limiter.ordinary.requests.used).toBe(500);
 });

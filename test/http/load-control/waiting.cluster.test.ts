@@ -56,7 +56,7 @@ test('renewals, releases, resignations and revocations pass a server whose queue
   const held = ['a', 'b', 'c', 'd'].map((key) => put(`/v1/kv/${key}`, 'x'));
   await eventually(() => node.calls.length === 4);
   expect((await send('/v1/kv/a')).status).toBe(503);
-  const freeing = [
+  const priority = [
     post('/v1/leases/1/renew', {}),
     post('/v1/locks/a/release', { token: 1 }),
     post('/v1/elections/a/resign', { token: 1 }),
@@ -64,10 +64,10 @@ test('renewals, releases, resignations and revocations pass a server whose queue
   ];
   await eventually(() => node.calls.length === 8);
   release();
-  for (const { status } of await Promise.all([...held, ...freeing])) expect(status).not.toBe(503);
+  for (const { status } of await Promise.all([...held, ...priority])) expect(status).not.toBe(503);
 });
 
-test('calls that wait for a lock leave their places to others, and have a limit of their own', async () => {
+test('calls that wait for a lock leave their slots to others, and have a limit of their own', async () => {
   const { node, send, post } = await serve({ maxInflightRequests: 1, maxWaiters: 3 });
   const release = node.hold();
   const waiters = ['a', 'b', 'c'].map((name) => post(`/v1/locks/${name}/acquire`, { wait: '30s' }));
@@ -98,7 +98,7 @@ test('bodies that arrive side by side and exceed the limit together are all writ
   await untilMetric(served, 'inflight_body_bytes 0');
 });
 
-test('pipelined streams give their places back when their connection ends', async () => {
+test('pipelined streams give their slots back when their connection ends', async () => {
   const served = await serve();
   const wire = new Wire(served.port);
   wire.write(WATCH.repeat(3));

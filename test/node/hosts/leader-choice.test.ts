@@ -1,8 +1,8 @@
-/** The choice of the leader, its brake and its frames, on generated measurements. */
+/** The choice of the leader, its limiter and its frames, on generated measurements. */
 import { describe, expect, test } from 'vitest';
 
 import { FRAME, packFrame } from '../../../src/node/peers/frame-kinds.ts';
-import { HandoverBrake } from '../../../src/node/replica/hosts/handover-brake.ts';
+import { HandoverLimiter } from '../../../src/node/replica/hosts/handover-limiter.ts';
 import { decodeHostMessage, encodeHostMessage } from '../../../src/node/replica/hosts/host-frames.ts';
 import { HostMeter } from '../../../src/node/replica/hosts/host-meter.ts';
 import { chooseLeader, type HostReport, type Hosts } from '../../../src/node/replica/hosts/leader-choice.ts';
@@ -61,7 +61,7 @@ describe('the choice of the leader', () => {
     );
   });
 
-  test('a rival is much faster even in its bad seconds, or reaches more voters', () => {
+  test('a candidate is much faster even in its bad seconds, or reaches more voters', () => {
     let choices = 0;
     fc.assert(
       fc.property(anyHosts, (hosts) => {
@@ -70,8 +70,8 @@ describe('the choice of the leader', () => {
         choices++;
         const silent = (id: string): number =>
           Array.from(hosts.reports.get(id)!.links).filter(([to, link]) => link === null && to !== choice.to).length;
-        const [ownMs, rivalMs] = [commitMs(hosts, 'n1', 'low'), commitMs(hosts, choice.to, 'high')];
-        const isFaster = ownMs >= 3 * rivalMs && ownMs - rivalMs >= 20;
+        const [ownMs, candidateMs] = [commitMs(hosts, 'n1', 'low'), commitMs(hosts, choice.to, 'high')];
+        const isFaster = ownMs >= 3 * candidateMs && ownMs - candidateMs >= 20;
         expect(isFaster || silent(choice.to) < silent('n1')).toBe(true);
       }),
       RUNS,
@@ -124,25 +124,25 @@ test('a member reports a late timer to a starved leader, even if it takes the de
   expect(meter.delayMs).toBe(150);
 });
 
-describe('the brake', () => {
+describe('the limiter', () => {
   const own = () => ({ ms: 400, silentVoters: 0 });
 
   /** Returns the seconds between the handovers, if each leader wants to hand over at once. */
   function waits(count: number, isCalmBefore: (handover: number) => boolean = () => false): number[] {
     const result: number[] = [];
-    let brake = new HandoverBrake();
+    let limiter = new HandoverLimiter();
     let nowMs = 0;
     for (let term = 1; term <= count; term++) {
       if (isCalmBefore(term)) nowMs += 3_600_000;
       const startMs = nowMs;
-      while (!brake.permits(term, own, nowMs)) nowMs += 1000;
+      while (!limiter.permits(term, own, nowMs)) nowMs += 1000;
       result.push((nowMs - startMs) / 1000);
-      brake.handedOver(term, nowMs);
+      limiter.handedOver(term, nowMs);
       // The clock of the next leader has another origin.
-      const last = brake.last(nowMs)!;
+      const last = limiter.last(nowMs)!;
       nowMs -= 86_400_000;
-      brake = new HandoverBrake();
-      brake.learn(last, nowMs);
+      limiter = new HandoverLimiter();
+      limiter.learn(last, nowMs);
     }
     return result;
   }
@@ -152,15 +152,15 @@ describe('the brake', () => {
   });
 
   test('a failed transfer is repeated soon, and each failure doubles that wait', () => {
-    const brake = new HandoverBrake();
+    const limiter = new HandoverLimiter();
     const attempts: number[] = [];
     for (let nowMs = 0; nowMs <= 60_000; nowMs += 500) {
-      if (!brake.permits(1, own, nowMs)) continue;
+      if (!limiter.permits(1, own, nowMs)) continue;
       attempts.push(nowMs / 1000);
-      brake.handedOver(1, nowMs);
+      limiter.handedOver(1, nowMs);
     }
     expect(attempts).toEqual([0, 1.5, 4.5, 10.5, 22.5, 46.5]);
-    expect(brake.last(60_000)).toMatchObject({ doublings: 0 });
+    expect(limiter.last(60_000)).toMatchObject({ doublings: 0 });
   });
 
   test('a calm hour brings back the first wait', () => {

@@ -153,7 +153,7 @@ describe('a sick leader', () => {
     expect(cluster.leader).toBe(sick);
   });
 
-  test('hands over although its rival was sick some minutes ago', async () => {
+  test('hands over although its candidate was sick some minutes ago', async () => {
     const { cluster, infect, write } = await hostCluster();
     const leader = cluster.leader!;
     const cure = infect(followersOf(cluster)[0]!, 'link');

@@ -13,18 +13,18 @@ export interface CallerShare {
   requests: number;
 }
 
-/** Numbers of places that no caller uses. */
-export interface FreePlaces {
+/** Numbers of slots that no caller uses. */
+export interface FreeSlots {
   requests(): number;
   connections(): number;
 }
 
 export class CallerShares {
   readonly #limits: () => CallerLimits | null;
-  readonly #free: FreePlaces;
+  readonly #free: FreeSlots;
   readonly #shares = new Map<string, CallerShare>();
 
-  constructor(limits: () => CallerLimits | null, free: FreePlaces) {
+  constructor(limits: () => CallerLimits | null, free: FreeSlots) {
     this.#limits = limits;
     this.#free = free;
   }

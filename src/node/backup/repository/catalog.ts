@@ -77,12 +77,12 @@ export async function newestBackup(repository: Repository, backups: readonly Bac
   const first = backups.find(({ clusterId }) => clusterId === newest.clusterId)!;
   const isContinued = ({ clusterId, number }: Backup): boolean =>
     ancestors.includes(clusterId) && number < first.number;
-  const rivals = [...byCluster.values()].filter((backup) => !isContinued(backup));
-  if (rivals.length === 1) return newest;
-  const lines = rivals.map(({ name, clusterId }) => `\n  ${repository.addressOf(name)} (cluster ${clusterId})`);
+  const candidates = [...byCluster.values()].filter((backup) => !isContinued(backup));
+  if (candidates.length === 1) return newest;
+  const lines = candidates.map(({ name, clusterId }) => `\n  ${repository.addressOf(name)} (cluster ${clusterId})`);
   throw new KvorumError(
     'ERR_CONFIG',
-    `${repository.addressOf('')} has backups of ${rivals.length} clusters. Name the newest of the right one:${lines.join('')}`,
+    `${repository.addressOf('')} has backups of ${candidates.length} clusters. Name the newest of the right one:${lines.join('')}`,
   );
 }
 

@@ -3,7 +3,7 @@ import { SICKNESSES, type Sickness } from '../../../api/members.ts';
 import { isCount } from '../../../base/count.ts';
 import type { NodeId } from '../../../raft/types.ts';
 import { FRAME, malformedFrame, packFrame, unpackBody } from '../../peers/frame-kinds.ts';
-import type { LastHandover } from './handover-brake.ts';
+import type { LastHandover } from './handover-limiter.ts';
 import type { HostReport } from './leader-choice.ts';
 import type { Spread } from './worst-times.ts';
 

@@ -1,6 +1,6 @@
 /**
  * Decides whether another voter would be a much better leader, from the measurements that the
- * voters report (ADR 0049). Pure. A "rival" is a candidate for the leadership.
+ * voters report (ADR 0049). Pure.
  *
  * Raft replaces a silent leader, but not a slow one. If the leader's disk takes 400 ms, so does
  * each write, although two healthy followers could commit in 5 ms. Yet a needless transfer pauses
@@ -38,8 +38,8 @@ export interface Hosts {
   readonly reports: ReadonlyMap<NodeId, HostReport>;
 }
 
-/** Estimated commit latency with a given leader (its "service"), and the main cause of it. */
-export interface Service {
+/** Estimated commit latency with a given leader, and the main cause of it. */
+export interface CommitLatency {
   readonly ms: number;
   readonly cause: Sickness;
 }
@@ -49,7 +49,7 @@ export interface Choice {
   readonly cause: Sickness;
   /** Commit latencies: the best with the leader, and the worst with `to`. */
   readonly ownMs: number;
-  readonly rivalMs: number;
+  readonly candidateMs: number;
   /** Voters that `to` reaches and the leader does not, if that is the reason. */
   readonly unreached: readonly NodeId[];
 }
@@ -58,46 +58,47 @@ export interface Choice {
 export const TIMES_AS_FAST = 3;
 
 /** Returns the candidate that would lead much better than `leader`; null if there is none. */
-export function chooseLeader(hosts: Hosts, leader: NodeId, rivals: readonly NodeId[]): Choice | null {
+export function chooseLeader(hosts: Hosts, leader: NodeId, candidates: readonly NodeId[]): Choice | null {
   const own = hosts.reports.get(leader);
   if (own === undefined) return null;
-  const { ms: ownMs, cause } = serviceOf(hosts, leader, 'low');
-  const choices = rivals.flatMap((to): Choice[] => {
-    const rival = hosts.reports.get(to);
+  const { ms: ownMs, cause } = commitLatencyOf(hosts, leader, 'low');
+  const choices = candidates.flatMap((to): Choice[] => {
+    const candidate = hosts.reports.get(to);
     // The link to the leader must be measured and not silent. It may have gaps (an infinite
     // `high`), because a sick leader misses some probes.
-    if (rival === undefined || to === leader || !hosts.voters.includes(to) || !rival.links.get(leader)) return [];
-    const rivalMs = serviceOf(hosts, to, 'high').ms + Math.max(own.load.high, rival.load.low);
-    if (!Number.isFinite(rivalMs)) return [];
-    if (isMuchSlower(ownMs, rivalMs)) return [{ to, cause, ownMs, rivalMs, unreached: [] }];
+    if (candidate === undefined || to === leader || !hosts.voters.includes(to) || !candidate.links.get(leader))
+      return [];
+    const candidateMs = commitLatencyOf(hosts, to, 'high').ms + Math.max(own.load.high, candidate.load.low);
+    if (!Number.isFinite(candidateMs)) return [];
+    if (isMuchSlower(ownMs, candidateMs)) return [{ to, cause, ownMs, candidateMs, unreached: [] }];
     // The candidate can still win by reaching more voters, unless it is so slow that it would hand
     // the leadership back.
-    if (isMuchSlower(serviceOf(hosts, to, 'low').ms, ownMs)) return [];
+    if (isMuchSlower(commitLatencyOf(hosts, to, 'low').ms, ownMs)) return [];
     const others = hosts.voters.filter((id) => id !== leader && id !== to);
-    const unreached = others.filter((id) => own.links.get(id) === null && reaches(rival, id));
-    const lost = others.filter((id) => own.links.get(id) !== null && !reaches(rival, id));
-    return unreached.length > lost.length ? [{ to, cause: 'network', ownMs, rivalMs, unreached }] : [];
+    const unreached = others.filter((id) => own.links.get(id) === null && reaches(candidate, id));
+    const lost = others.filter((id) => own.links.get(id) !== null && !reaches(candidate, id));
+    return unreached.length > lost.length ? [{ to, cause: 'network', ownMs, candidateMs, unreached }] : [];
   });
   const reach = ({ to }: Choice): number => hosts.voters.filter((id) => reaches(hosts.reports.get(to)!, id)).length;
-  const fastestMs = Math.min(...choices.map(({ rivalMs }) => rivalMs));
-  const fast = choices.filter(({ rivalMs }) => !isMuchSlower(rivalMs, fastestMs));
-  return fast.toSorted((a, b) => reach(b) - reach(a) || a.rivalMs - b.rivalMs)[0] ?? null;
+  const fastestMs = Math.min(...choices.map(({ candidateMs }) => candidateMs));
+  const fast = choices.filter(({ candidateMs }) => !isMuchSlower(candidateMs, fastestMs));
+  return fast.toSorted((a, b) => reach(b) - reach(a) || a.candidateMs - b.candidateMs)[0] ?? null;
 }
 
 /**
  * True if a candidate's best latency is much lower than the leader's best. It may qualify once its
  * slow seconds have left the history, so measuring should go on.
  */
-export function hasPromisingRival(hosts: Hosts, leader: NodeId): boolean {
-  const { ms } = serviceOf(hosts, leader, 'low');
-  return Array.from(hosts.reports.keys()).some((id) => isMuchSlower(ms, serviceOf(hosts, id, 'low').ms));
+export function hasPromisingCandidate(hosts: Hosts, leader: NodeId): boolean {
+  const { ms } = commitLatencyOf(hosts, leader, 'low');
+  return Array.from(hosts.reports.keys()).some((id) => isMuchSlower(ms, commitLatencyOf(hosts, id, 'low').ms));
 }
 
 /**
  * Estimates the commit latency if `leader` led: the longest of its own synced write, its pauses,
  * and the acknowledgement that completes a quorum (round trip plus that follower's write).
  */
-export function serviceOf({ voters, reports }: Hosts, leader: NodeId, bound: keyof Spread): Service {
+export function commitLatencyOf({ voters, reports }: Hosts, leader: NodeId, bound: keyof Spread): CommitLatency {
   const unknownMs = bound === 'low' ? 0 : Infinity;
   const { disk, pause, links } = reports.get(leader)!;
   const acknowledgements = voters

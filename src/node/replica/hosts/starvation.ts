@@ -31,8 +31,8 @@ const MAX_GAP_MS = 150;
  */
 const CALM_MS = 10 * 60_000;
 
-/** A streak of pauses (a "row"). */
-interface Row {
+/** A streak of pauses. */
+interface Streak {
   readonly neededPauses: number;
   pauses: number;
   shortestMs: number;
@@ -46,39 +46,39 @@ interface Row {
 }
 
 export class Starvation {
-  #row: Row | null = null;
+  #streak: Streak | null = null;
   #pauseEndMs = -Infinity;
 
   /** A timer has fired. Before, the process has stood still for `stillMs` although it had work. */
   woke(stillMs: number, nowMs: number): void {
     const gapMs = nowMs - stillMs - this.#pauseEndMs;
-    if (gapMs > MAX_GAP_MS) this.#row = null;
+    if (gapMs > MAX_GAP_MS) this.#streak = null;
     if (stillMs < LONG_PAUSE_MS) return;
     const neededPauses = gapMs < CALM_MS ? 3 : 2;
-    this.#row ??= { neededPauses, pauses: 0, shortestMs: stillMs, suspectedMs: Infinity, delays: new Map() };
-    const row = this.#row;
+    this.#streak ??= { neededPauses, pauses: 0, shortestMs: stillMs, suspectedMs: Infinity, delays: new Map() };
+    const streak = this.#streak;
     this.#pauseEndMs = nowMs;
-    row.shortestMs = Math.min(row.shortestMs, stillMs);
-    if (++row.pauses === 2) row.suspectedMs = nowMs;
+    streak.shortestMs = Math.min(streak.shortestMs, stillMs);
+    if (++streak.pauses === 2) streak.suspectedMs = nowMs;
   }
 
   /** True after two pauses in a row: the leader should probe the other voters. */
   get isSuspected(): boolean {
-    return this.#row !== null && this.#row.pauses >= 2;
+    return this.#streak !== null && this.#streak.pauses >= 2;
   }
 
   answered(id: NodeId, sentMs: number, delayMs: number): void {
-    if (this.#row !== null && sentMs >= this.#row.suspectedMs) this.#row.delays.set(id, delayMs);
+    if (this.#streak !== null && sentMs >= this.#streak.suspectedMs) this.#streak.delays.set(id, delayMs);
   }
 
   /**
    * Null unless this process is starved. Else the streak, in which `delays` has only the voters
    * whose delay is too short for them to share the pauses.
    */
-  get verdict(): Readonly<Row> | null {
-    const row = this.#row;
-    if (row === null || row.pauses < row.neededPauses) return null;
-    const limitMs = Math.min(row.shortestMs - MAX_SLEEP_MS, row.shortestMs / TIMES_AS_FAST);
-    return { ...row, delays: new Map([...row.delays].filter(([, delayMs]) => delayMs < limitMs)) };
+  get verdict(): Readonly<Streak> | null {
+    const streak = this.#streak;
+    if (streak === null || streak.pauses < streak.neededPauses) return null;
+    const limitMs = Math.min(streak.shortestMs - MAX_SLEEP_MS, streak.shortestMs / TIMES_AS_FAST);
+    return { ...streak, delays: new Map([...streak.delays].filter(([, delayMs]) => delayMs < limitMs)) };
   }
 }

@@ -12,11 +12,11 @@
  * - Long reads need a state that does not change, so they take turns with the entries. If both
  *   wait, the entries get four slices for each slice of the reads.
  * - Applied writes stay in memory, in the "overlay", until they are flushed. If the overlay is too
- *   large, applying waits for the disk. Priority entries ("freeing" in the names), such as renewals
+ *   large, applying waits for the disk. Priority entries, such as renewals
  *   and releases, have a higher limit.
  */
 import { workOfRecord, type Sliced } from '../../../kv/slices.ts';
-import { isFreeing } from '../../../machine/command.ts';
+import { isPriority } from '../../../machine/command.ts';
 import { Lookahead } from '../../../machine/lookahead.ts';
 import type { Machine } from '../../../machine/machine.ts';
 import type { CommandResult, Effect } from '../../../machine/types.ts';
@@ -71,11 +71,11 @@ export class Applier {
   /** The overlay was within the limit for ordinary entries when the latest entry began. */
   #beganWithRoom = true;
   /** Size of the overlay up to which priority entries are applied. */
-  #freeingOverlayBytes: number;
+  #priorityOverlayBytes: number;
 
   constructor(options: ApplierOptions) {
     this.#options = options;
-    this.#freeingOverlayBytes = 3 * options.maxOverlayBytes;
+    this.#priorityOverlayBytes = 3 * options.maxOverlayBytes;
   }
 
   get pending(): number {
@@ -88,10 +88,10 @@ export class Applier {
   }
 
   /** The overlay has room for renewals and releases, even if it has none for other entries. */
-  get takesFreeing(): boolean {
+  get takesPriority(): boolean {
     // The writes of the running entry do not count: the limit is raised above them when it ends.
     if (this.#steps !== null && this.#beganWithRoom) return true;
-    return this.#options.state.overlayBytes <= this.#freeingOverlayBytes;
+    return this.#options.state.overlayBytes <= this.#priorityOverlayBytes;
   }
 
   /** The next turn has work that waits for nothing else. */
@@ -111,7 +111,7 @@ export class Applier {
    */
   #fits({ kind, data }: Entry): boolean {
     const { state, maxOverlayBytes } = this.#options;
-    return state.overlayBytes <= 2 * maxOverlayBytes || (kind === 'command' && isFreeing(data) && this.takesFreeing);
+    return state.overlayBytes <= 2 * maxOverlayBytes || (kind === 'command' && isPriority(data) && this.takesPriority);
   }
 
   add(entries: readonly Entry[]): void {
@@ -159,7 +159,7 @@ export class Applier {
     // A single entry can overshoot any limit. Keep the priority limit above the resulting size, so
     // that renewals need not wait until those writes are on disk.
     if (this.#beganWithRoom) {
-      this.#freeingOverlayBytes = Math.max(state.overlayBytes, 2 * maxOverlayBytes) + maxOverlayBytes;
+      this.#priorityOverlayBytes = Math.max(state.overlayBytes, 2 * maxOverlayBytes) + maxOverlayBytes;
     }
     this.#options.entryApplied(entry, step.value);
     return true;

@@ -8,13 +8,13 @@
  * milliseconds of work, or one long entry.
  *
  * Light and heavy commands have a limit each, so neither kind starves the other. Commands with
- * large answers count as heavy, and also need memory for the answer. Priority commands ("freeing"
- * in the names), such as renewals and releases, pass these limits.
+ * large answers count as heavy, and also need memory for the answer. Priority commands,
+ * such as renewals and releases, pass these limits.
  */
 import { SMALL_ANSWER_BYTES } from '../../../base/budget.ts';
 import { LIGHT_WORK, type Cost } from '../../../kv/cost.ts';
 import { STEP_WORK, workOfRecord } from '../../../kv/slices.ts';
-import { isFreeing } from '../../../machine/command.ts';
+import { isPriority } from '../../../machine/command.ts';
 
 /**
  * Limit on the work of each kind: about 7,000 small writes, or the 4 MiB of entries that may be in
@@ -34,7 +34,7 @@ export interface CostedCommand {
 
 export interface WindowConditions {
   /** Whether priority commands, and whether all other commands, may be admitted now. */
-  readonly takesFreeing: boolean;
+  readonly takesPriority: boolean;
   readonly takesOthers: boolean;
   /** The memory budget has room for large answers. */
   readonly hasRoom: () => boolean;
@@ -49,8 +49,8 @@ function hasLargeAnswer({ cost }: CostedCommand): boolean {
 }
 
 /** True for a priority command: it frees something or keeps it alive, and has a small answer. */
-export function isFreeingCommand(command: CostedCommand): boolean {
-  return isFreeing(command.data) && !hasLargeAnswer(command);
+export function isPriorityCommand(command: CostedCommand): boolean {
+  return isPriority(command.data) && !hasLargeAnswer(command);
 }
 
 /** The command fills a window by itself. */
@@ -89,13 +89,13 @@ export class ProposalWindow {
    * Returns a function that is asked about the queued commands in order, and adds each command that
    * may go now. Commands of one kind never overtake each other.
    */
-  admitter({ takesFreeing, takesOthers, hasRoom }: WindowConditions): (command: CostedCommand) => boolean {
+  admitter({ takesPriority, takesOthers, hasRoom }: WindowConditions): (command: CostedCommand) => boolean {
     // Once false it stays false, so that no large answer overtakes one that was refused.
     let takesLarge: boolean | null = null;
     const mayGo = (command: CostedCommand): boolean => {
       // A priority command can be long too, such as revoking a lease with many keys. Only one long
       // command goes at a time, so that renewals can pass the others.
-      if (isFreeingCommand(command)) return takesFreeing && !(this.#hasLong && isLongCommand(command));
+      if (isPriorityCommand(command)) return takesPriority && !(this.#hasLong && isLongCommand(command));
       if (!takesOthers) return false;
       if (!hasLargeAnswer(command)) {
         return (workOf(command) > LIGHT_WORK ? this.#heavyWork : this.#lightWork) < WINDOW_WORK;

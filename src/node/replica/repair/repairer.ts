@@ -4,9 +4,9 @@
  * serves what it can verify instead.
  *
  * ```
- * marked member                                         other member
- *   standing {standing, applied, wanted}, each tick  ──▶  if trusted, and `wanted` is an index,
- *                                                    ◀──  standing; and a snapshot (snapshots.ts)
+ * marked member                                   other member
+ *   trust {level, applied, wanted}, each tick  ──▶  if trusted, and `wanted` is an index,
+ *                                              ◀──  trust; and a snapshot (snapshots.ts)
  * ```
  */
 import type { Logger } from '../../../api/kvorum-node.ts';
@@ -18,13 +18,15 @@ import { FRAME, malformedFrame, packFrame, unpackBody } from '../../peers/frame-
 import type { Replica } from '../replica.ts';
 import { isStoring } from '../voter-fitness.ts';
 import type { VoterView } from '../voter-view.ts';
-import { STANDINGS, type Standing } from './state-trust.ts';
+import { TRUST_LEVELS, type TrustLevel } from './state-trust.ts';
 
 /** First version of the protocol between peers with this frame, and with sums in digests. */
 export const REPAIR_PROTOCOL = 4;
 
-/** Age from which the standing of a member is unknown. Marked members repeat theirs each tick. */
-const STANDING_KEPT_MS = 2000;
+/**
+ * Age from which the trust level of a member is unknown. Marked members repeat theirs each tick.
+ */
+const TRUST_KEPT_MS = 2000;
 /** Time without a sign of a healthy voter, after which this one serves what it can verify. */
 const DONOR_WAIT_MS = 5000;
 /** Time for a donor to flush its state and to begin. Then the next donor is asked. */
@@ -42,7 +44,7 @@ export interface RepairerOptions {
   readonly name: string;
   readonly logger: Logger;
   readonly replica: Replica;
-  readonly voters: Pick<VoterView, 'rivals' | 'successor'>;
+  readonly voters: Pick<VoterView, 'candidates' | 'successor'>;
   readonly now: () => number;
   /** Version of the protocol with a peer; null if it is not linked. */
   readonly protocolOf: (id: NodeId) => number | null;
@@ -51,15 +53,15 @@ export interface RepairerOptions {
   readonly fail: (error: KvorumError) => void;
 }
 
-interface PeerStanding {
-  readonly standing: Standing;
+interface PeerTrust {
+  readonly level: TrustLevel;
   readonly appliedIndex: number;
   readonly atMs: number;
 }
 
 export class Repairer {
   readonly #options: RepairerOptions;
-  readonly #peers = new Map<NodeId, PeerStanding>();
+  readonly #peers = new Map<NodeId, PeerTrust>();
   /** Times since this member is marked; null while it is trusted. */
   #marked: { readonly sinceMs: number; donorSeenMs: number; remindedMs: number } | null = null;
   #asked: { readonly id: NodeId; readonly sinceMs: number } | null = null;
@@ -69,10 +71,12 @@ export class Repairer {
     this.#options = options;
   }
 
-  /** Returns the standing of a member. It is also `trusted` for a silent one: see `judgeVoters`. */
-  standingOf(id: NodeId): Standing {
-    if (id === this.#options.id) return this.#options.replica.trust.standing;
-    return this.#known(id)?.standing ?? 'trusted';
+  /**
+   * Returns the trust level of a member. It is also `trusted` for a silent one: see `judgeVoters`.
+   */
+  trustLevelOf(id: NodeId): TrustLevel {
+    if (id === this.#options.id) return this.#options.replica.trust.level;
+    return this.#freshTrustOf(id)?.level ?? 'trusted';
   }
 
   /** Called periodically, and soon after the trust has changed. */
@@ -92,26 +96,27 @@ export class Repairer {
     if (hasDonor) marked.donorSeenMs = now;
     const { voters } = replica.core.status().configuration;
     // A member that joins knows no voters until the leader sends them.
-    const isAwaited = voters.length === 0 || this.#otherVoters().some((id) => this.#known(id) === undefined);
+    const isAwaited = voters.length === 0 || this.#otherVoters().some((id) => this.#freshTrustOf(id) === undefined);
     const lacksDonor = !hasDonor && (!isAwaited || now - marked.donorSeenMs >= DONOR_WAIT_MS);
     trust.setLacksDonor(lacksDonor);
     // A repair stops the member for its duration, so a member that must serve begins none.
-    const donors = trust.standing === 'withdrawn' ? healthy.filter((id) => this.#known(id) !== undefined) : [];
-    const haveAllAnswered = others.length > 0 ? others.every((id) => this.#known(id) !== undefined) : isAlone(replica);
+    const donors = trust.level === 'withdrawn' ? healthy.filter((id) => this.#freshTrustOf(id) !== undefined) : [];
+    const haveAllAnswered =
+      others.length > 0 ? others.every((id) => this.#freshTrustOf(id) !== undefined) : isAlone(replica);
     const hasWaited = (lacksDonor && haveAllAnswered) || now - marked.sinceMs >= DONOR_WAIT_MS;
     if (donors.length === 0 && hasWaited && !isUnderWay && now - marked.remindedMs >= REMINDER_MS) {
       marked.remindedMs = now;
-      this.#logLack(healthy);
+      this.#logMissingDonor(healthy);
     }
-    const isHandingOver = trust.standing === 'withdrawn' && this.#handOver() && now - marked.sinceMs < HANDOVER_MS;
+    const isHandingOver = trust.level === 'withdrawn' && this.#handOver() && now - marked.sinceMs < HANDOVER_MS;
     const donor = isHandingOver ? null : (stalledDonor ?? this.#chooseDonor(donors, now));
     replica.awaitRepair(donor !== null || replica.isRepairing);
-    for (const id of others) this.#sendStanding(id, id === donor ? replica.repairIndex : null);
+    for (const id of others) this.#sendTrust(id, id === donor ? replica.repairIndex : null);
   }
 
   /** Called for a new link or member. By the next tick, the leader may have trusted the silence. */
   announce(): void {
-    if (this.#marked !== null) for (const id of this.#others()) this.#sendStanding(id, null);
+    if (this.#marked !== null) for (const id of this.#others()) this.#sendTrust(id, null);
   }
 
   #trusted(): void {
@@ -120,7 +125,7 @@ export class Repairer {
     if (this.#marked === null) return;
     this.#marked = this.#asked = null;
     this.#pause = { untilMs: 0, nextMs: FIRST_PAUSE_MS };
-    for (const id of this.#others()) this.#sendStanding(id, null);
+    for (const id of this.#others()) this.#sendTrust(id, null);
   }
 
   /** A repair could not be stored or verified. */
@@ -133,17 +138,17 @@ export class Repairer {
 
   /** Returns false for a frame of another kind. Throws for a malformed one. */
   frame(from: NodeId, bytes: Uint8Array): boolean {
-    if (bytes[0] !== FRAME.standing) return false;
-    const [code, appliedIndex, wanted] = unpackBody(bytes, 'standing');
-    const standing = isCount(code) ? STANDINGS[code] : undefined;
-    if (standing === undefined || !isCount(appliedIndex) || (wanted !== null && !isCount(wanted))) {
-      throw malformedFrame('standing');
+    if (bytes[0] !== FRAME.trust) return false;
+    const [code, appliedIndex, wanted] = unpackBody(bytes, 'trust');
+    const level = isCount(code) ? TRUST_LEVELS[code] : undefined;
+    if (level === undefined || !isCount(appliedIndex) || (wanted !== null && !isCount(wanted))) {
+      throw malformedFrame('trust');
     }
     const { now, replica } = this.#options;
     if (!this.#others().includes(from)) return true;
-    this.#peers.set(from, { standing, appliedIndex, atMs: now() });
-    if (standing === 'trusted' || replica.trust.mark !== null) return true;
-    this.#sendStanding(from, null);
+    this.#peers.set(from, { level, appliedIndex, atMs: now() });
+    if (level === 'trusted' || replica.trust.mark !== null) return true;
+    this.#sendTrust(from, null);
     if (wanted !== null) replica.donate(from, wanted);
     return true;
   }
@@ -161,9 +166,9 @@ export class Repairer {
     return replica.core.status().configuration.voters.filter((id) => id !== ownId);
   }
 
-  #known(id: NodeId): PeerStanding | undefined {
+  #freshTrustOf(id: NodeId): PeerTrust | undefined {
     const peer = this.#peers.get(id);
-    return peer !== undefined && this.#options.now() - peer.atMs < STANDING_KEPT_MS ? peer : undefined;
+    return peer !== undefined && this.#options.now() - peer.atMs < TRUST_KEPT_MS ? peer : undefined;
   }
 
   /**
@@ -174,8 +179,8 @@ export class Repairer {
     const { protocolOf, replica } = this.#options;
     const protocol = protocolOf(id);
     if (protocol === null || protocol < REPAIR_PROTOCOL) return protocol !== null;
-    const peer = this.#known(id);
-    return peer?.standing === 'trusted' && peer.appliedIndex >= replica.core.status().firstIndex - 1;
+    const peer = this.#freshTrustOf(id);
+    return peer?.level === 'trusted' && peer.appliedIndex >= replica.core.status().firstIndex - 1;
   }
 
   /** Returns the other voters; on the leader, only those that have stored what is committed. */
@@ -183,14 +188,14 @@ export class Repairer {
     const { replica, voters } = this.#options;
     const { role, commit } = replica.core.status();
     if (role !== 'leader') return this.#otherVoters();
-    return voters.rivals(commit).flatMap((rival) => (isStoring(rival) ? [rival.id] : []));
+    return voters.candidates(commit).flatMap((candidate) => (isStoring(candidate) ? [candidate.id] : []));
   }
 
   /** Returns the donor whose link has stalled. Another donor would begin the copy anew. */
   #stalledDonor(): NodeId | null {
     const { protocolOf, replica } = this.#options;
     const id = replica.stalledDonor;
-    return id !== null && protocolOf(id) !== null && this.standingOf(id) === 'trusted' ? id : null;
+    return id !== null && protocolOf(id) !== null && this.trustLevelOf(id) === 'trusted' ? id : null;
   }
 
   /** Returns true if this member leads, and has asked another one to take over. */
@@ -213,16 +218,16 @@ export class Repairer {
     return id;
   }
 
-  #sendStanding(to: NodeId, wanted: number | null): void {
+  #sendTrust(to: NodeId, wanted: number | null): void {
     const { protocolOf, replica, send } = this.#options;
     if ((protocolOf(to) ?? 0) < REPAIR_PROTOCOL) return;
-    send(to, packFrame(FRAME.standing, [STANDINGS.indexOf(replica.trust.standing), replica.repairIndex, wanted]));
+    send(to, packFrame(FRAME.trust, [TRUST_LEVELS.indexOf(replica.trust.level), replica.repairIndex, wanted]));
   }
 
-  #logLack(healthy: readonly NodeId[]): void {
+  #logMissingDonor(healthy: readonly NodeId[]): void {
     const { logger, name, replica } = this.#options;
-    const { isUsable, standing } = replica.trust;
-    if (standing === 'degraded' && healthy.length > 0) {
+    const { isUsable, level } = replica.trust;
+    if (level === 'degraded' && healthy.length > 0) {
       const next = 'this member serves the records that it can verify; start a voter, or promote a healthy learner';
       return logger.error({ node: name }, `no healthy voter can lead during a repair: ${next}; see docs/repair.md`);
     }

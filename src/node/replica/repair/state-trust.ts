@@ -2,7 +2,7 @@
  * StateTrust knows whether the state of this member can be trusted. Damage of the state, or the
  * verdict of a majority, sets one stored mark. Only a verified state clears it (ADR 0046).
  *
- * | standing    | marked | the member                                                          |
+ * | level       | marked | the member                                                          |
  * |-------------|--------|---------------------------------------------------------------------|
  * | `trusted`   | no     | does everything                                                     |
  * | `withdrawn` | yes    | votes and appends, but its state answers nothing; it seeks a repair |
@@ -12,8 +12,8 @@ import type { Logger } from '../../../api/kvorum-node.ts';
 import { KvorumError } from '../../../errors.ts';
 import type { NodeRecords } from '../../../storage/types.ts';
 
-export const STANDINGS = ['trusted', 'withdrawn', 'degraded'] as const;
-export type Standing = (typeof STANDINGS)[number];
+export const TRUST_LEVELS = ['trusted', 'withdrawn', 'degraded'] as const;
+export type TrustLevel = (typeof TRUST_LEVELS)[number];
 
 export interface Mark {
   readonly kind: 'damaged' | 'diverged';
@@ -72,7 +72,7 @@ export class StateTrust {
     return this.#isUsable;
   }
 
-  get standing(): Standing {
+  get level(): TrustLevel {
     if (this.#mark === null) return 'trusted';
     return this.#lacksDonor && this.#isUsable ? 'degraded' : 'withdrawn';
   }
@@ -99,7 +99,7 @@ export class StateTrust {
     return times.filter((timeMs) => Math.abs(wallTime() - timeMs) < DAY_MS);
   }
 
-  /** Calls `listener` after each change of mark, standing or `isUsable`. */
+  /** Calls `listener` after each change of `mark`, `level` or `isUsable`. */
   subscribe(listener: () => void): void {
     this.#listeners.push(listener);
   }
@@ -146,7 +146,7 @@ export class StateTrust {
 
   /** A check of all files and records has found no damage, as after the damaged key was deleted. */
   verified(): void {
-    if (this.standing !== 'degraded') return;
+    if (this.level !== 'degraded') return;
     this.#options.logger.warn({ node: this.#options.name }, 'the state was checked, and has no damage any more');
     this.#clear();
   }
@@ -169,7 +169,7 @@ export class StateTrust {
   #changed(): void {
     // The reason may name a key, which the caller may have no right to know.
     const message = `the state of the member ${this.#options.name} is ${this.#mark?.kind}, and awaits its repair; use another member`;
-    this.#refusal = this.standing === 'withdrawn' ? new KvorumError('ERR_UNAVAILABLE', message) : null;
+    this.#refusal = this.level === 'withdrawn' ? new KvorumError('ERR_UNAVAILABLE', message) : null;
     for (const listener of this.#listeners) listener();
   }
 }

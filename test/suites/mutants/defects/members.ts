@@ -103,7 +103,7 @@ export const members = inArea('members', [
     name: 'start-of-a-member-forgotten',
     file: PORT,
     about: 'A peer that loses power still knows the member from its copy (ADR 0017).',
-    find: 'if (memory.stage(env.now())) options.staged();',
+    find: 'if (history.stage(env.now())) options.staged();',
     replace: '',
   },
   {

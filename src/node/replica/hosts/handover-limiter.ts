@@ -1,6 +1,5 @@
 /**
- * HandoverBrake is the rate limit ("brake") on automatic leadership transfers, or handovers (ADR
- * 0049).
+ * HandoverLimiter limits the rate of automatic leadership transfers, or handovers (ADR 0049).
  *
  * Each handover pauses all writes, and some do not help. If the slowness moves with the leadership,
  * n1 hands over to n2, n2 becomes slow and hands back, and so on without end. So:
@@ -32,18 +31,18 @@ export interface LastHandover {
 }
 
 /** The leader's commit latency by its own measurements, and how many voters do not answer it. */
-export interface OwnService {
+export interface OwnLatency {
   readonly ms: number;
   readonly silentVoters: number;
 }
 
-export class HandoverBrake {
+export class HandoverLimiter {
   #last: { readonly term: number; readonly doublings: number; readonly atMs: number } | null = null;
   /**
    * The term for which an operator has chosen this member, and the seconds that it has led since.
    * `best`: its best figures since then; null for the first six seconds, while they are measured.
    */
-  #chosen: { readonly term: number; seconds: number; best: OwnService | null } | null = null;
+  #chosen: { readonly term: number; seconds: number; best: OwnLatency | null } | null = null;
   /** Transfers that this member has begun in `term`. They have failed if it still leads it. */
   #attempts = { term: 0, count: 0, atMs: 0 };
 
@@ -63,7 +62,7 @@ export class HandoverBrake {
   }
 
   /** Called each second by the leader of `term`. Returns true if it may hand over. */
-  permits(term: number, own: () => OwnService, nowMs: number): boolean {
+  permits(term: number, own: () => OwnLatency, nowMs: number): boolean {
     if (this.#keepsChoice(term, own)) return false;
     const attempts = this.#attempts;
     if (attempts.term !== term) return this.#sinceWaitMs(nowMs) >= 0;
@@ -85,7 +84,7 @@ export class HandoverBrake {
   }
 
   /** True while the operator's choice holds. Each call counts as one second. */
-  #keepsChoice(term: number, own: () => OwnService): boolean {
+  #keepsChoice(term: number, own: () => OwnLatency): boolean {
     const chosen = this.#chosen;
     if (chosen?.term !== term) return false;
     if (++chosen.seconds <= RECENT_SECONDS) return true;
