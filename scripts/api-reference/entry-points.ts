@@ -71,7 +71,7 @@ export const ENTRY_POINTS: readonly EntryPoint[] = [
       topic('Transactions and watches', 'embedding.md', /#(?:Txn|Watch)/u),
       topic('Locks, leases and elections', 'locks.md', /coordination\.ts/u),
       topic('The cluster and its members', 'operations.md', /(?:members|inspect)\.ts|#ClusterInfo$/u),
-      topic('The DHT', 'dht.md', /dht\.ts/u),
+      topic('The DHT', 'embedding.md', /dht\.ts/u),
       topic('Tracing', 'operations.md', /tracing\.ts/u),
       ERRORS,
     ],

@@ -133,7 +133,7 @@ export const checkHosts: Check = ({ cluster, nodes, manual }) => {
 };
 
 export const checkReplicas: Check = ({ cluster, nodes, manual }) => {
-  const damaged = manual('A corrupt data directory', 'operations.md');
+  const damaged = manual('A corrupt data directory', 'repair.md');
   const isRepairing = nodes.some(({ metrics }) => metrics?.max('kvorum_replica_untrusted') === 1);
   const log = ({ name, metrics }: MemberVitals): Problem | null =>
     metrics?.max('kvorum_log_damaged') === 1

@@ -3,8 +3,8 @@ import { expect, test } from 'vitest';
 import { cellOfName, hashOfName } from '../../../src/client/cells/cell-hash.ts';
 import { readPage } from '../../docs/pages.ts';
 
-test('the test vectors in docs/cells.md hold', () => {
-  const rows = [...readPage('docs/cells.md').matchAll(/^\| `(".*")` \| `(\w{16})` \|(.*)\|$/gmu)];
+test('the test vectors in docs/internals/cells.md hold', () => {
+  const rows = [...readPage('docs/internals/cells.md').matchAll(/^\| `(".*")` \| `(\w{16})` \|(.*)\|$/gmu)];
   expect(rows).toHaveLength(10);
   for (const [, quoted, hash, cells] of rows) {
     const name = JSON.parse(quoted!) as string;
