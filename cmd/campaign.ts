@@ -1,8 +1,8 @@
 /** Campaigns of `kvorum elect`: the first one, and those after a loss of the leadership. */
 import { setTimeout as delay } from 'node:timers/promises';
 
+import { isTransient } from '../src/base/retry.ts';
 import type { CampaignOptions, Client, Term } from '../src/client/index.ts';
-import { isTransient } from '../src/client/calls/retry.ts';
 import { KvorumError } from '../src/errors.ts';
 
 /** Pause after a failed campaign, which has already retried for `--timeout`. */

@@ -9,9 +9,9 @@ import { randomUUID } from 'node:crypto';
 import type { IncomingHttpHeaders } from 'node:http';
 import { isIP } from 'node:net';
 
+import { REAL_ENVIRONMENT } from '../src/base/environment.ts';
 import { alternativeAddresses } from '../src/base/name-addresses.ts';
-import { finalOutcome, mayRepeat, withOutcome } from '../src/client/calls/retry.ts';
-import { REAL_ENVIRONMENT } from '../src/client/environment.ts';
+import { finalOutcome, mayRepeat, withOutcome } from '../src/base/retry.ts';
 import { queryOf } from '../src/client/transport/http-call.ts';
 import { baseUrlOf, HttpLink } from '../src/client/transport/http-link.ts';
 import { outageOf } from '../src/client/transport/node-answer.ts';

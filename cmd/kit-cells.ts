@@ -1,9 +1,7 @@
 /** The clusters that a `kvorum kit` command works on: one cluster, or all cells of a set. */
 import type { Client } from '../src/client/index.ts';
 import { KvorumError } from '../src/errors.ts';
-import { cellOfKey } from '../src/kit/cells/cell-place.ts';
-import { SHARDS } from '../src/kit/keys.ts';
-import { shardCountOf, unlessForbidden } from '../src/kit/names/known-names.ts';
+import { cellOfKey, shardCountOf, SHARDS, unlessForbidden } from '../src/kit/tools.ts';
 import { EXIT, exitCodeOf } from './exit.ts';
 import { printable } from './output/output.ts';
 

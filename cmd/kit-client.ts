@@ -52,8 +52,7 @@ export async function withKit<T>(
 /** Returns the cells that have the rest of the data. Rejects if the command needs them. */
 async function otherCells(client: Client, { service, isList }: KitScope): Promise<number[]> {
   const { readCellRecord } = await import('../src/client/cells/cell-record.ts');
-  const { SHARDS } = await import('../src/kit/keys.ts');
-  const { shardCountOf, unlessForbidden } = await import('../src/kit/names/known-names.ts');
+  const { shardCountOf, SHARDS, unlessForbidden } = await import('../src/kit/tools.ts');
   // Only a version without cells forbids this read.
   const record = await unlessForbidden(readCellRecord(client));
   if (record === null || record.count === 1) return [];
@@ -79,7 +78,7 @@ export async function printList(
 /** Rejects with ERR_NOT_FOUND, which lists the known names, if no cell knows a name. */
 export async function checkNames(cells: KitCells, { service, topic }: KitScope): Promise<void> {
   if (cells.missing.size > 0) return;
-  const { checkService, checkTopic } = await import('../src/kit/names/known-names.ts');
+  const { checkService, checkTopic } = await import('../src/kit/tools.ts');
   if (service !== undefined) await anyCell(cells, (client) => checkService(client, service));
   if (topic !== undefined) await anyCell(cells, (client) => checkTopic(client, topic));
 }
@@ -98,7 +97,7 @@ async function anyCell(cells: KitCells, check: (client: Client) => Promise<void>
 /** Rejects with ERR_NOT_FOUND for a flow that the code lacks. Call it only if no run was found. */
 export async function checkFlowName(cells: KitCells, service: string, flow: string | undefined): Promise<void> {
   if (flow === undefined || cells.missing.size > 0) return;
-  const { checkFlow } = await import('../src/kit/names/known-names.ts');
+  const { checkFlow } = await import('../src/kit/tools.ts');
   // The declaration only improves an error, so the home cell may be down.
   const home = await cells.home(service).catch(nullIfUnavailable);
   if (home !== null) await checkFlow(home, service, flow);
@@ -106,7 +105,7 @@ export async function checkFlowName(cells: KitCells, service: string, flow: stri
 
 /** Warns if the service has no instance in this cluster. The caller has unfinished runs. */
 export async function warnIfNoInstance(client: Client, service: string, waiting: string): Promise<void> {
-  const { instancesOf, unlessForbidden } = await import('../src/kit/names/known-names.ts');
+  const { instancesOf, unlessForbidden } = await import('../src/kit/tools.ts');
   // A service that has never started has no shard space.
   const count = await unlessForbidden(instancesOf(client, service).then((instances) => instances?.length ?? 0));
   if (count === 0) console.error(`kvorum: warning: no instance of the service is running, so ${waiting}`);

@@ -1,7 +1,8 @@
 /** Resets a service or a topic in the only cluster, or in all cells. */
 import type { Client } from '../src/client/index.ts';
 import { KvorumError } from '../src/errors.ts';
-import { performReset, planReset, type ResetPlan } from '../src/kit/names/reset.ts';
+import { performReset, planReset } from '../src/kit/tools.ts';
+import type { ResetPlan } from '../src/kit/tools.ts';
 import type { KitCells } from './kit-cells.ts';
 
 export interface CellReset {

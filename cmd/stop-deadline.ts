@@ -1,5 +1,5 @@
 /** Stops a command whose lock cannot be renewed, so that it is dead before a successor starts. */
-import { REAL_ENVIRONMENT, type ClientEnvironment } from '../src/client/environment.ts';
+import { REAL_ENVIRONMENT, type ClientEnvironment } from '../src/base/environment.ts';
 import type { Hold } from '../src/client/index.ts';
 import { safePart } from '../src/client/locks/keep-alive.ts';
 

@@ -40,6 +40,8 @@ async function build(): Promise<void> {
     tsconfig: join(root, 'console', 'tsconfig.json'),
     // The script of the flows then imports the shared modules from the main script.
     preserveEntrySignatures: false,
+    // Otherwise all that src/kit/browser-tools.ts exports would be in the main script.
+    treeshake: { moduleSideEffects: [{ test: /[\\/]src[\\/]kit[\\/]/u, sideEffects: false }] },
     // The client loads its reader of events on first use. The console needs it from the start.
     checks: { ineffectiveDynamicImport: false },
   });

@@ -1,5 +1,5 @@
 /** `kvorum cells init` and `kvorum cells forget`: write and remove the records of cells. */
-import { isTransient } from '../../src/client/calls/retry.ts';
+import { isTransient } from '../../src/base/retry.ts';
 import { checkOneCluster } from '../../src/client/cells/cell-checks.ts';
 import { formatCells } from '../../src/client/cells/cell-list.ts';
 import { CELL_KEY } from '../../src/client/cells/cell-record.ts';

@@ -3,15 +3,11 @@ import { existsSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import path from 'node:path';
 
+import { REAL_ENVIRONMENT } from '../../src/base/environment.ts';
 import { formatCells } from '../../src/client/cells/cell-list.ts';
-import { REAL_ENVIRONMENT } from '../../src/client/environment.ts';
 import { KvorumError, type Client } from '../../src/client/index.ts';
-import { counted } from '../../src/kit/start-move/drain-check.ts';
-import { postgres, type PostgresPool } from '../../src/kit/database/postgres.ts';
-import { sqlite } from '../../src/kit/database/sqlite.ts';
-import type { Database } from '../../src/kit/database/types.ts';
-import type { Names } from '../../src/kit/move/named-copy.ts';
-import { abortMove, moveSet, type MoveEvent } from '../../src/kit/move/set-move.ts';
+import { abortMove, counted, moveSet, postgres, sqlite } from '../../src/kit/tools.ts';
+import type { Database, MoveEvent, Names, PostgresPool } from '../../src/kit/tools.ts';
 import type { CellList } from '../cells-option.ts';
 import { callJson, type Connection } from '../client.ts';
 import { UsageError } from '../exit.ts';

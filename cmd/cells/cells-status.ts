@@ -1,5 +1,5 @@
 /** `kvorum cells status` and `kvorum status --cells`: a line for each cell, the worst first. */
-import { isTransient } from '../../src/client/calls/retry.ts';
+import { isTransient } from '../../src/base/retry.ts';
 import {
   checkDistinct,
   checkIsCell,

@@ -3,10 +3,7 @@ import { hostname, userInfo } from 'node:os';
 
 import type { Client } from '../../src/client/index.ts';
 import { KvorumError } from '../../src/errors.ts';
-import type { RunName } from '../../src/kit/flow/record/describe-run.ts';
-import type { RepairResult } from '../../src/kit/flow/repair/repair-calls.ts';
-import type { Repair } from '../../src/kit/flow/repair/repair-request.ts';
-import type { SelectedRun } from '../../src/kit/flow/repair/run-selection.ts';
+import type { Repair, RepairResult, RunName, SelectedRun } from '../../src/kit/tools.ts';
 import type { CommandDeclaration } from '../command.ts';
 import { EXIT, exitCodeOf, UsageError, type ExitCode } from '../exit.ts';
 import type { KitCells } from '../kit-cells.ts';
@@ -177,12 +174,12 @@ async function repairOne(
   values: RepairValues,
   what: Repair,
 ): Promise<ExitCode> {
-  const { repairRun, repairParked } = await import('../../src/kit/flow/repair/repair-calls.ts');
+  const { repairRun, repairParked } = await import('../../src/kit/tools.ts');
   const client = await cells.of(run.service, run.id);
   const settings = { author: localUser(), waitMs: values.timeout };
   const result = await repairRun(client, run, what, settings).catch(async (error: unknown) => {
     if (!KvorumError.is(error, 'ERR_NOT_FOUND')) throw error;
-    const { listParked } = await import('../../src/kit/topic/inspection.ts');
+    const { listParked } = await import('../../src/kit/tools.ts');
     const parked = (await listParked(client, run.service)).find(
       ({ topic, key }) => topic === run.flow && key === run.id,
     );
@@ -197,8 +194,7 @@ async function repairOne(
 }
 
 async function repairSeveral(cells: KitCells, service: string, values: RepairValues, what: Repair): Promise<ExitCode> {
-  const { repairRun } = await import('../../src/kit/flow/repair/repair-calls.ts');
-  const { inParallel } = await import('../../src/kit/in-parallel.ts');
+  const { inParallel, repairRun } = await import('../../src/kit/tools.ts');
   const lists = await cells.read(async (client) => {
     return (await select(client, service, values, what)).map((run) => ({ ...run, client }));
   });
@@ -248,7 +244,7 @@ async function select(
   values: RepairValues,
   { action }: Repair,
 ): Promise<SelectedRun[]> {
-  const { selectEndedRuns, selectOpenRuns } = await import('../../src/kit/flow/repair/run-selection.ts');
+  const { selectEndedRuns, selectOpenRuns } = await import('../../src/kit/tools.ts');
   const now = Date.now();
   const { flow, state, failed: isFailed = false, since } = values;
   const filter = { flow, state, isFailed, since: since === undefined ? undefined : now - since };

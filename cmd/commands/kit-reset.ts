@@ -4,7 +4,6 @@ import { EXIT, UsageError } from '../exit.ts';
 import { KIT_OPTIONS, withKit } from '../kit-client.ts';
 import { option, type Options } from '../options.ts';
 import { printAnswer } from '../output/output.ts';
-import { databaseStatements, showPlan, showRemains } from '../output/reset-output.ts';
 import { flag, oneOf } from '../parse.ts';
 import { ask } from '../question.ts';
 
@@ -41,6 +40,7 @@ export const reset: CommandDeclaration<typeof OPTIONS> = {
   ],
   run: async ({ args: [name = ''], values, given }) => {
     const { planCellReset } = await import('../kit-reset-plan.ts');
+    const { databaseStatements, showPlan, showRemains } = await import('../output/reset-output.ts');
     return await withKit({ values, given }, {}, async (cells) => {
       const { plan, perform } = await planCellReset(cells, name, values.only);
       const count = cells.all.length;

@@ -4,7 +4,6 @@ import type { CommandDeclaration } from '../command.ts';
 import { EXIT } from '../exit.ts';
 import { checkFlowName, KIT_OPTIONS, warnIfNoInstance, withKit } from '../kit-client.ts';
 import { printAnswer } from '../output/output.ts';
-import { showRun } from '../output/run-output.ts';
 
 export const lookUpRun: CommandDeclaration<typeof KIT_OPTIONS> = {
   name: 'run',
@@ -24,7 +23,8 @@ export const lookUpRun: CommandDeclaration<typeof KIT_OPTIONS> = {
     ['kvorum kit run orders checkout 42 -o json', ''],
   ],
   run: async ({ args: [service = '', flow = '', id = ''], values, given }) => {
-    const { readRun } = await import('../../src/kit/flow/record/read-run.ts');
+    const { readRun } = await import('../../src/kit/tools.ts');
+    const { showRun } = await import('../output/run-output.ts');
     return await withKit({ values, given }, { service }, async (cells) => {
       const client = await cells.of(service, id);
       const run = await readRun(client, { service, flow, id });

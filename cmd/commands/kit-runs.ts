@@ -62,7 +62,7 @@ export const runs: CommandDeclaration<typeof RUNS_OPTIONS> = {
   run: async ({ args: [service = ''], values, given }) => {
     if (values.versions) {
       if (values.state !== undefined) throw new UsageError('--versions counts all unfinished runs: leave out --state');
-      const { countVersions } = await import('../../src/kit/flow/inspection.ts');
+      const { countVersions } = await import('../../src/kit/tools.ts');
       // Needs all cells: a missing count would let a function go that runs still need.
       return await withKit({ values, given }, { service }, async (cells) => {
         const versions = await countVersions(cells.all, service, values.flow);
@@ -71,7 +71,7 @@ export const runs: CommandDeclaration<typeof RUNS_OPTIONS> = {
         return EXIT.ok;
       });
     }
-    const { isFinal, listRuns, mostUrgentFirst } = await import('../../src/kit/flow/record/run-list.ts');
+    const { isFinal, listRuns, mostUrgentFirst } = await import('../../src/kit/tools.ts');
     return await withKit({ values, given }, { service, isList: true }, async (cells) => {
       const now = Date.now();
       const { flow, state, limit } = values;
@@ -126,7 +126,7 @@ export const continueHeld: CommandDeclaration<typeof CONTINUE_OPTIONS> = {
       ...skip.map((name) => ({ name, added: 'skip' }) as const),
     ];
     if (steps.length === 0 && removed.length === 0) throw new UsageError('give --step, --run, --skip or --removed');
-    const { continueRun } = await import('../../src/kit/flow/run/replay/decisions.ts');
+    const { continueRun } = await import('../../src/kit/tools.ts');
     return await withKit({ values, given }, { service }, async (cells) => {
       await continueRun(await cells.of(service, id), { service, flow, id }, { steps, removed }, localUser());
       await printAnswer(values, { decided: true }, 'decided: the run is replayed as soon as an instance owns it\n');
@@ -151,7 +151,7 @@ export const exportJournals: CommandDeclaration<typeof KIT_OPTIONS> = {
   options: KIT_OPTIONS,
   examples: [['kvorum kit export orders > runs.json', '']],
   run: async ({ args: [service = ''], values, given }) => {
-    const { exportRuns } = await import('../../src/kit/flow/inspection.ts');
+    const { exportRuns } = await import('../../src/kit/tools.ts');
     return await withKit({ values, given }, { service }, async (cells) => {
       for await (const part of exportRuns(cells.all, service)) await write(part);
       return EXIT.ok;

@@ -1,6 +1,6 @@
 /** `kvorum kit start | send` */
 import type { Client } from '../../src/client/index.ts';
-import type { RequestContext } from '../../src/kit/types.ts';
+import type { RequestContext } from '../../src/kit/tools.ts';
 import type { CommandDeclaration } from '../command.ts';
 import { EXIT } from '../exit.ts';
 import { checkFlowName, KIT_OPTIONS, warnIfNoInstance, withKit, type KitInvocation } from '../kit-client.ts';
@@ -35,7 +35,7 @@ export const startFlow: CommandDeclaration<typeof START_OPTIONS> = {
   options: START_OPTIONS,
   examples: [[`kvorum kit start orders checkout 42 --input '{"total":900}'`, '']],
   run: async ({ args, values, given }) => {
-    const { startRun } = await import('../../src/kit/flow/requests.ts');
+    const { startRun } = await import('../../src/kit/tools.ts');
     const { isNew, result } = await withRun(args, { values, given }, (context, run) =>
       startRun(context, { ...run, input: values.input }),
     );
@@ -73,7 +73,7 @@ export const sendToRun: CommandDeclaration<typeof SEND_OPTIONS> = {
   options: SEND_OPTIONS,
   examples: [[`kvorum kit send orders checkout 42 packed --data '{"parcel":"4711"}' --once parcel-4711`, '']],
   run: async ({ args, values, given }) => {
-    const { findRun, idOfMessage, sendMessage } = await import('../../src/kit/flow/requests.ts');
+    const { findRun, idOfMessage, sendMessage } = await import('../../src/kit/tools.ts');
     const [, , , message = ''] = args;
     const isEarly = await withRun(args, { values, given }, async (context, run) => {
       await sendMessage(context, { ...run, message, data: values.data }, idOfMessage(message, values.once));
@@ -94,7 +94,7 @@ async function withRun<T>(
   invocation: KitInvocation,
   use: (context: RequestContext, run: { readonly flow: string; readonly id: string }) => Promise<T>,
 ): Promise<T> {
-  const { findRun } = await import('../../src/kit/flow/requests.ts');
+  const { findRun } = await import('../../src/kit/tools.ts');
   return await withKit(invocation, { service }, async (cells) => {
     const context = await contextOf(await cells.of(service, id), service, cells.all.length > 1);
     if ((await findRun(context, { flow, id })) === null) await checkFlowName(cells, service, flow);
@@ -104,8 +104,8 @@ async function withRun<T>(
 }
 
 async function contextOf(client: Client, service: string, isInCell: boolean): Promise<RequestContext> {
-  const { REAL_ENVIRONMENT } = await import('../../src/client/environment.ts');
-  const { ServiceKeys } = await import('../../src/kit/keys.ts');
+  const { REAL_ENVIRONMENT } = await import('../../src/base/environment.ts');
+  const { ServiceKeys } = await import('../../src/kit/tools.ts');
   const environment = { ...REAL_ENVIRONMENT, wallNow: () => Date.now() };
   return { client, keys: new ServiceKeys(service, isInCell), environment, instance: null };
 }

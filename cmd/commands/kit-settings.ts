@@ -20,7 +20,7 @@ export const settings: CommandDeclaration<typeof KIT_OPTIONS> = {
   options: KIT_OPTIONS,
   examples: [['kvorum kit settings orders', '']],
   run: async ({ args: [service = ''], values, given }) => {
-    const { listSettings } = await import('../../src/kit/setting/setting-list.ts');
+    const { listSettings } = await import('../../src/kit/tools.ts');
     return await withKit({ values, given }, { service }, async (cells) => {
       const found = await listSettings(await cells.home(service), service);
       await printAnswer(values, { settings: found }, showSettings(found));
@@ -63,7 +63,7 @@ export const set: CommandDeclaration<typeof SET_OPTIONS> = {
   run: async ({ args: [service = '', name = '', json], values, given }) => {
     if (json !== undefined && values.file !== undefined) throw new UsageError('give JSON or --file, not both');
     const value = await parseValue(await readValue(json, values.file), json, values.file);
-    const { changeSetting } = await import('../../src/kit/setting/change-setting.ts');
+    const { changeSetting } = await import('../../src/kit/tools.ts');
     // A forced value may be for a service that has not started yet.
     return await withKit({ values, given }, { service, checksNames: values.force }, async (cells) => {
       const changed = await changeSetting(await cells.home(service), { service, name, value, isForced: values.force });

@@ -30,8 +30,7 @@ const topics: CommandDeclaration<typeof KIT_OPTIONS> = {
   options: KIT_OPTIONS,
   examples: [['kvorum kit topics', '']],
   run: async ({ values, given }) => {
-    const { listTopics } = await import('../../src/kit/topic/topic-list.ts');
-    const { countEvents } = await import('../../src/kit/topic/inspection.ts');
+    const { countEvents, listTopics } = await import('../../src/kit/tools.ts');
     return await withKit({ values, given }, { isList: true }, async (cells) => {
       const lists = await cells.list(
         async (client) =>
@@ -62,7 +61,7 @@ const transfer: CommandDeclaration<typeof KIT_OPTIONS> = {
   options: KIT_OPTIONS,
   examples: [['kvorum kit transfer orders shop', '']],
   run: async ({ args: [topic = '', service = ''], values, given }) => {
-    const { transferTopic } = await import('../../src/kit/topic/publisher/topic-registration.ts');
+    const { transferTopic } = await import('../../src/kit/tools.ts');
     return await withKit({ values, given }, {}, async (cells) => {
       // No error: a new service cannot start with the topic before the transfer.
       await checkNames(cells, { service }).catch((error: unknown) => {
@@ -89,8 +88,7 @@ const subscribers: CommandDeclaration<typeof KIT_OPTIONS> = {
     ['kvorum kit subscribers orders', ''],
   ],
   run: async ({ args: [topic], values, given }) => {
-    const { listTopics } = await import('../../src/kit/topic/topic-list.ts');
-    const { listSubscribers, sumSubscribers } = await import('../../src/kit/topic/inspection.ts');
+    const { listSubscribers, listTopics, sumSubscribers } = await import('../../src/kit/tools.ts');
     return await withKit({ values, given }, { isList: true }, async (cells) => {
       const lists = await cells.list(async (client) => {
         const names = topic === undefined ? (await listTopics(client)).map(({ name }) => name) : [topic];
@@ -114,10 +112,10 @@ const unsubscribe: CommandDeclaration<typeof KIT_OPTIONS> = {
   options: KIT_OPTIONS,
   examples: [['kvorum kit unsubscribe orders billing', '']],
   run: async ({ args: [topic = '', service = ''], values, given }) => {
-    const inspection = await import('../../src/kit/topic/inspection.ts');
+    const { checkNotSubscribed, unsubscribe: removePositions } = await import('../../src/kit/tools.ts');
     return await withKit({ values, given }, { service, checksNames: true }, async (cells) => {
-      await cells.read((client) => inspection.checkNotSubscribed(client, topic, service));
-      const positions = await cells.change((client) => inspection.unsubscribe(client, topic, service));
+      await cells.read((client) => checkNotSubscribed(client, topic, service));
+      const positions = await cells.change((client) => removePositions(client, topic, service));
       const isRemoved = positions.some((count) => count > 0);
       await printAnswer(values, { removed: isRemoved }, isRemoved ? 'removed\n' : 'there is no such subscriber\n');
       if (!isRemoved) await checkNames(cells, { service, topic });
@@ -136,7 +134,7 @@ const parked: CommandDeclaration<typeof KIT_OPTIONS> = {
   options: KIT_OPTIONS,
   examples: [['kvorum kit parked billing', '']],
   run: async ({ args: [service = ''], values, given }) => {
-    const { listParked } = await import('../../src/kit/topic/inspection.ts');
+    const { listParked } = await import('../../src/kit/tools.ts');
     return await withKit({ values, given }, { service, isList: true }, async (cells) => {
       const found = (await cells.list((client) => listParked(client, service))).flat();
       return await printList({ values, given }, cells, { parked: found }, showParked(found));
@@ -172,7 +170,7 @@ const replay: CommandDeclaration<typeof REPLAY_OPTIONS> = {
     const [service = '', topic = '', key] = args;
     if ((key === undefined) !== values.dead) throw new UsageError('give either KEY or --dead');
     if (!values.dead) return await request({ values, given }, 'replay', args);
-    const { replayDead } = await import('../../src/kit/topic/inspection.ts');
+    const { replayDead } = await import('../../src/kit/tools.ts');
     return await withKit({ values, given }, { service, topic }, async (cells) => {
       const results = await cells.change((client) => replayDead(client, { service, topic }, values.timeout));
       const result = { requested: sumOf(results, 'requested'), replayed: sumOf(results, 'replayed') };
@@ -214,7 +212,7 @@ const drop: CommandDeclaration<typeof DROP_OPTIONS> = {
     const { event } = values;
     if ((key === undefined) === (event === undefined)) throw new UsageError('give either KEY or --event');
     if (event === undefined) return await request({ values, given }, 'drop', args);
-    const { dropEvents } = await import('../../src/kit/topic/inspection.ts');
+    const { dropEvents } = await import('../../src/kit/tools.ts');
     return await withKit({ values, given }, { service, topic }, async (cells) => {
       const results = await cells.change((client) => dropEvents(client, { service, topic, event }, values.timeout));
       const result = { requested: sumOf(results, 'requested'), dropped: sumOf(results, 'dropped') };
@@ -236,7 +234,7 @@ async function request(
   args: readonly string[],
 ): Promise<ExitCode> {
   const [service = '', topic = '', key = ''] = args;
-  const { requestParked } = await import('../../src/kit/topic/inspection.ts');
+  const { requestParked } = await import('../../src/kit/tools.ts');
   return await withKit({ values, given }, { service, topic }, async (cells) => {
     const isDone = await requestParked(await cells.of(service, key), action, { service, topic, key }, values.timeout);
     const done = action === 'replay' ? 'the event is tried again if the service has a handler for it\n' : 'dropped\n';
@@ -257,7 +255,7 @@ const tables: CommandDeclaration<typeof CONFIG_OPTION> = {
   examples: [['kvorum kit tables postgres | psql shop', '']],
   run: async ({ args: [dialect] }) => {
     if (dialect !== 'postgres' && dialect !== 'sqlite') throw new UsageError('DIALECT must be postgres or sqlite');
-    const { kitTableStatements } = await import('../../src/kit/database/tables.ts');
+    const { kitTableStatements } = await import('../../src/kit/tools.ts');
     const { write } = await import('../output/output.ts');
     await write(
       kitTableStatements(dialect)

@@ -1,9 +1,6 @@
 /** Topics, subscribers, parked events and runs as text. */
-import type { VersionCount } from '../../src/kit/flow/inspection.ts';
-import type { RunInfo } from '../../src/kit/flow/record/run-list.ts';
-import type { ParkedInfo, SubscriberInfo } from '../../src/kit/topic/inspection.ts';
+import type { ParkedInfo, RunInfo, SubscriberInfo, VersionCount } from '../../src/kit/tools.ts';
 import { printable, table } from './output.ts';
-import { durationOf } from './run-output.ts';
 
 export interface TopicRow {
   readonly topic: string;
@@ -114,4 +111,16 @@ function ageOf(milliseconds: number): string {
     if (seconds >= factor) return `${Math.floor(seconds / factor)}${unit}`;
   }
   return `${seconds}s`;
+}
+
+/** Duration in its largest unit, for example `1.5s`. */
+export function durationOf(ms: number): string {
+  const units = [
+    ['d', 86_400_000],
+    ['h', 3_600_000],
+    ['m', 60_000],
+    ['s', 1000],
+  ] as const;
+  const [unit, factor] = units.find(([, each]) => ms >= each) ?? ['ms', 1];
+  return `${Number((Math.max(0, ms) / factor).toFixed(1))}${unit}`;
 }

@@ -1,6 +1,6 @@
 /** Describes what `kvorum kit reset` deletes, and what stays. */
-import { nameInCell } from '../../src/kit/cells/cell-place.ts';
-import type { ResetPlan } from '../../src/kit/names/reset.ts';
+import { nameInCell } from '../../src/kit/tools.ts';
+import type { ResetPlan } from '../../src/kit/tools.ts';
 import { printableName } from './lock-output.ts';
 import { printable } from './output.ts';
 

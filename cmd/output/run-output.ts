@@ -1,13 +1,7 @@
 /** One run of a flow as text. */
-import { childrenText } from '../../src/kit/flow/record/children-text.ts';
-import { foldFields } from '../../src/kit/flow/record/error-fields.ts';
-import type {
-  RunDescription,
-  RunError,
-  RunRepair,
-  StepDescription,
-  UndoDescription,
-} from '../../src/kit/flow/record/run-description.ts';
+import { childrenText, foldFields } from '../../src/kit/tools.ts';
+import type { RunDescription, RunError, RunRepair, StepDescription, UndoDescription } from '../../src/kit/tools.ts';
+import { durationOf } from './kit-output.ts';
 import { printable, table } from './output.ts';
 
 type Fact = readonly [name: string, text: string | null];
@@ -131,16 +125,4 @@ function errorText({ name, message }: RunError): string {
 
 function timeOf(time: number): string {
   return new Date(time).toISOString();
-}
-
-/** Duration in its largest unit, for example `1.5s`. */
-export function durationOf(ms: number): string {
-  const units = [
-    ['d', 86_400_000],
-    ['h', 3_600_000],
-    ['m', 60_000],
-    ['s', 1000],
-  ] as const;
-  const [unit, factor] = units.find(([, each]) => ms >= each) ?? ['ms', 1];
-  return `${Number((Math.max(0, ms) / factor).toFixed(1))}${unit}`;
 }

@@ -1,5 +1,5 @@
 /** Settings of a service as text. */
-import type { SettingInfo } from '../../src/kit/setting/setting-list.ts';
+import type { SettingInfo } from '../../src/kit/tools.ts';
 import { printable, table } from './output.ts';
 
 /** Limit on the characters of a value in a table. `-o json` has whole values. */

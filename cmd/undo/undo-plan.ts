@@ -1,5 +1,5 @@
 /** Decides what an undo does with each key, by comparing its past with its present. */
-import { KIT_PREFIX } from '../../src/kit/move/key-layout.ts';
+import { KIT_PREFIX } from '../../src/base/kit-prefix.ts';
 import { RESERVED_START } from '../../src/kv/keys.ts';
 import type { ByteKey } from '../../src/kv/types.ts';
 import type { KeyState } from './key-states.ts';

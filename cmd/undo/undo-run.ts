@@ -8,7 +8,7 @@ import { createHash } from 'node:crypto';
 import { rmSync } from 'node:fs';
 import path from 'node:path';
 
-import { withOutcome } from '../../src/client/calls/retry.ts';
+import { withOutcome } from '../../src/base/retry.ts';
 import type { Client } from '../../src/client/index.ts';
 import { KvorumError } from '../../src/errors.ts';
 import type { KeyRange } from '../../src/kv/types.ts';

@@ -4,7 +4,7 @@
  */
 import { signal } from '@preact/signals';
 
-import { REAL_ENVIRONMENT } from '../../src/client/environment.ts';
+import { REAL_ENVIRONMENT } from '../../src/base/environment.ts';
 import { baseUrlOf, HttpLink } from '../../src/client/transport/http-link.ts';
 import { networkError } from '../../src/client/transport/problem.ts';
 import type { HttpRequest } from '../../src/client/transport/http-link.ts';

@@ -1,7 +1,7 @@
 /** An error of a run: its message, with long fields folded. */
 import type { JSX } from 'preact';
 
-import type { RunError } from '../../src/kit/flow/record/run-description.ts';
+import type { RunError } from '../../src/kit/browser-tools.ts';
 import { counted } from '../state/format.ts';
 import { errorParts } from '../state/run-facts.ts';
 import { showValue } from '../state/value.ts';

@@ -1,8 +1,8 @@
 /** State of a run, and the instance that works on it. */
 import type { JSX } from 'preact';
 
-import type { RunState as State } from '../../src/kit/flow/record/run-description.ts';
-import { SHARDS } from '../../src/kit/keys.ts';
+import { SHARDS } from '../../src/kit/browser-tools.ts';
+import type { RunState as State } from '../../src/kit/browser-tools.ts';
 import type { ShardMap } from '../state/types.ts';
 import { Name, Time } from './basics.tsx';
 import { useLoad } from './use-load.ts';

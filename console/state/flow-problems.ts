@@ -1,6 +1,5 @@
 /** Problems of the services that use `kvorum/kit`: held and stuck runs, and parked events. */
-import { HELD } from '../../src/kit/flow/records.ts';
-import { ServiceKeys } from '../../src/kit/keys.ts';
+import { HELD, ServiceKeys } from '../../src/kit/browser-tools.ts';
 import { count, counted } from './format.ts';
 import { parsedRecord, SERVICES_QUERY, servicesOf, visitRecords } from './run-records.ts';
 import type { ListKeys } from './types.ts';

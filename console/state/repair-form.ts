@@ -1,8 +1,7 @@
 /** Turns the fields of a dialog into a repair of a run, and into the equivalent command. */
 import { KvorumError } from '../../src/errors.ts';
-import type { RunDescription } from '../../src/kit/flow/record/run-description.ts';
-import type { Repair, RepairAction } from '../../src/kit/flow/repair/repair-request.ts';
-import { refusalOf } from '../../src/kit/flow/repair/repair-rules.ts';
+import { refusalOf } from '../../src/kit/browser-tools.ts';
+import type { Repair, RepairAction, RunDescription } from '../../src/kit/browser-tools.ts';
 import { commandLine, nameWords } from './command-line.ts';
 import type { FoundRun } from './run-search.ts';
 

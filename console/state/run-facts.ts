@@ -1,6 +1,6 @@
 /** Texts for the values and errors of a run. */
-import { foldFields } from '../../src/kit/flow/record/error-fields.ts';
-import type { RunError, RunRepair, StepDescription } from '../../src/kit/flow/record/run-description.ts';
+import { foldFields } from '../../src/kit/browser-tools.ts';
+import type { RunError, RunRepair, StepDescription } from '../../src/kit/browser-tools.ts';
 
 /** Longest result of a step in its row, in characters. */
 const MOST_RESULT = 300;

@@ -1,5 +1,5 @@
 /** Finds the runs with an id in all services and flows, whether they have finished or not. */
-import { ServiceKeys, shardOf } from '../../src/kit/keys.ts';
+import { ServiceKeys, shardOf } from '../../src/kit/browser-tools.ts';
 import { decodeText } from './address.ts';
 import { MOST_SERVICES } from './flow-problems.ts';
 import { SERVICES_QUERY, servicesOf } from './run-records.ts';

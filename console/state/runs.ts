@@ -1,9 +1,6 @@
 /** Runs of flows, from the keys that `kvorum/kit` stores them under. */
-import type { RunState } from '../../src/kit/flow/record/run-description.ts';
-import { isFinal, listRuns } from '../../src/kit/flow/record/run-list.ts';
-import type { RunInfo, RunList } from '../../src/kit/flow/record/run-list.ts';
-import type { SpanReader } from '../../src/kit/flow/record/run-scan.ts';
-import { ServiceKeys } from '../../src/kit/keys.ts';
+import { isFinal, listRuns, ServiceKeys } from '../../src/kit/browser-tools.ts';
+import type { RunInfo, RunList, RunState, SpanReader } from '../../src/kit/browser-tools.ts';
 import { parsedRecord, visitRecords } from './run-records.ts';
 import type { Entry, ListKeys } from './types.ts';
 

@@ -1,6 +1,6 @@
 /** Steps of a run on one time axis. */
-import type { RunDescription, StepDescription } from '../../src/kit/flow/record/run-description.ts';
-import { sleepName } from '../../src/kit/flow/record/run-list.ts';
+import { sleepName } from '../../src/kit/browser-tools.ts';
+import type { RunDescription, StepDescription } from '../../src/kit/browser-tools.ts';
 
 export interface Bar {
   readonly kind: 'step' | 'failed' | 'wait' | 'undo';

@@ -1,13 +1,12 @@
 /** Events that a service could not process, with the buttons that retry or drop them. */
 import type { JSX } from 'preact';
 
-import { repairParked } from '../../src/kit/flow/repair/repair-calls.ts';
-import { ServiceKeys } from '../../src/kit/keys.ts';
+import { repairParked, ServiceKeys } from '../../src/kit/browser-tools.ts';
 import { announce, minutesLeft } from '../changes.ts';
-import { repairClient } from '../net/repair-client.ts';
 import { Age, Name, Time } from '../parts/basics.tsx';
 import { ChangeButton } from '../parts/change-button.tsx';
 import { useLoad } from '../parts/use-load.ts';
+import { repairClient } from '../repair-client.ts';
 import { count, counted } from '../state/format.ts';
 import { withQuery } from '../state/key-path.ts';
 import { parkedHeads } from '../state/parked-events.ts';

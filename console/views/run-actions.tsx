@@ -2,14 +2,12 @@
 import { useId, useState } from 'preact/hooks';
 import type { JSX } from 'preact';
 
-import type { RunDescription } from '../../src/kit/flow/record/run-description.ts';
-import { repairRun } from '../../src/kit/flow/repair/repair-calls.ts';
-import type { RepairAction } from '../../src/kit/flow/repair/repair-request.ts';
-import { unsettledSteps } from '../../src/kit/flow/repair/repair-rules.ts';
+import { repairRun, unsettledSteps } from '../../src/kit/browser-tools.ts';
+import type { RepairAction, RunDescription } from '../../src/kit/browser-tools.ts';
 import { announce, minutesLeft } from '../changes.ts';
-import { repairClient } from '../net/repair-client.ts';
 import { Name } from '../parts/basics.tsx';
 import { ChangeDialog, Trigger } from '../parts/change-button.tsx';
+import { repairClient } from '../repair-client.ts';
 import { actionsOf, repairCommand, repairOf } from '../state/repair-form.ts';
 import type { RepairFields } from '../state/repair-form.ts';
 

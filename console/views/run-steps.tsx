@@ -1,13 +1,8 @@
 /** Steps, waits and undos of a run on one time axis. */
 import type { JSX } from 'preact';
 
-import { childrenText } from '../../src/kit/flow/record/children-text.ts';
-import type {
-  ChildrenDescription,
-  RunDescription,
-  RunError,
-  StepDescription,
-} from '../../src/kit/flow/record/run-description.ts';
+import { childrenText } from '../../src/kit/browser-tools.ts';
+import type { ChildrenDescription, RunDescription, RunError, StepDescription } from '../../src/kit/browser-tools.ts';
 import { address } from '../address-bar.ts';
 import { clusterNow } from '../live.ts';
 import { Name, Time } from '../parts/basics.tsx';

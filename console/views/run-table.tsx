@@ -2,13 +2,11 @@
 import { useState } from 'preact/hooks';
 import type { JSX } from 'preact';
 
-import type { RunState as State } from '../../src/kit/flow/record/run-description.ts';
-import { FINAL_STATES, isFinal, OPEN_STATES } from '../../src/kit/flow/record/run-list.ts';
-import type { RunInfo } from '../../src/kit/flow/record/run-list.ts';
-import { shardOf } from '../../src/kit/keys.ts';
+import { FINAL_STATES, isFinal, OPEN_STATES, shardOf } from '../../src/kit/browser-tools.ts';
+import type { RunInfo, RunState as State } from '../../src/kit/browser-tools.ts';
 import { address, open } from '../address-bar.ts';
+import { staleList } from '../kit-client.ts';
 import { clusterNow } from '../live.ts';
-import { staleList } from '../net/kit-client.ts';
 import { Age, isCurrent, Loading, Name, Problem, Time } from '../parts/basics.tsx';
 import { HeldTable } from '../parts/held-table.tsx';
 import { NoInstance, RunState, STATES, useOwners } from '../parts/run-state.tsx';

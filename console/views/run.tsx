@@ -2,11 +2,9 @@
 import type { JSX } from 'preact';
 
 import { KvorumError } from '../../src/errors.ts';
-import { readRun } from '../../src/kit/flow/record/read-run.ts';
-import type { RunDescription } from '../../src/kit/flow/record/run-description.ts';
-import { cellOfKey } from '../../src/kit/cells/cell-place.ts';
-import { shardOf } from '../../src/kit/keys.ts';
-import { readerOf, staleList } from '../net/kit-client.ts';
+import { cellOfKey, readRun, shardOf } from '../../src/kit/browser-tools.ts';
+import type { RunDescription } from '../../src/kit/browser-tools.ts';
+import { readerOf, staleList } from '../kit-client.ts';
 import { Age, Loading, Name, Problem, Time } from '../parts/basics.tsx';
 import { CellLink, cellList } from '../parts/cells.tsx';
 import { CommandLine } from '../parts/change-button.tsx';

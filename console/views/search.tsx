@@ -4,8 +4,8 @@ import type { JSX } from 'preact';
 
 import { KvorumError } from '../../src/errors.ts';
 import { open } from '../address-bar.ts';
+import { staleList } from '../kit-client.ts';
 import { cluster, connection, services } from '../live.ts';
-import { staleList } from '../net/kit-client.ts';
 import { Name } from '../parts/basics.tsx';
 import { Icon } from '../parts/icon.tsx';
 import type { IconName } from '../parts/icon.tsx';

@@ -6,6 +6,7 @@ import { posix } from 'node:path';
 import { isBuiltin } from 'node:module';
 import { parseSync } from 'oxc-parser';
 import {
+  ENTRIES,
   FOLDERS,
   IMPURE_GLOBALS,
   LOCALE_METHODS,
@@ -13,7 +14,6 @@ import {
   PURE_PACKAGES,
   MODULES,
   SIDEWAYS,
-  VOCABULARY,
   type Module,
 } from './modules.ts';
 
@@ -25,7 +25,7 @@ export type Rule =
   | 'import-down'
   | 'import-sideways'
   | 'import-order'
-  | 'import-vocabulary'
+  | 'import-entry'
   | 'import-circle'
   | 'pure-import'
   | 'pure-async'
@@ -213,10 +213,9 @@ function checkImport(
   } else if (target.layer === module.layer && !allowed) {
     report('import-sideways', `${module.path} imports another module of layer ${module.layer} (${to})`);
   }
-  for (const { module: closed, below, files } of VOCABULARY) {
-    if (target.path === closed && target.layer < module.layer && module.layer < below && !files.includes(to)) {
-      report('import-vocabulary', `below layer ${below} only ${files.join(', ')} may be imported from ${closed}`);
-    }
+  const entry = ENTRIES.find((each) => each.to === target.path && each.from.includes(module.path));
+  if (entry?.files.includes(to) === false) {
+    report('import-entry', `of ${entry.to}, ${module.path} may import only ${entry.files.join(', ')}`);
   }
   return to;
 }

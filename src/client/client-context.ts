@@ -2,10 +2,10 @@
  * State that the parts of a client share: its caller, its host, and the handles to close with it.
  */
 import { MAX_HELD_MS } from '../api/call-timing.ts';
+import { leaseNow, within } from '../base/environment.ts';
+import type { CallKind } from '../base/retry.ts';
 import type { Attempt, ClientTransport } from './transport/api.ts';
 import type { Calls, Send } from './calls/caller.ts';
-import type { CallKind } from './calls/retry.ts';
-import { leaseNow, within } from './environment.ts';
 import type { Host } from './transport/host.ts';
 import { Holds } from './locks/holds.ts';
 import type { Renewal } from './locks/keep-alive.ts';

@@ -1,4 +1,8 @@
 /** The client: the calls that users make, independent of the transport. */
+import { durationMs } from '../base/duration-option.ts';
+import type { Duration } from '../base/duration-option.ts';
+import { REAL_ENVIRONMENT } from '../base/environment.ts';
+import { withErrorOutcome } from '../base/retry.ts';
 import { invalidOption, KvorumError } from '../errors.ts';
 import type {
   ClientTransport,
@@ -19,8 +23,6 @@ import { encoded, schemaCodec } from './codec.ts';
 import type { Codec, SchemaInput, SchemaOutput, StandardSchema } from './codec.ts';
 import { ClientContext } from './client-context.ts';
 import { Counter } from './counter.ts';
-import { durationMs } from './duration.ts';
-import type { Duration } from './duration.ts';
 import { Election } from './locks/election.ts';
 import type { CampaignOptions } from './locks/election.ts';
 import type { Term } from './locks/term.ts';
@@ -28,7 +30,6 @@ import { Endpoints } from './transport/endpoints.ts';
 import type { Discovery } from './transport/endpoints.ts';
 import { entriesOf, entryOf, entryOrNull, keyEntryOf } from './entry.ts';
 import type { Entry, KeyEntry } from './entry.ts';
-import { REAL_ENVIRONMENT } from './environment.ts';
 import type { Host } from './transport/host.ts';
 import { runOptions } from './calls/run-options.ts';
 import type { Lease, LeaseOptions } from './locks/lease.ts';
@@ -45,7 +46,6 @@ import type {
   WriteCondition,
   WriteOptions,
 } from './options.ts';
-import { withErrorOutcome } from './calls/retry.ts';
 import { ScopedContext } from './scope.ts';
 import { withLockRuntime } from './locks/lock-loader.ts';
 import { Services } from './services/services.ts';

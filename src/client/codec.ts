@@ -1,7 +1,8 @@
 /** Codecs: how the client converts values to the bytes that nodes store, and back. */
+import { textOf, utf8 } from '../base/utf8.ts';
 import { invalid, KvorumError, messageOf } from '../errors.ts';
 import type { Value } from './transport/api.ts';
-import { copied, textOf, utf8 } from './bytes.ts';
+import { copied } from './bytes.ts';
 
 /**
  * Converts values: `decode` returns a `V`, `encode` accepts an `I`. The client reports any error

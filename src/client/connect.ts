@@ -1,4 +1,5 @@
 /** `connect()`: creates a client from endpoints and options. */
+import { REAL_ENVIRONMENT } from '../base/environment.ts';
 import { KvorumError } from '../errors.ts';
 import { isLoopbackHost, isWildcardHost } from '../base/hosts.ts';
 import { firstToken, splitLists } from '../base/outside-text.ts';
@@ -7,7 +8,6 @@ import { createClient } from './client.ts';
 import type { Client } from './client.ts';
 import { text } from './codec.ts';
 import { currentOf } from './credential-file.ts';
-import { REAL_ENVIRONMENT } from './environment.ts';
 import type { Discovery, GivenTransport } from './transport/endpoints.ts';
 import { FetchTransport } from './transport/fetch-transport.ts';
 import { forwardingTransport } from './transport/forwarding-transport.ts';

@@ -1,5 +1,5 @@
 /** Follows the file of a credential, so that a renewal needs no restart. */
-import { warn } from './warning.ts';
+import { warn } from '../base/warning.ts';
 
 /** Time for which a file may be unusable without a warning: `command > FILE` empties it first. */
 const PATIENCE_MS = 10_000;

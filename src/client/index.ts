@@ -42,7 +42,7 @@ export type {
 } from './options.ts';
 export { bytes, json, text } from './codec.ts';
 export type { Codec, SchemaInput, SchemaIssue, SchemaOutput, SchemaResult, StandardSchema } from './codec.ts';
-export type { Duration } from './duration.ts';
+export type { Duration } from '../base/duration-option.ts';
 export type { Entry, KeyEntry } from './entry.ts';
 export {
   createRevision,
@@ -117,8 +117,8 @@ export type {
   LockMode,
   MemberInfo,
 } from './transport/api.ts';
-export type { BackoffOptions } from './calls/backoff.ts';
-export type { ClientEnvironment } from './environment.ts';
+export type { BackoffOptions } from '../base/backoff.ts';
+export type { ClientEnvironment } from '../base/environment.ts';
 export type { Fetch } from './transport/http-link.ts';
 // All parts of Kvorum share one error class and one table of error codes.
 export { ERRORS, KvorumError } from '../errors.ts';

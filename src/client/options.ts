@@ -1,9 +1,9 @@
 /** Options of a client and of its calls. */
+import type { BackoffOptions } from '../base/backoff.ts';
+import type { Duration } from '../base/duration-option.ts';
+import type { ClientEnvironment } from '../base/environment.ts';
 import type { Tracer } from '../base/tracing.ts';
 import type { Consistency, Key } from './transport/api.ts';
-import type { BackoffOptions } from './calls/backoff.ts';
-import type { Duration } from './duration.ts';
-import type { ClientEnvironment } from './environment.ts';
 import type { Fetch } from './transport/http-link.ts';
 import type { OptionNames } from './calls/unknown-options.ts';
 

@@ -4,6 +4,8 @@
  * and removes it from every answer. So no other part of the client has to know the scope.
  */
 import { regularSpec } from '../api/regular-calls.ts';
+import type { CallKind } from '../base/retry.ts';
+import { utf8 } from '../base/utf8.ts';
 import { invalidOption, KvorumError } from '../errors.ts';
 import type {
   Attempt,
@@ -20,10 +22,9 @@ import type {
   TxnAnswerStep,
   TxnRequestStep,
 } from './transport/api.ts';
-import { base64url, byteKeyOf, byteKeyOfText, checkedBound, checkedKey, utf8 } from './bytes.ts';
+import { base64url, byteKeyOf, byteKeyOfText, checkedBound, checkedKey } from './bytes.ts';
 import type { Calls, RunOptions, Send } from './calls/caller.ts';
 import { ClientContext } from './client-context.ts';
-import type { CallKind } from './calls/retry.ts';
 import type { CallName } from './transport/forwarding-transport.ts';
 import { escapeSegment, SERVICES_END, SERVICES_PREFIX } from './services/instance.ts';
 

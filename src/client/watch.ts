@@ -2,6 +2,8 @@
  * Watches: the changes of keys by revision, each once and in order, also when nodes and connections
  * fail.
  */
+import { durationMs } from '../base/duration-option.ts';
+import type { Duration } from '../base/duration-option.ts';
 import { invalidOption, KvorumError } from '../errors.ts';
 import type { Key, RawBatch, WatchEvent, WatchRequest } from './transport/api.ts';
 import { bytesOfByteKey, checkBounds, checkedSpan, copied, textOfByteKey } from './bytes.ts';
@@ -9,8 +11,6 @@ import type { RunOptions } from './calls/caller.ts';
 import { checkTypes } from './calls/run-options.ts';
 import type { Codec } from './codec.ts';
 import type { ClientContext } from './client-context.ts';
-import { durationMs } from './duration.ts';
-import type { Duration } from './duration.ts';
 import { entriesOf, entryOf, entryOrNull } from './entry.ts';
 import type { Entry } from './entry.ts';
 import { listAll } from './calls/listing.ts';

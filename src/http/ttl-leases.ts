@@ -2,8 +2,8 @@
 import { performance } from 'node:perf_hooks';
 import { clearTimeout, setTimeout } from 'node:timers';
 import { DEFAULT_TIMEOUT_MS } from '../api/limits.ts';
-import { withErrorOutcome } from '../client/calls/retry.ts';
-import { REAL_ENVIRONMENT, leaseNow } from '../client/environment.ts';
+import { REAL_ENVIRONMENT, leaseNow } from '../base/environment.ts';
+import { withErrorOutcome } from '../base/retry.ts';
 import { SharedLeases } from '../client/locks/shared-leases.ts';
 import { KvorumError } from '../errors.ts';
 import { currentCaller } from '../node/platform/caller.ts';

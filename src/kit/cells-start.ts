@@ -3,9 +3,9 @@
  * each may have work of one cluster, and a new subscriber must exist in each before `start`
  * resolves. A later start needs one cell, and joins the others when they answer.
  */
-import { Backoff } from '../client/calls/backoff.ts';
-import { isTransient } from '../client/calls/retry.ts';
-import { pause, within } from '../client/environment.ts';
+import { Backoff } from '../base/backoff.ts';
+import { pause, within } from '../base/environment.ts';
+import { isTransient } from '../base/retry.ts';
 import { json } from '../client/index.ts';
 import { KvorumError } from '../errors.ts';
 import type { OpenClients } from './service-connection.ts';

@@ -1,6 +1,6 @@
 /** The loop of the kit's watches: follows the keys with one prefix, also after errors. */
-import type { Backoff } from '../client/calls/backoff.ts';
-import { pause } from '../client/environment.ts';
+import type { Backoff } from '../base/backoff.ts';
+import { pause } from '../base/environment.ts';
 import { bytes } from '../client/index.ts';
 import type { Entry, ResyncBatch, WatchBatch } from '../client/index.ts';
 import { keepTrying } from './keep-trying.ts';

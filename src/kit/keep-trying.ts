@@ -1,7 +1,7 @@
 /** Retry loop of the kit's background work, such as watches, for which no caller waits. */
-import { Backoff } from '../client/calls/backoff.ts';
-import { isTransient } from '../client/calls/retry.ts';
-import { pause } from '../client/environment.ts';
+import { Backoff } from '../base/backoff.ts';
+import { pause } from '../base/environment.ts';
+import { isTransient } from '../base/retry.ts';
 import { KvorumError } from '../errors.ts';
 import type { KitContext } from './types.ts';
 

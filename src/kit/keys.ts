@@ -3,7 +3,7 @@
  * to a new set does with it. Names, ids and keys of users are written with `encodeURIComponent`, so
  * that none of them contains the separator.
  */
-import { shardOfKey } from '../client/shards/key-hash.ts';
+import { shardOfKey } from '../base/key-hash.ts';
 import { invalidOption } from '../errors.ts';
 
 /**

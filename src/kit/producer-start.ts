@@ -2,7 +2,7 @@
  * A producer is a process that only gives work to a service. It joins nothing, so nothing waits for
  * it when it is frozen or gone. With a database, its start does not need the cluster.
  */
-import { within } from '../client/environment.ts';
+import { within } from '../base/environment.ts';
 import { KvorumError } from '../errors.ts';
 import { checkDatabaseLayout } from './cells/database-layout.ts';
 import { isOnCluster } from './cells/service-space.ts';

@@ -3,8 +3,8 @@
  * together, and is made again when the instance has a new lease. Its status follows the health of
  * the database, so that callers avoid an instance whose work would fail.
  */
+import { pause } from '../base/environment.ts';
 import type { RegisterOptions, Registration } from '../client/index.ts';
-import { pause } from '../client/environment.ts';
 import { KvorumError } from '../errors.ts';
 import { NO_DATABASE } from './health/readiness.ts';
 import type { Readiness } from './health/readiness.ts';

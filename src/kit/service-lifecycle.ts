@@ -1,8 +1,8 @@
 /** ServiceLifecycle starts and stops the parts of a service. No cell waits for another cell. */
-import { Backoff } from '../client/calls/backoff.ts';
-import { isTransient } from '../client/calls/retry.ts';
-import { sleep, within } from '../client/environment.ts';
-import { randomId } from '../client/random-id.ts';
+import { Backoff } from '../base/backoff.ts';
+import { sleep, within } from '../base/environment.ts';
+import { randomId } from '../base/random-id.ts';
+import { isTransient } from '../base/retry.ts';
 import { KvorumError } from '../errors.ts';
 import { CellsStart } from './cells-start.ts';
 import { checkDatabaseLayout } from './cells/database-layout.ts';

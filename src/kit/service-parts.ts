@@ -5,9 +5,9 @@
  */
 import type { Registry } from 'prom-client';
 
-import { durationMs } from '../client/duration.ts';
-import { REAL_ENVIRONMENT } from '../client/environment.ts';
-import { warn } from '../client/warning.ts';
+import { durationMs } from '../base/duration-option.ts';
+import { REAL_ENVIRONMENT } from '../base/environment.ts';
+import { warn } from '../base/warning.ts';
 import { messageOf } from '../errors.ts';
 import { Caches } from './calls/caches.ts';
 import { HttpClients } from './calls/http-clients.ts';

@@ -1,8 +1,8 @@
 /** A service. Its instances share its keys, and each key has one owner at a time. */
 import type { Registry } from 'prom-client';
 
+import { durationMs } from '../base/duration-option.ts';
 import type { SchemaInput, SchemaOutput, StandardSchema } from '../client/index.ts';
-import { durationMs } from '../client/duration.ts';
 import { KvorumError } from '../errors.ts';
 import type { Cache, CacheOptions } from './calls/cache.ts';
 import type { HttpClient, HttpClientOptions } from './calls/http-client.ts';

@@ -6,10 +6,10 @@
  * cluster from a space without work.
  */
 import { MAX_SPACE_BYTES } from '../api/limits.ts';
+import { Backoff } from '../base/backoff.ts';
+import { pause } from '../base/environment.ts';
+import { randomId } from '../base/random-id.ts';
 import type { EndOfShard, Shard, ShardCheck, ShardInstance } from '../client/index.ts';
-import { Backoff } from '../client/calls/backoff.ts';
-import { pause } from '../client/environment.ts';
-import { randomId } from '../client/random-id.ts';
 import { isOutage, keepTrying } from './keep-trying.ts';
 import { cellShard } from './cells/cell-shard.ts';
 import { SHARDS, STANDBY_NAME, STANDBY_SPACE } from './keys.ts';

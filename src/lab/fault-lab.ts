@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 
-import { durationMs, type Duration } from '../client/duration.ts';
+import { durationMs, type Duration } from '../base/duration-option.ts';
 import { KvorumError } from '../errors.ts';
 import { Random } from '../testing/random.ts';
 import { lagNode, loseAnswers, pauseHolder, type Scope } from './faults/aimed-faults.ts';

@@ -1,6 +1,6 @@
 /** Types of `kvorum/lab`. docs/lab.md explains their use. */
+import type { Duration } from '../base/duration-option.ts';
 import type { Model, ModelName, Operation } from '../checker/index.ts';
-import type { Duration } from '../client/duration.ts';
 import type { Random } from '../testing/random.ts';
 import type { FaultRecord } from './faults/fault-log.ts';
 

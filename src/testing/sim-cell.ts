@@ -1,7 +1,7 @@
 /** SimCell is one cell of a simulated cluster: the nodes of one Raft group. */
+import type { ClientEnvironment } from '../base/environment.ts';
 import { createClient, type Client } from '../client/client.ts';
 import { text } from '../client/codec.ts';
-import type { ClientEnvironment } from '../client/environment.ts';
 import type { ConnectOptions } from '../client/options.ts';
 import type { Random } from './random.ts';
 import type { SimNode } from './sim-node.ts';

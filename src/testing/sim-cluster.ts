@@ -5,10 +5,10 @@
  */
 import type { DatabaseSync } from 'node:sqlite';
 
+import { durationMs, type Duration } from '../base/duration-option.ts';
 import { Cells } from '../client/cells/cells.ts';
 import { initCells } from '../client/cells/init-cells.ts';
 import type { Client } from '../client/client.ts';
-import { durationMs, type Duration } from '../client/duration.ts';
 import { provideLockRuntime } from '../client/locks/lock-loader.ts';
 import * as lockRuntime from '../client/locks/lock-runtime.ts';
 import { provideRegistrations } from '../client/services/registration-loader.ts';

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 
 import { duration, wait } from '../../cmd/parse.ts';
-import { durationMs } from '../../src/client/duration.ts';
+import { durationMs } from '../../src/base/duration-option.ts';
 import { parseDuration } from '../../src/base/duration.ts';
 import { showDuration } from '../../src/base/duration-text.ts';
 import { durationField } from '../../src/http/request/body.ts';

@@ -4,7 +4,7 @@ import { hostname, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 
-import { REAL_ENVIRONMENT } from '../../src/client/environment.ts';
+import { REAL_ENVIRONMENT } from '../../src/base/environment.ts';
 import { EmbeddedTransport } from '../../src/client/transport/embedded-transport.ts';
 import { bytes, connect, delRange, json, put, range as rangeOf, value } from '../../src/client/index.ts';
 import type { Attempt } from '../../src/client/transport/api.ts';

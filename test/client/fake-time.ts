@@ -1,5 +1,5 @@
 /** Time that advances only when the test says so. */
-import type { ClientEnvironment } from '../../src/client/environment.ts';
+import type { ClientEnvironment } from '../../src/base/environment.ts';
 import { Random } from '../../src/testing/random.ts';
 
 interface Timer {

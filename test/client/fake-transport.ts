@@ -1,10 +1,10 @@
 /** Transport whose answers the test defines, and which records all requests. */
+import type { ClientEnvironment } from '../../src/base/environment.ts';
 import { transportRequestOf, type RequestName } from '../../src/testing/processes/transport-request.ts';
 import type { Attempt, ClientTransport, Once, Stream } from '../../src/client/transport/api.ts';
 import { createClient } from '../../src/client/client.ts';
 import type { Client } from '../../src/client/client.ts';
 import { text } from '../../src/client/codec.ts';
-import type { ClientEnvironment } from '../../src/client/environment.ts';
 import type { ConnectOptions } from '../../src/client/options.ts';
 import { provideLockRuntime } from '../../src/client/locks/lock-loader.ts';
 import * as lockRuntime from '../../src/client/locks/lock-runtime.ts';

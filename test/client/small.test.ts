@@ -74,7 +74,7 @@ function graph(): Map<string, string> {
   return files;
 }
 
-test('outside of src/client only the call table, limits and seven small modules are loaded', () => {
+test('outside of src/client only the call table, limits and small helpers are loaded', () => {
   const outside = [...graph().keys()].map((file) => nameOf(file)).filter((file) => !file.startsWith('src/client/'));
   // Not src/api/fields.ts, which has the texts of the OpenAPI document.
   expect(outside.toSorted()).toEqual([
@@ -83,20 +83,28 @@ test('outside of src/client only the call table, limits and seven small modules 
     'src/api/call-timing.ts',
     'src/api/members.ts',
     'src/api/regular-calls.ts',
+    'src/base/backoff.ts',
+    'src/base/duration-option.ts',
     'src/base/duration.ts',
+    'src/base/environment.ts',
     'src/base/hosts.ts',
+    'src/base/key-hash.ts',
     'src/base/outside-text.ts',
     'src/base/race.ts',
+    'src/base/random-id.ts',
+    'src/base/retry.ts',
     'src/base/supported-node.ts',
+    'src/base/utf8.ts',
+    'src/base/warning.ts',
     'src/errors.ts',
   ]);
 });
 
 /** Globals that are used if they exist. The file also works without them. */
 const OPTIONAL_GLOBALS: Readonly<Record<string, string>> = {
-  'src/client/warning.ts': 'process',
+  'src/base/warning.ts': 'process',
   'src/client/runtime-check.ts': 'process',
-  'src/client/environment.ts': 'process',
+  'src/base/environment.ts': 'process',
   'src/client/from-environment.ts': 'process',
   'src/client/transport/node-answer.ts': 'process',
 };

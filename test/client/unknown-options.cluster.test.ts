@@ -105,7 +105,7 @@ test('the node of a program keeps its fields, and its methods work apart from it
 test("a warning is laid to Kvorum's own code if that has made the call", () => {
   const message = 'put() ignores the unknown option odd';
   const from = (file: string): string | null => {
-    const frames = ['src/client/warning.ts', file].map(
+    const frames = ['src/base/warning.ts', file].map(
       (each) => `    at f (${new URL(`../../${each}`, import.meta.url).href}:1:1)`,
     );
     return ownCallerOf({ name: 'KvorumWarning', message, stack: [message, ...frames].join('\n') });

@@ -2,18 +2,10 @@
 import { isUtf8 } from 'node:buffer';
 import { describe, expect, expectTypeOf, test } from 'vitest';
 
+import { durationMs } from '../../src/base/duration-option.ts';
+import { textOf } from '../../src/base/utf8.ts';
 import type { PutRequest, RawEntry, TxnRequest } from '../../src/client/transport/api.ts';
-import {
-  base64,
-  base64url,
-  byteKeyOf,
-  byteKeyOfText,
-  bytesOfBase64,
-  bytesOfByteKey,
-  textOf,
-  textOfByteKey,
-} from '../../src/client/bytes.ts';
-import { durationMs } from '../../src/client/duration.ts';
+import { base64, base64url, byteKeyOf, byteKeyOfText, bytesOfBase64, bytesOfByteKey, textOfByteKey } from '../../src/client/bytes.ts';
 import {
   bytes,
   createRevision,

@@ -3,8 +3,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 
+import { REAL_ENVIRONMENT } from '../../src/base/environment.ts';
 import type { Client } from '../../src/client/index.ts';
-import { REAL_ENVIRONMENT } from '../../src/client/environment.ts';
 import { DatabaseLosses } from '../../src/kit/flow/copies/database-losses.ts';
 import { describeFinishedRun } from '../../src/kit/flow/record/describe-run.ts';
 import {

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
-import { REAL_ENVIRONMENT } from '../../src/client/environment.ts';
+import { REAL_ENVIRONMENT } from '../../src/base/environment.ts';
 import { startNode } from '../../src/index.ts';
 import { service } from '../../src/kit/index.ts';
 

@@ -1,7 +1,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect, onTestFinished, test, vi } from 'vitest';
 
-import { REAL_ENVIRONMENT } from '../../src/client/environment.ts';
+import { REAL_ENVIRONMENT } from '../../src/base/environment.ts';
 import type { ConnectOptions } from '../../src/client/index.ts';
 import { ServiceConnection } from '../../src/kit/service-connection.ts';
 import { nodeJson } from '../support/node-headers.ts';

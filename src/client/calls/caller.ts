@@ -2,18 +2,18 @@
  * Runs the calls of a client: chooses the endpoint, numbers writes, races late attempts, retries,
  * and stops at the deadline.
  */
+import { Backoff } from '../../base/backoff.ts';
+import type { BackoffOptions } from '../../base/backoff.ts';
+import { reasonOf, sleep, within } from '../../base/environment.ts';
+import type { ClientEnvironment } from '../../base/environment.ts';
+import { finalOutcome, isEndpointFault, isTransient, mayRepeat, retryAfterMs, withOutcome } from '../../base/retry.ts';
+import type { CallKind } from '../../base/retry.ts';
 import { KvorumError, messageOf } from '../../errors.ts';
 import type { Outcome } from '../../errors.ts';
 import { Pace, Race, type After, type Inflow, type RaceTiming } from '../../base/race.ts';
 import type { Attempt, ClientTransport, ClusterInfo, Once } from '../transport/api.ts';
-import { Backoff } from './backoff.ts';
-import type { BackoffOptions } from './backoff.ts';
 import type { Endpoints } from '../transport/endpoints.ts';
 import type { Endpoint } from '../transport/endpoints.ts';
-import { reasonOf, sleep, within } from '../environment.ts';
-import type { ClientEnvironment } from '../environment.ts';
-import { finalOutcome, isEndpointFault, isTransient, mayRepeat, retryAfterMs, withOutcome } from './retry.ts';
-import type { CallKind } from './retry.ts';
 import { SessionPool } from './session-pool.ts';
 import type { SessionCalls, SequenceSlot } from './session-pool.ts';
 import { needsTurns, Turns } from './turns.ts';

@@ -1,5 +1,5 @@
 /** Counts units of work by number, such as that of a shard, and measures their rates. */
-import type { ClientEnvironment } from '../environment.ts';
+import type { ClientEnvironment } from '../../base/environment.ts';
 
 /** Units per second by number. Numbers without units are left out. */
 export type Rates = Readonly<Record<number, number>>;

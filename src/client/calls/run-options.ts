@@ -1,6 +1,6 @@
 /** Converts the options of a call as users write them. */
+import { durationMs } from '../../base/duration-option.ts';
 import { invalidOption } from '../../errors.ts';
-import { durationMs } from '../duration.ts';
 import type { CallOptions } from '../options.ts';
 
 /** Types of the options that calls pass on as they are. A name has one type in all calls. */

@@ -9,11 +9,11 @@
  * that may wait in a queue for a minute have sessions of their own, which are replaced when their
  * window is full.
  */
+import { reasonOf } from '../../base/environment.ts';
+import type { ClientEnvironment } from '../../base/environment.ts';
+import { isTransient } from '../../base/retry.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Once } from '../transport/api.ts';
-import { reasonOf } from '../environment.ts';
-import type { ClientEnvironment } from '../environment.ts';
-import { isTransient } from './retry.ts';
 
 /**
  * Calls by which the sessions reach the cluster. `grant` and `renew` retry for as long as it makes

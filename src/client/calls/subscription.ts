@@ -1,12 +1,12 @@
 /** Streams that continue at another node when one fails. */
+import { Backoff } from '../../base/backoff.ts';
+import { durationMs } from '../../base/duration-option.ts';
+import type { Duration } from '../../base/duration-option.ts';
+import { isTransient } from '../../base/retry.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Attempt, ClientTransport, Stream } from '../transport/api.ts';
 import type { Endpoint } from '../transport/endpoints.ts';
-import { Backoff } from './backoff.ts';
 import type { ClientContext } from '../client-context.ts';
-import { durationMs } from '../duration.ts';
-import type { Duration } from '../duration.ts';
-import { isTransient } from './retry.ts';
 
 /** Longest silence of a connection. Nodes send something every 10 s. */
 export const DEFAULT_IDLE_MS = 25_000;

@@ -6,8 +6,8 @@
  * Each class lists the options of its calls. The compiler refuses a list that lacks a call or an
  * option of the class, or that has an option which the call lacks.
  */
+import { warn } from '../../base/warning.ts';
 import { invalidOption } from '../../errors.ts';
-import { warn } from '../warning.ts';
 
 /** Keys of all members of a union. */
 type KeysOf<O> = O extends unknown ? keyof O : never;

@@ -4,12 +4,12 @@
  * another node. So each endpoint is verified before its first call, after a failure, and after a
  * pause.
  */
+import { isEndpointFault, isTransient, withOutcome } from '../../base/retry.ts';
+import { warn } from '../../base/warning.ts';
 import { KvorumError } from '../../errors.ts';
-import { isEndpointFault, isTransient, withOutcome } from '../calls/retry.ts';
 import type { ClientTransport } from '../transport/api.ts';
 import type { GivenTransport } from '../transport/endpoints.ts';
 import { forwardingTransport } from '../transport/forwarding-transport.ts';
-import { warn } from '../warning.ts';
 import { checkDistinct, checkIsCell, checkSameSet, mixedClusters } from './cell-checks.ts';
 import type { CellReport, EndpointReport } from './cell-checks.ts';
 import { probe, surveyCell } from './cell-survey.ts';

@@ -3,10 +3,10 @@
  * it lists all clusters, and every later or concurrent `init` only completes that list. Records are
  * written in the order of the cluster ids, so two runs compete for the same first record.
  */
+import { REAL_ENVIRONMENT } from '../../base/environment.ts';
+import { randomId } from '../../base/random-id.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Client } from '../client.ts';
-import { REAL_ENVIRONMENT } from '../environment.ts';
-import { randomId } from '../random-id.ts';
 import { checkComplete, checkDistinct, checkIsCell, checkOneSet, checkVersion, refusal } from './cell-checks.ts';
 import type { CellReport, EndpointReport } from './cell-checks.ts';
 import { checkCellCount } from './cell-list.ts';

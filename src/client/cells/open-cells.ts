@@ -1,12 +1,12 @@
 /** Opens the cells of a set: asks all endpoints for their cell, and makes a client of each cell. */
+import { Backoff } from '../../base/backoff.ts';
+import { durationMs } from '../../base/duration-option.ts';
+import { sleep } from '../../base/environment.ts';
+import { isTransient } from '../../base/retry.ts';
 import { KvorumError } from '../../errors.ts';
 import { readVariable } from '../../base/outside-text.ts';
-import { Backoff } from '../calls/backoff.ts';
-import { isTransient } from '../calls/retry.ts';
 import { createClient } from '../client.ts';
 import { text } from '../codec.ts';
-import { durationMs } from '../duration.ts';
-import { sleep } from '../environment.ts';
 import { fromEnvironment } from '../from-environment.ts';
 import { CONNECT_OPTIONS, type ConnectOptions } from '../options.ts';
 import type { Discovery } from '../transport/endpoints.ts';

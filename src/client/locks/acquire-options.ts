@@ -1,5 +1,5 @@
 /** Options that locks, semaphores, elections and barriers share. */
-import type { Duration } from '../duration.ts';
+import type { Duration } from '../../base/duration-option.ts';
 import type { CallOptions } from '../options.ts';
 import type { Lease } from './lease.ts';
 

@@ -3,12 +3,13 @@
  * the grant by a lease. Each grant has a fencing token.
  */
 import { DEFAULT_TTL_MS, MAX_WAIT_MS } from '../../api/call-table/client-limits.ts';
+import { Backoff } from '../../base/backoff.ts';
+import { durationMs } from '../../base/duration-option.ts';
+import { isTransient } from '../../base/retry.ts';
 import { invalidOption, KvorumError } from '../../errors.ts';
 import type { Grant, GrantRequest } from '../transport/api.ts';
-import { Backoff } from '../calls/backoff.ts';
 import type { RunOptions } from '../calls/caller.ts';
 import type { ClientContext, AddCleanup } from '../client-context.ts';
-import { durationMs } from '../duration.ts';
 import type { AcquireOptions } from './acquire-options.ts';
 import { HoldHandle } from './hold.ts';
 import type { Hold, HoldParts } from './hold.ts';
@@ -16,7 +17,6 @@ import { isLeaseHandle, openLease, releaseOrExpire, undoUnanswered, type LeaseHa
 import { runOptions } from '../calls/run-options.ts';
 import type { LockLease } from './holds.ts';
 import type { CallOptions } from '../options.ts';
-import { isTransient } from '../calls/retry.ts';
 import type { LockSet } from './lock.ts';
 import { LockSetHandle } from './lock-set.ts';
 import { ownerOf } from './owner.ts';

@@ -1,7 +1,7 @@
 /** Elections: one leader at a time, which can proclaim a value. */
+import type { Duration } from '../../base/duration-option.ts';
 import type { ElectionInfo } from '../transport/api.ts';
 import type { ClientContext } from '../client-context.ts';
-import type { Duration } from '../duration.ts';
 import type { CallOptions } from '../options.ts';
 import { ACQUIRE, CALL, checkCalls, OBSERVE } from '../calls/unknown-options.ts';
 import type { AcquireOptions } from './acquire-options.ts';

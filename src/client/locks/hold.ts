@@ -1,8 +1,8 @@
 /** The handle of a held lock, permit or leadership, and the drain of the work under it. */
+import { within } from '../../base/environment.ts';
 import { invariant, KvorumError } from '../../errors.ts';
 import type { Grant } from '../transport/api.ts';
 import type { ClientContext } from '../client-context.ts';
-import { within } from '../environment.ts';
 import type { Drainable, LockLease } from './holds.ts';
 import { KeepAlive } from './keep-alive.ts';
 import type { Renewal } from './keep-alive.ts';

@@ -9,10 +9,10 @@
  * So every method first reads a clock that includes the time asleep (`leaseNow`). No clock can stop
  * code that has already checked it; fencing tokens protect against that.
  */
+import { leaseNow, runAt } from '../../base/environment.ts';
+import type { ClientEnvironment } from '../../base/environment.ts';
 import { KvorumError } from '../../errors.ts';
 import type { ErrorCode } from '../../errors.ts';
-import { leaseNow, runAt } from '../environment.ts';
-import type { ClientEnvironment } from '../environment.ts';
 
 export interface KeepAliveOptions {
   readonly environment: ClientEnvironment;

@@ -3,10 +3,10 @@
  * and they outlive it.
  */
 import { MAX_TTL_MS, MIN_TTL_MS } from '../../api/call-table/client-limits.ts';
+import { leaseNow } from '../../base/environment.ts';
+import { withErrorOutcome } from '../../base/retry.ts';
 import { invalidOption } from '../../errors.ts';
 import type { Calls, RunOptions } from '../calls/caller.ts';
-import { leaseNow } from '../environment.ts';
-import { withErrorOutcome } from '../calls/retry.ts';
 import { ownerOf } from './owner.ts';
 import { SharedLeases } from './shared-leases.ts';
 

@@ -1,19 +1,19 @@
 /** Leases that renew themselves. */
 import { DEFAULT_TTL_MS } from '../../api/call-table/client-limits.ts';
+import { durationMs } from '../../base/duration-option.ts';
+import type { Duration } from '../../base/duration-option.ts';
+import { within } from '../../base/environment.ts';
+import { isTransient } from '../../base/retry.ts';
 import { KvorumError } from '../../errors.ts';
 import type { LeaseAnswer } from '../transport/api.ts';
 import type { RunOptions, Send } from '../calls/caller.ts';
 import type { ClientContext, AddCleanup } from '../client-context.ts';
-import { durationMs } from '../duration.ts';
-import type { Duration } from '../duration.ts';
-import { within } from '../environment.ts';
 import { sharedState } from '../shared-state.ts';
 import { drainAll } from './holds.ts';
 import { EXPIRY_DELAY_MS, KeepAlive } from './keep-alive.ts';
 import { ownerOf } from './owner.ts';
 import type { CallOptions } from '../options.ts';
 import { runOptions } from '../calls/run-options.ts';
-import { isTransient } from '../calls/retry.ts';
 
 /** Options of `client.lease`. */
 export interface LeaseOptions extends CallOptions {

@@ -1,7 +1,7 @@
 /** Locks, elections and leases. `lock-loader.ts` loads this file on first use. */
+import { durationMs } from '../../base/duration-option.ts';
 import { CALL, checkCalls } from '../calls/unknown-options.ts';
 import type { ClientContext } from '../client-context.ts';
-import { durationMs } from '../duration.ts';
 import type { CallOptions } from '../options.ts';
 import { acquire } from './acquire.ts';
 import type { AcquireOptions } from './acquire-options.ts';

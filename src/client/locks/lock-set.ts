@@ -5,9 +5,9 @@
  * other for ever. So every caller takes its names in sorted order. It then waits only for a name
  * above all that it holds, and no cycle of waits can form.
  */
+import { durationMs } from '../../base/duration-option.ts';
 import { invalidOption } from '../../errors.ts';
 import type { ClientContext } from '../client-context.ts';
-import { durationMs } from '../duration.ts';
 import { HoldHandle } from './hold.ts';
 import type { Lock, LockOptions, LockSet } from './lock.ts';
 

@@ -1,7 +1,7 @@
 /** Locks, read/write locks and semaphores. */
+import type { Duration } from '../../base/duration-option.ts';
 import type { LockInfo, LockMode } from '../transport/api.ts';
 import type { ClientContext } from '../client-context.ts';
-import type { Duration } from '../duration.ts';
 import type { CallOptions } from '../options.ts';
 import { CALL, checkCalls } from '../calls/unknown-options.ts';
 import type { AcquireOptions } from './acquire-options.ts';

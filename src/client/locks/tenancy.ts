@@ -15,10 +15,10 @@
  * timer, the "sweep", releases such a grant unless another caller has taken the claim over.
  */
 import { DEFAULT_TTL_MS } from '../../api/call-table/client-limits.ts';
+import { isTransient, withErrorOutcome } from '../../base/retry.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Attempt, ClientTransport, Grant, GrantRequest, LockInfo } from '../transport/api.ts';
 import type { Calls, RunOptions } from '../calls/caller.ts';
-import { isTransient, withErrorOutcome } from '../calls/retry.ts';
 import { runOptions } from '../calls/run-options.ts';
 import type { ClientContext } from '../client-context.ts';
 import type { AcquireOptions } from './acquire-options.ts';

@@ -1,10 +1,10 @@
 /** Reads and watches the instances of a service, and lists the services. */
+import type { Duration } from '../../base/duration-option.ts';
 import type { Consistency, RawEntry, RawKeyEntry } from '../transport/api.ts';
 import { textOfByteKey } from '../bytes.ts';
 import type { RunOptions } from '../calls/caller.ts';
 import { bytes } from '../codec.ts';
 import type { ClientContext } from '../client-context.ts';
-import type { Duration } from '../duration.ts';
 import { retryCompacted, listPages } from '../calls/listing.ts';
 import { openWatch } from '../watch.ts';
 import { ServiceCatalog } from './service-catalog.ts';

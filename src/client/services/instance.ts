@@ -4,8 +4,8 @@
  * once, and disappear with their lease.
  */
 import { MAX_NAME_BYTES, MAX_WEIGHT } from '../../api/call-table/client-limits.ts';
+import { textOf, utf8 } from '../../base/utf8.ts';
 import { invalidOption } from '../../errors.ts';
-import { textOf, utf8 } from '../bytes.ts';
 
 /**
  * Reserved prefix of all instance keys. NAME/INSTANCE follows, in which `%` is escaped as %25 and

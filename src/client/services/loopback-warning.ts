@@ -1,7 +1,7 @@
 /** Warning about an instance address that callers on other machines cannot reach. */
 import { isLoopbackHost, isWildcardHost } from '../../base/hosts.ts';
+import { warn } from '../../base/warning.ts';
 import type { ClientContext } from '../client-context.ts';
-import { warn } from '../warning.ts';
 
 /**
  * Emits the warning if the cluster has members on other machines. Does nothing if the member list

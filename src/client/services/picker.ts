@@ -2,13 +2,13 @@
  * Pickers: choose an instance for each request, from the registered instances and from the results
  * of earlier requests.
  */
+import { Backoff } from '../../base/backoff.ts';
+import { durationMs } from '../../base/duration-option.ts';
+import type { Duration } from '../../base/duration-option.ts';
+import { isTransient } from '../../base/retry.ts';
 import { invalidOption, KvorumError } from '../../errors.ts';
-import { Backoff } from '../calls/backoff.ts';
 import type { ClientContext } from '../client-context.ts';
-import { durationMs } from '../duration.ts';
-import type { Duration } from '../duration.ts';
 import type { Health, Host } from '../transport/host.ts';
-import { isTransient } from '../calls/retry.ts';
 import { Subscription } from '../calls/subscription.ts';
 import { Balancer, BALANCER_DEFAULTS } from './balancer.ts';
 import type { BalancerOptions } from './balancer.ts';

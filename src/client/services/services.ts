@@ -1,7 +1,7 @@
 /** Service registry of the client. */
+import type { Duration } from '../../base/duration-option.ts';
 import type { Consistency } from '../transport/api.ts';
 import type { ClientContext } from '../client-context.ts';
-import type { Duration } from '../duration.ts';
 import { runOptions } from '../calls/run-options.ts';
 import type { CallOptions } from '../options.ts';
 import { Subscription } from '../calls/subscription.ts';

@@ -3,7 +3,7 @@
  * may get all shards at once. If each opened a connection or sent a query at that moment, a small
  * process or its database would answer none of them in time.
  */
-import type { ClientEnvironment } from '../environment.ts';
+import type { ClientEnvironment } from '../../base/environment.ts';
 
 /** Calls that run at the same time. */
 const PLACES = 32;

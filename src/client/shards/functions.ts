@@ -1,6 +1,6 @@
 /** Functions of the user, prepared for the instance that calls them. */
-import type { ClientEnvironment } from '../environment.ts';
-import { warn } from '../warning.ts';
+import type { ClientEnvironment } from '../../base/environment.ts';
+import { warn } from '../../base/warning.ts';
 import type { InstanceHealth } from './instance-health.ts';
 import { invalid } from './options.ts';
 import type { ShardJoinOptions } from './options.ts';

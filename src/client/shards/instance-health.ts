@@ -4,10 +4,10 @@
  * everywhere.
  */
 import type { Failure } from '../../api/shard-failures.ts';
+import { durationMs } from '../../base/duration-option.ts';
+import type { ClientEnvironment } from '../../base/environment.ts';
 import { messageOf } from '../../errors.ts';
 import { checkNames } from '../calls/unknown-options.ts';
-import { durationMs } from '../duration.ts';
-import type { ClientEnvironment } from '../environment.ts';
 import { FETCH_CHECKER, startCheck } from '../services/check.ts';
 import type { RunningCheck } from '../services/check.ts';
 import { invalid } from './options.ts';

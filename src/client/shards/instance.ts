@@ -1,20 +1,20 @@
 /** An instance of a service in a shard space, from `join` to `close`. */
 import { DEFAULT_INSTANCE_TTL_MS, MAX_INSTANCE_BYTES } from '../../api/limits.ts';
 import { TRIAL_VERSION } from '../../api/shard-failures.ts';
+import { Backoff } from '../../base/backoff.ts';
+import { pause, within } from '../../base/environment.ts';
+import { shardOfKey } from '../../base/key-hash.ts';
+import { isTransient } from '../../base/retry.ts';
+import { utf8 } from '../../base/utf8.ts';
 import { KvorumError } from '../../errors.ts';
-import { utf8 } from '../bytes.ts';
-import { Backoff } from '../calls/backoff.ts';
 import { RateMeter } from '../calls/rate-meter.ts';
 import type { Attempt, ClientTransport } from '../transport/api.ts';
 import type { RunOptions } from '../calls/caller.ts';
 import type { ClientContext } from '../client-context.ts';
-import { pause, within } from '../environment.ts';
 import { releaseOrExpire, undoUnanswered } from '../locks/lease.ts';
-import { isTransient } from '../calls/retry.ts';
 import { AcquireGate } from './acquire-gate.ts';
 import type { InstanceHealth } from './instance-health.ts';
 import { InstanceLease } from './instance-lease.ts';
-import { shardOfKey } from './key-hash.ts';
 import { MapFeed } from './map-feed.ts';
 import type { ClockReading, ShardsJoinAnswer, ShardsJoinRequest } from './messages.ts';
 import { NotOwnerError } from './not-owner.ts';

@@ -2,11 +2,11 @@
  * Keeps one shard map up to date. Instances, routed calls and watches of a client share one stream
  * for each space. It opens on first use and closes after a time without users.
  */
+import { Backoff } from '../../base/backoff.ts';
+import { reasonOf } from '../../base/environment.ts';
+import { isTransient } from '../../base/retry.ts';
 import { KvorumError } from '../../errors.ts';
-import { Backoff } from '../calls/backoff.ts';
 import type { Closable, ClientContext } from '../client-context.ts';
-import { reasonOf } from '../environment.ts';
-import { isTransient } from '../calls/retry.ts';
 import { DEFAULT_IDLE_MS, follow } from '../calls/subscription.ts';
 import { LocalMap } from './local-map.ts';
 import type { Holding } from './local-map.ts';

@@ -9,11 +9,11 @@
  * The loss of the lease leads from each step to the last one. Functions that run by then still
  * finish, with `signal` aborted. Invariant: each successful `onAcquire` has exactly one end.
  */
+import { Backoff } from '../../base/backoff.ts';
+import { leaseNow, pause, runAt } from '../../base/environment.ts';
+import type { ClientEnvironment } from '../../base/environment.ts';
 import { KvorumError } from '../../errors.ts';
-import { Backoff } from '../calls/backoff.ts';
 import type { RateMeter } from '../calls/rate-meter.ts';
-import { leaseNow, pause, runAt } from '../environment.ts';
-import type { ClientEnvironment } from '../environment.ts';
 import { safePart } from '../locks/keep-alive.ts';
 import type { AcquireGate } from './acquire-gate.ts';
 import type { ShardOwnership } from './messages.ts';

@@ -1,11 +1,11 @@
 /** Finds the owner of a key and sends calls to it. */
+import { Backoff } from '../../base/backoff.ts';
+import { reasonOf } from '../../base/environment.ts';
+import { shardOfKey } from '../../base/key-hash.ts';
 import { KvorumError } from '../../errors.ts';
-import { Backoff } from '../calls/backoff.ts';
 import type { ClientContext } from '../client-context.ts';
-import { reasonOf } from '../environment.ts';
 import { runOptions } from '../calls/run-options.ts';
 import type { CallOptions } from '../options.ts';
-import { shardOfKey } from './key-hash.ts';
 import { MapFeed } from './map-feed.ts';
 import type { ShardMap } from './messages.ts';
 import { isNotConnected, refusalInError, refusalInResult } from './no-effect.ts';

@@ -1,8 +1,8 @@
 /** Validation of the arguments of shard spaces, instances and routing. Loaded on first use. */
 import { MAX_TTL_MS, MAX_WEIGHT, MIN_TTL_MS } from '../../api/limits.ts';
-import { durationMs } from '../duration.ts';
-import type { ClientEnvironment } from '../environment.ts';
-import { randomId } from '../random-id.ts';
+import { durationMs } from '../../base/duration-option.ts';
+import type { ClientEnvironment } from '../../base/environment.ts';
+import { randomId } from '../../base/random-id.ts';
 import type { ShardsJoinRequest, ShardSpaceSettings } from './messages.ts';
 import { checkText, invalid, type ShardJoinOptions, type ShardSpaceOptions } from './options.ts';
 

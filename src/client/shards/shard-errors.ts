@@ -1,6 +1,6 @@
 /** ShardErrors makes one report of a failure that many shards of an instance have. */
+import type { ClientEnvironment } from '../../base/environment.ts';
 import { messageOf } from '../../errors.ts';
-import type { ClientEnvironment } from '../environment.ts';
 
 /** Time after which a failure that lasts is reported again. */
 const REPEAT_MS = 60_000;

@@ -1,6 +1,6 @@
 /** TrialShards hands a few shards to each peer that is on trial. */
 import { TRIAL_VERSION } from '../../api/shard-failures.ts';
-import type { ClientEnvironment } from '../environment.ts';
+import type { ClientEnvironment } from '../../base/environment.ts';
 import type { ShardInstanceInfo, ShardMap } from './messages.ts';
 
 /** Shards of a trial: enough for a majority beside a shard that fails everywhere. */

@@ -12,10 +12,10 @@
  * while it is withdrawn. So at most half of the instances withdraw, and in a failure of all none.
  */
 import type { FailingInstance, Failure } from '../../api/shard-failures.ts';
+import { pause } from '../../base/environment.ts';
+import type { ClientEnvironment } from '../../base/environment.ts';
 import { KvorumError } from '../../errors.ts';
 import type { ClientContext } from '../client-context.ts';
-import { pause } from '../environment.ts';
-import type { ClientEnvironment } from '../environment.ts';
 import { Services } from '../services/services.ts';
 import { Withdrawals } from '../services/withdrawals.ts';
 import { FailureRecord } from './failure-record.ts';

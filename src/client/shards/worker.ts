@@ -1,7 +1,7 @@
 /** Long-running functions, one for each shard. */
-import { Backoff } from '../calls/backoff.ts';
-import { pause } from '../environment.ts';
-import type { ClientEnvironment } from '../environment.ts';
+import { Backoff } from '../../base/backoff.ts';
+import { pause } from '../../base/environment.ts';
+import type { ClientEnvironment } from '../../base/environment.ts';
 import type { InstanceHealth } from './instance-health.ts';
 import { isStop, MAX_FAILING_MS } from './shard.ts';
 import type { EndOfShard, ReportError, Shard } from './shard.ts';

@@ -4,11 +4,11 @@
  * before any other request, and again after a failure or a pause, when the address may belong to
  * another node.
  */
+import type { ClientEnvironment } from '../../base/environment.ts';
+import { isEndpointFault, isTransient, withOutcome } from '../../base/retry.ts';
 import { KvorumError } from '../../errors.ts';
 import type { ClientTransport, ClusterInfo } from './api.ts';
-import type { ClientEnvironment } from '../environment.ts';
 import { forwardingTransport } from './forwarding-transport.ts';
-import { isEndpointFault, isTransient, withOutcome } from '../calls/retry.ts';
 
 /** A client in use asks for the cluster every 5 s, which counts as a check. */
 const VALID_MS = 10_000;

@@ -4,7 +4,7 @@
  */
 import { performance } from 'node:perf_hooks';
 import { clearTimeout, setTimeout } from 'node:timers';
-import { MAX_DELAY_MS, REAL_ENVIRONMENT, sleepAwareClock, type ClientEnvironment } from '../environment.ts';
+import { MAX_DELAY_MS, REAL_ENVIRONMENT, sleepAwareClock, type ClientEnvironment } from '../../base/environment.ts';
 
 const now = (): number => performance.now();
 const { now: wallNow } = Date;

@@ -1,7 +1,7 @@
 /** Reads a body of server-sent events on demand, so that the network holds back unread events. */
+import type { ClientEnvironment } from '../../base/environment.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Stream } from './api.ts';
-import type { ClientEnvironment } from '../environment.ts';
 import { networkError, problemOfText } from './problem.ts';
 import { SseParser } from './sse.ts';
 import type { ServerSentEvent } from './sse.ts';

@@ -1,8 +1,8 @@
 /** Sends HTTP requests to one node with common headers, and turns failures into errors. */
+import type { ClientEnvironment } from '../../base/environment.ts';
 import { invalid } from '../../errors.ts';
 import type { Attempt, Stream } from './api.ts';
 import { currentOf } from '../credential-file.ts';
-import type { ClientEnvironment } from '../environment.ts';
 import { isOfNode, outageOf, retryAfterOf, type AnswerHead } from './node-answer.ts';
 import { networkError, problemOfText } from './problem.ts';
 import type { ServerSentEvent } from './sse.ts';

@@ -1,5 +1,6 @@
 /** Converts transactions and their answers between the client and the JSON of the HTTP API. */
-import { base64, textOf } from '../bytes.ts';
+import { textOf } from '../../base/utf8.ts';
+import { base64 } from '../bytes.ts';
 import type { TxnAnswerStep, TxnCompare, TxnRequest, TxnRequestStep, Value } from './api.ts';
 import { array, entryOrNull, keyJson, listed, number, object, prevOf, spanJson, type Json } from './wire-json.ts';
 

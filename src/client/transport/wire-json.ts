@@ -1,7 +1,8 @@
 /** Converts between the JSON of the HTTP API and the types of the client. */
+import { utf8 } from '../../base/utf8.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Key, KeySpan, RawEntry, RawKeyEntry } from './api.ts';
-import { base64url, byteKeyOf, byteKeyOfText, bytesOfBase64, tidyKey, utf8 } from '../bytes.ts';
+import { base64url, byteKeyOf, byteKeyOfText, bytesOfBase64, tidyKey } from '../bytes.ts';
 
 export type Json = Readonly<Record<string, unknown>>;
 

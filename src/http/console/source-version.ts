@@ -5,7 +5,7 @@ import fs from 'node:fs';
 import { join } from 'node:path';
 
 const INPUTS =
-  '{console/**/*,src/client/**/*.ts,src/kit/**/*.ts,src/errors.ts,src/base/hosts.ts,package-lock.json,scripts/*console.ts}';
+  '{console/**/*,src/client/**/*.ts,src/kit/**/*.ts,src/errors.ts,src/base/*.ts,package-lock.json,scripts/*console.ts}';
 
 /** `root`: folder of the checkout. Null in a package, which has only the built files. */
 export function sourceVersion(root: string): string | null {

@@ -7,7 +7,7 @@ import {
   MAX_TTL_MS,
   MIN_TTL_MS,
 } from '../../api/limits.ts';
-import { withErrorOutcome } from '../../client/calls/retry.ts';
+import { withErrorOutcome } from '../../base/retry.ts';
 import { KvorumError } from '../../errors.ts';
 import { weightOfEntries } from '../../base/outflow.ts';
 import type { KvEntry } from '../../kv/types.ts';

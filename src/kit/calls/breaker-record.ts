@@ -2,8 +2,8 @@
  * Record in the cluster that a circuit breaker of this instance is open. It uses the lease of the
  * instance, so it ends with it.
  */
-import { Backoff } from '../../client/calls/backoff.ts';
-import { pause } from '../../client/environment.ts';
+import { Backoff } from '../../base/backoff.ts';
+import { pause } from '../../base/environment.ts';
 import { KvorumError } from '../../errors.ts';
 import type { KitContext } from '../types.ts';
 

@@ -1,6 +1,6 @@
 /** Values that a process keeps until any instance of the service invalidates them. */
+import { durationMs } from '../../base/duration-option.ts';
 import type { Duration } from '../../client/index.ts';
-import { durationMs } from '../../client/duration.ts';
 import { KvorumError } from '../../errors.ts';
 import { outsideOfLoan } from '../database/shared-pool.ts';
 import { checkOptions } from '../options.ts';

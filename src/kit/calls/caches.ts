@@ -2,9 +2,9 @@
  * Caches of a service. An invalidation is a put to the key of the cache, whose value lists what was
  * invalidated. All instances watch these keys.
  */
+import { textOf } from '../../base/utf8.ts';
 import { put } from '../../client/index.ts';
 import type { PutOperation } from '../../client/index.ts';
-import { textOf } from '../../client/bytes.ts';
 import { invalidOption, KvorumError } from '../../errors.ts';
 import { checkPart } from '../keys.ts';
 import type { ServiceKeys } from '../keys.ts';

@@ -1,8 +1,8 @@
 /** HTTP client of a service for one other service or host. */
-import { durationMs } from '../../client/duration.ts';
-import { reasonOf, sleep } from '../../client/environment.ts';
-import { Backoff } from '../../client/calls/backoff.ts';
-import { withOutcome } from '../../client/calls/retry.ts';
+import { Backoff } from '../../base/backoff.ts';
+import { durationMs } from '../../base/duration-option.ts';
+import { reasonOf, sleep } from '../../base/environment.ts';
+import { withOutcome } from '../../base/retry.ts';
 import type { Duration, Picker } from '../../client/index.ts';
 import { invalidOption, KvorumError, messageOf } from '../../errors.ts';
 import type { ErrorCode } from '../../errors.ts';

@@ -1,5 +1,5 @@
 /** HTTP clients of a service, with the state of their circuit breakers on all instances. */
-import { durationMs } from '../../client/duration.ts';
+import { durationMs } from '../../base/duration-option.ts';
 import type { Picker, SchemaResult, StandardSchema } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import { checkPart } from '../keys.ts';

@@ -2,7 +2,7 @@
  * InstanceWait holds calls back while the registry has no instance of the receiver. After an outage
  * of the cluster, all instances replace their leases, and so leave the registry for a moment.
  */
-import { sleep } from '../../client/environment.ts';
+import { sleep } from '../../base/environment.ts';
 import type { ClientEnvironment, Picker } from '../../client/index.ts';
 
 /** Longest wait. A running instance registers again well within this time. */

@@ -3,7 +3,7 @@
  * calls here, also those inside of another `runInContext`.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { pause, within } from '../../client/environment.ts';
+import { pause, within } from '../../base/environment.ts';
 import { KvorumError } from '../../errors.ts';
 import { NonRetryableError } from './non-retryable-error.ts';
 import type { KitEnvironment } from '../types.ts';

@@ -1,8 +1,8 @@
 /** Limit on how often something happens, for all instances of a service together. */
+import { Backoff } from '../../base/backoff.ts';
+import { durationMs } from '../../base/duration-option.ts';
 import { get, missing, modRevision, put } from '../../client/index.ts';
 import type { Duration } from '../../client/index.ts';
-import { Backoff } from '../../client/calls/backoff.ts';
-import { durationMs } from '../../client/duration.ts';
 import { invalidOption, KvorumError } from '../../errors.ts';
 import { checkOptions } from '../options.ts';
 import type { KitContext } from '../types.ts';

@@ -2,9 +2,9 @@
  * The home cell has the settings. Each other cell has a copy of the values in use, so that an
  * instance can start during an outage of the home cell.
  */
+import { pause } from '../../base/environment.ts';
 import { put } from '../../client/index.ts';
 import type { Shard } from '../../client/index.ts';
-import { pause } from '../../client/environment.ts';
 import type { Settings } from '../setting/settings.ts';
 import type { KitContext, ServicePart, ShardWork } from '../types.ts';
 import { firstShardOf } from './cell-place.ts';

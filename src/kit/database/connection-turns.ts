@@ -3,7 +3,7 @@
  * take turns: all callers that wait, then background work for `SLICE_MS`. So a request never waits
  * for 400 due transactions of runs, and a stream of requests does not stop the runs.
  */
-import type { ClientEnvironment } from '../../client/environment.ts';
+import type { ClientEnvironment } from '../../base/environment.ts';
 
 /** Time after which no further background work begins while a caller waits. */
 const SLICE_MS = 20;

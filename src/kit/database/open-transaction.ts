@@ -1,8 +1,8 @@
 /** An open transaction, as the function of the user sees it. */
 import { AsyncLocalStorage } from 'node:async_hooks';
 
-import type { ClientEnvironment } from '../../client/environment.ts';
-import { REAL_ENVIRONMENT } from '../../client/environment.ts';
+import type { ClientEnvironment } from '../../base/environment.ts';
+import { REAL_ENVIRONMENT } from '../../base/environment.ts';
 import { KvorumError } from '../../errors.ts';
 import { ISOLATION_LEVELS } from './types.ts';
 import type { Database, IsolationOptions, OrmSql, QueryResult, Sql } from './types.ts';

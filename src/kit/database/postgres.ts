@@ -1,9 +1,9 @@
 /** PostgreSQL by `pg`, as the database of a service. */
+import { Backoff } from '../../base/backoff.ts';
+import type { ClientEnvironment } from '../../base/environment.ts';
+import { REAL_ENVIRONMENT, sleep } from '../../base/environment.ts';
 import type { Shard } from '../../client/index.ts';
 import { checkFence, claimFence } from '../../client/index.ts';
-import { Backoff } from '../../client/calls/backoff.ts';
-import type { ClientEnvironment } from '../../client/environment.ts';
-import { REAL_ENVIRONMENT, sleep } from '../../client/environment.ts';
 import { invalidOption, KvorumError } from '../../errors.ts';
 import { Bulkhead } from '../calls/bulkhead.ts';
 import { checkOptions } from '../options.ts';

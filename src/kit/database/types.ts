@@ -1,6 +1,6 @@
 /** Database of a service, as the kit uses it. Each driver has its own module. */
+import type { ClientEnvironment } from '../../base/environment.ts';
 import type { Shard } from '../../client/index.ts';
-import type { ClientEnvironment } from '../../client/environment.ts';
 
 /** Result of an SQL statement. */
 export interface QueryResult<Row> {

@@ -2,9 +2,9 @@
  * Starts the runs of a scheduled flow. The owner of the flow's shard does this, and notes the time
  * up to which it has done so.
  */
+import { pause } from '../../base/environment.ts';
 import { put } from '../../client/index.ts';
 import type { Shard } from '../../client/index.ts';
-import { pause } from '../../client/environment.ts';
 import { keepTrying } from '../keep-trying.ts';
 import type { KitContext } from '../types.ts';
 import { writeOwned } from './owned-writes.ts';

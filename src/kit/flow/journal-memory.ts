@@ -2,7 +2,7 @@
  * Limits the journals that an instance has in memory. After an outage, thousands of runs are due at
  * once, and each may have 1 MiB.
  */
-import { reasonOf, within } from '../../client/environment.ts';
+import { reasonOf, within } from '../../base/environment.ts';
 import type { ClientEnvironment } from '../../client/index.ts';
 import { MAX_RUN_BYTES } from './records.ts';
 

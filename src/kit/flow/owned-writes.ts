@@ -1,8 +1,8 @@
 /** Writes of the owner of a shard. The cluster refuses them once the shard has another owner. */
+import { Backoff } from '../../base/backoff.ts';
+import { pause } from '../../base/environment.ts';
+import { isTransient } from '../../base/retry.ts';
 import type { Guard, Operation, Shard } from '../../client/index.ts';
-import { Backoff } from '../../client/calls/backoff.ts';
-import { isTransient } from '../../client/calls/retry.ts';
-import { pause } from '../../client/environment.ts';
 import { KvorumError } from '../../errors.ts';
 import { ownedShard } from '../cells/cell-shard.ts';
 import type { KitContext } from '../types.ts';

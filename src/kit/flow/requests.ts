@@ -1,8 +1,8 @@
 /** Starts runs and sends messages, from any process. The owner of the shard does the rest. */
 import { createHash } from 'node:crypto';
 
+import { randomId } from '../../base/random-id.ts';
 import { exists, get, missing } from '../../client/index.ts';
-import { randomId } from '../../client/random-id.ts';
 import { KvorumError } from '../../errors.ts';
 import { currentContext, traceOf } from '../calls/call-context.ts';
 import { currentStep } from '../calls/open-requests.ts';

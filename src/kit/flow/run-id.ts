@@ -3,7 +3,7 @@
  * repeated start should get the same one: a restored cluster may have lost the run or its result.
  */
 import { createHash } from 'node:crypto';
-import { randomId } from '../../client/random-id.ts';
+import { randomId } from '../../base/random-id.ts';
 import { currentContext } from '../calls/call-context.ts';
 import type { KitEnvironment } from '../types.ts';
 import type { RunRecord } from './records.ts';

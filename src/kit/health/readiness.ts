@@ -1,6 +1,6 @@
 /** Readiness decides whether this instance can take requests, and says why not. */
+import { within } from '../../base/environment.ts';
 import { LiveMetrics } from '../../base/live-metrics.ts';
-import { within } from '../../client/environment.ts';
 import type { ShardCheck } from '../../client/index.ts';
 import { messageOf } from '../../errors.ts';
 import type { KitContext } from '../types.ts';

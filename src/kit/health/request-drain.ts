@@ -4,7 +4,7 @@ import { Server } from 'node:net';
 import type { Socket } from 'node:net';
 import { setImmediate as turn } from 'node:timers/promises';
 
-import { sleep, within } from '../../client/environment.ts';
+import { sleep, within } from '../../base/environment.ts';
 import type { Duration } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import { closeServer } from '../../http/further-addresses.ts';

@@ -30,9 +30,6 @@ export type Placement =
   /** The key belongs to the move itself, which neither copies nor deletes it with the others. */
   | { readonly kind: 'own' };
 
-/** Prefix of all keys of the kit. */
-export const KIT_PREFIX = 'kit/';
-
 type Kind = readonly [path: string, move: keyof typeof RULES, rest?: RegExp];
 
 /** `part`: the group in the pattern of the kind. `folder`: the key up to the end of the path. */

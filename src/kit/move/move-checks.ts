@@ -1,4 +1,5 @@
 /** Checks that a move is possible. Each refusal says what to do. */
+import { KIT_PREFIX } from '../../base/kit-prefix.ts';
 import type { Client } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import { CELL_COUNTS } from '../cells/cell-place.ts';
@@ -10,7 +11,6 @@ import { NEVER } from '../flow/repair/repair-request.ts';
 import { endOf, ServiceKeys, SHARDS } from '../keys.ts';
 import { foldersOf, listTopicNames, servicesOfTopic, shardCountOf } from '../names/known-names.ts';
 import { checkDatabase } from './database-move.ts';
-import { KIT_PREFIX } from './key-layout.ts';
 import { countNamedKeys } from './named-copy.ts';
 import type { Names } from './named-copy.ts';
 

@@ -1,9 +1,9 @@
 /** Copies the keys and counters of programs that choose their cell with `cells.of`. */
+import { KIT_PREFIX } from '../../base/kit-prefix.ts';
 import { cellOfName } from '../../client/cells/cell-hash.ts';
 import type { Client } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import { endOf } from '../keys.ts';
-import { KIT_PREFIX } from './key-layout.ts';
 import { entriesOf, grouped, merged } from './key-sync.ts';
 import type { KeyGroup, KeySync } from './key-sync.ts';
 import type { UnguardedWrites } from './unguarded-writes.ts';

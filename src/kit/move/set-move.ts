@@ -7,11 +7,12 @@
  * the old set then decides the move. Before that write, `abortMove` opens the old set again. After
  * it, each repetition switches the databases and opens the new set.
  */
+import { sleep } from '../../base/environment.ts';
+import { KIT_PREFIX } from '../../base/kit-prefix.ts';
+import { randomId } from '../../base/random-id.ts';
 import { CELL_KEY } from '../../client/cells/cell-record.ts';
-import { sleep } from '../../client/environment.ts';
 import { bytes, del, delPrefix, delRange, missing } from '../../client/index.ts';
 import type { Client } from '../../client/index.ts';
-import { randomId } from '../../client/random-id.ts';
 import { counted } from '../start-move/drain-check.ts';
 import { closedSize, closeSpace, readMovedMark } from '../cells/moved-mark.ts';
 import type { MovedMark } from '../cells/moved-mark.ts';
@@ -21,7 +22,6 @@ import { shardCountOf } from '../names/known-names.ts';
 import { DRAIN_TIMEOUT } from '../shard-host.ts';
 import type { KitEnvironment } from '../types.ts';
 import { checkDatabase, finishOutboxes, firstPositionAfter, isSwitched, switchDatabase } from './database-move.ts';
-import { KIT_PREFIX } from './key-layout.ts';
 import { grouped, KeySync, writeGuarded } from './key-sync.ts';
 import type { TargetCell } from './key-sync.ts';
 import { copyFallbacks, copyKit, survey } from './kit-copy.ts';

@@ -4,11 +4,11 @@
  * JSON Schema cannot express every schema, for example `refine` of Zod. So running instances check
  * a proposal with their own schemas. The stored JSON Schema decides for readers that do not answer.
  */
+import { REAL_ENVIRONMENT, sleep } from '../../base/environment.ts';
+import type { ClientEnvironment } from '../../base/environment.ts';
+import { randomId } from '../../base/random-id.ts';
 import { missing, put, text } from '../../client/index.ts';
 import type { Client } from '../../client/index.ts';
-import { REAL_ENVIRONMENT, sleep } from '../../client/environment.ts';
-import type { ClientEnvironment } from '../../client/environment.ts';
-import { randomId } from '../../client/random-id.ts';
 import { KvorumError } from '../../errors.ts';
 import { checkPart, ServiceKeys } from '../keys.ts';
 import { instancesOf, unknownName, unlessForbidden } from '../names/known-names.ts';

@@ -1,8 +1,8 @@
 /** DeclarationWriter keeps the declarations of this instance in the cluster up to date. */
+import { Backoff } from '../../base/backoff.ts';
+import { pause } from '../../base/environment.ts';
+import { isTransient } from '../../base/retry.ts';
 import { put, text } from '../../client/index.ts';
-import { Backoff } from '../../client/calls/backoff.ts';
-import { isTransient } from '../../client/calls/retry.ts';
-import { pause } from '../../client/environment.ts';
 import { KvorumError } from '../../errors.ts';
 import type { KitContext } from '../types.ts';
 import { STANDBY_NAME } from '../keys.ts';

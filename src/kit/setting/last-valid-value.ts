@@ -2,8 +2,8 @@
  * Finds the value that replaces an invalid value of a setting, so that all instances use the same.
  * The history of the key has it. A fallback record keeps it after the history is compacted.
  */
+import { textOf } from '../../base/utf8.ts';
 import { bytes, modRevision, put, text } from '../../client/index.ts';
-import { textOf } from '../../client/bytes.ts';
 import { KvorumError } from '../../errors.ts';
 import type { KitContext } from '../types.ts';
 

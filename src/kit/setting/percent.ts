@@ -1,5 +1,5 @@
 /** Schema for gradual roll-outs: a percentage of the users. */
-import { shardOfKey } from '../../client/shards/key-hash.ts';
+import { shardOfKey } from '../../base/key-hash.ts';
 import type { SchemaResult, StandardSchema } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 

@@ -1,7 +1,7 @@
 /** Settings of a service as operators see them: values, defaults, and the code that reads them. */
+import { textOf } from '../../base/utf8.ts';
 import { bytes } from '../../client/index.ts';
 import type { Client } from '../../client/index.ts';
-import { textOf } from '../../client/bytes.ts';
 import { ServiceKeys } from '../keys.ts';
 import { foldersOf, nameOfPart, unlessForbidden } from '../names/known-names.ts';
 import type { JsonSchema } from '../schema/schema-tree.ts';

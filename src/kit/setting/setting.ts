@@ -1,9 +1,9 @@
 /** A value with a schema that all instances share and see changes of. */
+import { Backoff } from '../../base/backoff.ts';
+import { pause } from '../../base/environment.ts';
+import { isTransient } from '../../base/retry.ts';
+import { textOf, utf8 } from '../../base/utf8.ts';
 import type { StandardSchema } from '../../client/index.ts';
-import { textOf, utf8 } from '../../client/bytes.ts';
-import { Backoff } from '../../client/calls/backoff.ts';
-import { isTransient } from '../../client/calls/retry.ts';
-import { pause } from '../../client/environment.ts';
 import { KvorumError, messageOf } from '../../errors.ts';
 import { ownCopy } from '../own-copy.ts';
 import type { KitContext } from '../types.ts';

@@ -1,6 +1,6 @@
 /** Settings that a service uses: its own, and those of other services. */
+import { textOf, utf8 } from '../../base/utf8.ts';
 import type { SchemaInput, SchemaOutput, StandardSchema } from '../../client/index.ts';
-import { textOf, utf8 } from '../../client/bytes.ts';
 import { checkPart, joined, ServiceKeys } from '../keys.ts';
 import { jsonSchemaOf } from '../schema/event-schema.ts';
 import type { KitContext, ServicePart, ShardWork } from '../types.ts';

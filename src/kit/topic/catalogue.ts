@@ -1,9 +1,9 @@
 /** Catalogue of topics in the cluster: the publishing service, and the versions of each schema. */
 import { isDeepStrictEqual } from 'node:util';
 
+import { warn } from '../../base/warning.ts';
 import { json, put } from '../../client/index.ts';
 import type { Shard } from '../../client/index.ts';
-import { warn } from '../../client/warning.ts';
 import { KvorumError } from '../../errors.ts';
 import { firstShardOf } from '../cells/cell-place.ts';
 import { TopicKeys } from '../keys.ts';

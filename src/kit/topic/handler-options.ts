@@ -1,5 +1,5 @@
 /** Options of a handler, and the retry policy that they give. */
-import { durationMs } from '../../client/duration.ts';
+import { durationMs } from '../../base/duration-option.ts';
 import type { Duration } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 

@@ -1,6 +1,6 @@
 /** Subscriptions of a service: its handlers, and their work on the shards of this instance. */
+import { pause } from '../../base/environment.ts';
 import type { Shard } from '../../client/index.ts';
-import { pause } from '../../client/environment.ts';
 import { invalid } from '../../errors.ts';
 import type { Database } from '../database/types.ts';
 import type { RunTransaction } from '../tx/types.ts';

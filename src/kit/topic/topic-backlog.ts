@@ -4,8 +4,8 @@
  * the other instances have worked before it got its shards, so its own start counts as an outage.
  * So does each further shard, whose owner may have died, and a database that does not answer.
  */
-import { isTransient } from '../../client/calls/retry.ts';
-import { pause } from '../../client/environment.ts';
+import { pause } from '../../base/environment.ts';
+import { isTransient } from '../../base/retry.ts';
 import { bytes, json } from '../../client/index.ts';
 import type { Shard } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';

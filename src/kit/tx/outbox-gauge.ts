@@ -4,7 +4,7 @@
  */
 import { Gauge } from 'prom-client';
 
-import { within } from '../../client/environment.ts';
+import { within } from '../../base/environment.ts';
 import { nameInCell } from '../cells/cell-place.ts';
 import type { Database } from '../database/types.ts';
 import type { KitContext } from '../types.ts';

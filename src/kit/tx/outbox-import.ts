@@ -2,9 +2,9 @@
  * OutboxImport moves the events of the cluster's outbox to the table kit_outbox. The service had no
  * database when it accepted them.
  */
+import { Backoff } from '../../base/backoff.ts';
+import { pause, sleep } from '../../base/environment.ts';
 import type { Shard } from '../../client/index.ts';
-import { Backoff } from '../../client/calls/backoff.ts';
-import { pause, sleep } from '../../client/environment.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Database } from '../database/types.ts';
 import { ClusterOutbox } from '../topic/publisher/cluster-outbox.ts';

@@ -9,11 +9,11 @@
  *
  * A database that has lost its last commits lacks the row at `o`: see published-rows.ts.
  */
+import { Backoff } from '../../base/backoff.ts';
+import { pause } from '../../base/environment.ts';
 import type { Shard } from '../../client/index.ts';
 import { get, missing, modRevision, put, value } from '../../client/index.ts';
 import type { Codec, Guard, Operation } from '../../client/index.ts';
-import { Backoff } from '../../client/calls/backoff.ts';
-import { pause } from '../../client/environment.ts';
 import { KvorumError } from '../../errors.ts';
 import { invalidations } from '../calls/caches.ts';
 import { ownedShard } from '../cells/cell-shard.ts';

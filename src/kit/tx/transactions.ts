@@ -1,6 +1,6 @@
 /** Transactions of a service: `service.tx`, `run.tx` and those of event handlers. */
-import { Backoff } from '../../client/calls/backoff.ts';
-import { sleep } from '../../client/environment.ts';
+import { Backoff } from '../../base/backoff.ts';
+import { sleep } from '../../base/environment.ts';
 import { KvorumError } from '../../errors.ts';
 import { currentContext } from '../calls/call-context.ts';
 import type { Trace } from '../calls/call-context.ts';

@@ -1,13 +1,13 @@
 /** Several simulated clusters of one node each, at endpoints that a test can reassign. */
 import { onTestFinished, vi } from 'vitest';
 
+import type { ClientEnvironment } from '../../../src/base/environment.ts';
 import { CELL_KEY } from '../../../src/client/cells/cell-record.ts';
 import type { Cells } from '../../../src/client/cells/cells.ts';
 import { initCells, type InitCellsOptions } from '../../../src/client/cells/init-cells.ts';
 import { openCells } from '../../../src/client/cells/open-cells.ts';
 import { createClient, type Client } from '../../../src/client/client.ts';
 import { text } from '../../../src/client/codec.ts';
-import type { ClientEnvironment } from '../../../src/client/environment.ts';
 import type { ClientTransport } from '../../../src/client/transport/api.ts';
 import { forwardingTransport } from '../../../src/client/transport/forwarding-transport.ts';
 import { SimCluster } from '../../../src/testing/sim-cluster.ts';

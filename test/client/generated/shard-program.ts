@@ -1,8 +1,8 @@
 /** A program that works on shards with the public client, and the record of its work. */
+import { pause, sleep } from '../../../src/base/environment.ts';
+import type { ClientEnvironment } from '../../../src/base/environment.ts';
 import { createClient } from '../../../src/client/client.ts';
 import { text } from '../../../src/client/codec.ts';
-import { pause, sleep } from '../../../src/client/environment.ts';
-import type { ClientEnvironment } from '../../../src/client/environment.ts';
 import type { Client, Shard, ShardInstance, ShardJoinOptions } from '../../../src/client/index.ts';
 import type { Stream } from '../../../src/client/transport/api.ts';
 import { forwardingTransport } from '../../../src/client/transport/forwarding-transport.ts';

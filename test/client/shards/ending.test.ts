@@ -4,9 +4,9 @@
  */
 import { expect, test, vi } from 'vitest';
 
-import { sleep } from '../../../src/client/environment.ts';
+import { sleep } from '../../../src/base/environment.ts';
+import { shardOfKey } from '../../../src/base/key-hash.ts';
 import type { Shard, ShardErrorContext, ShardInstance, ShardJoinOptions } from '../../../src/client/index.ts';
-import { shardOfKey } from '../../../src/client/shards/key-hash.ts';
 import { failure, settle } from '../fake-time.ts';
 import { fails, never } from '../fake-transport.ts';
 import { DRAIN_TIMEOUT_MS, sharding, SHARDS } from './fake-cluster.ts';

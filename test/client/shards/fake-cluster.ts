@@ -2,7 +2,7 @@
  * Cluster with one shard space that follows the assignment protocol. The test assigns the shards;
  * leases, drain timeouts and handoffs work as usual.
  */
-import type { ClientEnvironment } from '../../../src/client/environment.ts';
+import type { ClientEnvironment } from '../../../src/base/environment.ts';
 import type {
   ShardInstanceInfo,
   ShardsLeaveRequest,

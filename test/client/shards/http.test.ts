@@ -5,11 +5,11 @@ import fastify from 'fastify';
 import type { FastifyInstance, FastifyRequest } from 'fastify';
 import { afterEach, expect, test } from 'vitest';
 
+import { REAL_ENVIRONMENT } from '../../../src/base/environment.ts';
+import { shardOfKey } from '../../../src/base/key-hash.ts';
 import { createClient } from '../../../src/client/client.ts';
 import { text } from '../../../src/client/codec.ts';
-import { REAL_ENVIRONMENT } from '../../../src/client/environment.ts';
 import type { Client, ShardInstance } from '../../../src/client/index.ts';
-import { shardOfKey } from '../../../src/client/shards/key-hash.ts';
 import { NotOwnerError, parseOwnerHeader } from '../../../src/client/shards/not-owner.ts';
 import { failure } from '../fake-time.ts';
 import { FakeTransport } from '../fake-transport.ts';

@@ -1,9 +1,9 @@
 /** Tests an instance in a shard space: how it acquires, drains, releases and loses shards. */
 import { expect, test } from 'vitest';
 
+import { shardOfKey } from '../../../src/base/key-hash.ts';
 import type { Shard, ShardErrorContext, ShardInstance } from '../../../src/client/index.ts';
 import type { ShardsSyncRequest } from '../../../src/client/shards/messages.ts';
-import { shardOfKey } from '../../../src/client/shards/key-hash.ts';
 import { failure, settle } from '../fake-time.ts';
 import { fails, gives } from '../fake-transport.ts';
 import { DRAIN_TIMEOUT_MS, sharding, SHARDS } from './fake-cluster.ts';

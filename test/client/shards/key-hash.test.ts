@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 
-import { shardOfKey } from '../../../src/client/shards/key-hash.ts';
+import { shardOfKey } from '../../../src/base/key-hash.ts';
 import { xxh32 } from '../../../src/kv/checksum.ts';
 import { Random } from '../../../src/testing/random.ts';
 

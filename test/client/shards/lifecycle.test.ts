@@ -8,10 +8,10 @@
  */
 import { expect, test } from 'vitest';
 
+import { shardOfKey } from '../../../src/base/key-hash.ts';
 import { createClient } from '../../../src/client/client.ts';
 import { text } from '../../../src/client/codec.ts';
 import type { Client, Shard, ShardInstance } from '../../../src/client/index.ts';
-import { shardOfKey } from '../../../src/client/shards/key-hash.ts';
 import { KvorumError } from '../../../src/errors.ts';
 import { Random } from '../../../src/testing/random.ts';
 import { FakeTime } from '../fake-time.ts';

@@ -1,8 +1,8 @@
 /** Tests how callers find the owner of a key, and repeat calls only if they had no effect. */
 import { expect, test } from 'vitest';
 
+import { shardOfKey } from '../../../src/base/key-hash.ts';
 import type { RouteTarget } from '../../../src/client/index.ts';
-import { shardOfKey } from '../../../src/client/shards/key-hash.ts';
 import { NotOwnerError, ownerHeader } from '../../../src/client/shards/not-owner.ts';
 import type { OwnerHint } from '../../../src/client/shards/not-owner.ts';
 import { KvorumError } from '../../../src/errors.ts';

@@ -1,9 +1,9 @@
 /** Tests sharding over HTTP: the requests, and the handling of invalid answers. */
 import { expect, test } from 'vitest';
 
+import { REAL_ENVIRONMENT } from '../../../src/base/environment.ts';
 import type { Attempt } from '../../../src/client/transport/api.ts';
 import { FetchTransport } from '../../../src/client/transport/fetch-transport.ts';
-import { REAL_ENVIRONMENT } from '../../../src/client/environment.ts';
 import { failure } from '../fake-time.ts';
 import { NODE_HEADERS, nodeJson } from '../../support/node-headers.ts';
 

@@ -1,7 +1,7 @@
 /** Other commands and programs act while `kvorum cells move` is paused at one of its writes. */
 import { expect, onTestFinished, test } from 'vitest';
 
-import { sleep } from '../../../src/client/environment.ts';
+import { sleep } from '../../../src/base/environment.ts';
 import type { Client } from '../../../src/client/index.ts';
 import { service } from '../../../src/kit/index.ts';
 import type { ServiceOptions } from '../../../src/kit/index.ts';

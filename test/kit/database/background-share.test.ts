@@ -3,7 +3,7 @@ import { EventEmitter } from 'node:events';
 import { DatabaseSync } from 'node:sqlite';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 
-import { sleep } from '../../../src/client/environment.ts';
+import { sleep } from '../../../src/base/environment.ts';
 import type { PostgresPool } from '../../../src/kit/database/postgres.ts';
 import { postgres, sqlite } from '../../../src/kit/index.ts';
 import type { Database } from '../../../src/kit/index.ts';

@@ -1,7 +1,7 @@
 /** Tests for how long a run waits for its copy. Time is virtual. */
 import { afterEach, beforeEach, expect, test } from 'vitest';
 
-import { sleep } from '../../../src/client/environment.ts';
+import { sleep } from '../../../src/base/environment.ts';
 import { JournalCopies } from '../../../src/kit/flow/copies/journal-copies.ts';
 import type { Database } from '../../../src/kit/index.ts';
 import type { KitContext } from '../../../src/kit/types.ts';

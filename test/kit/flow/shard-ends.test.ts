@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 
-import { REAL_ENVIRONMENT } from '../../../src/client/environment.ts';
+import { REAL_ENVIRONMENT } from '../../../src/base/environment.ts';
 import type { Entry, Operation } from '../../../src/client/index.ts';
 import { ShardEnds } from '../../../src/kit/flow/copies/shard-ends.ts';
 import { ServiceKeys } from '../../../src/kit/keys.ts';

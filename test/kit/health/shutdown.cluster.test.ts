@@ -6,7 +6,7 @@ import { text } from 'node:stream/consumers';
 import { fastify } from 'fastify';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 
-import { sleep } from '../../../src/client/environment.ts';
+import { sleep } from '../../../src/base/environment.ts';
 import type { RequestServer, Service } from '../../../src/kit/index.ts';
 import { simCluster } from '../../../src/testing/index.ts';
 import type { SimCluster } from '../../../src/testing/index.ts';

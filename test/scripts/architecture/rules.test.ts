@@ -134,8 +134,25 @@ describe('imports', () => {
   it('see only the vocabulary of Raft from layer 2', () => {
     expect(here('src/storage/x.ts', '../raft/types.ts', 'src/raft/types.ts')).toEqual([]);
     expect(here('src/storage/x.ts', '../raft/core.ts', 'src/raft/core.ts')).toEqual([
-      'src/storage/x.ts:2 import-vocabulary',
+      'src/storage/x.ts:2 import-entry',
     ]);
+  });
+
+  it('enter the kit from the command line and the console through one file each', () => {
+    expect(here('cmd/x.ts', '../src/kit/tools.ts', 'src/kit/tools.ts')).toEqual([]);
+    expect(here('cmd/x.ts', '../src/kit/keys.ts', 'src/kit/keys.ts')).toEqual(['cmd/x.ts:2 import-entry']);
+    expect(here('console/x.ts', '../src/kit/browser-tools.ts', 'src/kit/browser-tools.ts')).toEqual([]);
+    expect(here('console/x.ts', '../src/kit/tools.ts', 'src/kit/tools.ts')).toEqual(['console/x.ts:2 import-entry']);
+  });
+
+  it('take no helper of the client into the kit', () => {
+    expect(here('src/kit/x.ts', '../client/index.ts', 'src/client/index.ts')).toEqual([]);
+    expect(here('src/kit/x.ts', '../client/bytes.ts', 'src/client/bytes.ts')).toEqual(['src/kit/x.ts:2 import-entry']);
+  });
+
+  it('do not lead from the connection of the console back to its live data', () => {
+    expect(here('console/live.ts', './net/x.ts', 'console/net/x.ts')).toEqual([]);
+    expect(here('console/net/x.ts', '../live.ts', 'console/live.ts')).toEqual(['console/net/x.ts:2 import-order']);
   });
 
   it('are seen in every form', () => {

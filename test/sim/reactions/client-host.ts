@@ -3,10 +3,10 @@
  * connection of its own, a new connection needs a handshake at both ends, and an aborted request
  * closes its connection. A member spends the cost of a request even if its client has given up.
  */
+import type { ClientEnvironment } from '../../../src/base/environment.ts';
 import { Client, createContext } from '../../../src/client/client.ts';
 import type { ClientContext } from '../../../src/client/client-context.ts';
 import { text } from '../../../src/client/codec.ts';
-import type { ClientEnvironment } from '../../../src/client/environment.ts';
 import type { Attempt, ClientTransport, Stream } from '../../../src/client/transport/api.ts';
 import type { Random } from '../../../src/testing/random.ts';
 import type { SimNode } from '../../../src/testing/sim-node.ts';

@@ -2,9 +2,9 @@
  * Process of a service beside a simulated cluster, with its own event loop, clock and connections.
  * Independently of all nodes it can pause, die, lose its connection and see its clock jump.
  */
+import type { ClientEnvironment } from '../../../src/base/environment.ts';
 import { createClient, type Client } from '../../../src/client/client.ts';
 import { text } from '../../../src/client/codec.ts';
-import type { ClientEnvironment } from '../../../src/client/environment.ts';
 import type { Random } from '../../../src/testing/random.ts';
 import type { SimCluster } from '../../../src/testing/sim-cluster.ts';
 import type { VirtualProcess } from '../../../src/testing/virtual-time.ts';

@@ -3,9 +3,9 @@
  * After the first commit, each owner ends the child in the same way. The last commit follows the
  * second, so the parent has the outcome however long it does not look.
  */
-import { Backoff } from '../../../client/calls/backoff.ts';
-import { isTransient } from '../../../client/calls/retry.ts';
-import { pause } from '../../../client/environment.ts';
+import { Backoff } from '../../../base/backoff.ts';
+import { pause } from '../../../base/environment.ts';
+import { isTransient } from '../../../base/retry.ts';
 import { KvorumError } from '../../../errors.ts';
 import type { FinishedRun, ParentLink } from '../records.ts';
 import type { OwnedRun, RunOwner } from '../run/run-types.ts';

@@ -3,7 +3,7 @@
  * message, and only need to run. So the deadline gives busy descendants as much time as it is late
  * itself, and no more: a child may hang, or retry for hours.
  */
-import { isTransient } from '../../../client/calls/retry.ts';
+import { isTransient } from '../../../base/retry.ts';
 import { KvorumError } from '../../../errors.ts';
 import { nameInCell } from '../../cells/cell-place.ts';
 import { shardOf } from '../../keys.ts';

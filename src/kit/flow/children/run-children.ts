@@ -7,7 +7,7 @@
  * slots, a failure of the run, and each check. It needs only the journal, so a cancel also reaches
  * the children of a held run, and those of a call that the code no longer has.
  */
-import { isTransient } from '../../../client/calls/retry.ts';
+import { isTransient } from '../../../base/retry.ts';
 import { delRange } from '../../../client/index.ts';
 import { invalid, KvorumError } from '../../../errors.ts';
 import { traceOf } from '../../calls/call-context.ts';

@@ -3,7 +3,7 @@
  * unless a commit to its cell is under way. The writes that have waited for that commit go
  * together. If one of their conditions fails, each is repeated on its own.
  */
-import { isTransient } from '../../../client/calls/retry.ts';
+import { isTransient } from '../../../base/retry.ts';
 import type { Guard, Operation } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
 import type { KitContext } from '../../types.ts';

@@ -6,10 +6,10 @@
  * So an instance with such a backlog renews a key, and deletes the key when it has caught up. A key
  * that is no longer renewed calls for a comparison of all runs with their copies.
  */
-import { pause } from '../../../client/environment.ts';
+import { pause } from '../../../base/environment.ts';
+import { randomId } from '../../../base/random-id.ts';
 import { del, modRevision } from '../../../client/index.ts';
 import type { Entry } from '../../../client/index.ts';
-import { randomId } from '../../../client/random-id.ts';
 import type { KitContext } from '../../types.ts';
 
 export interface NoteOptions {

@@ -13,8 +13,8 @@
  *   first in the database and then in the cluster. If the database has a lower pulse than the
  *   cluster, the database has gone back. This also reveals an older file of SQLite.
  */
-import { isTransient } from '../../../client/calls/retry.ts';
-import { pause, within } from '../../../client/environment.ts';
+import { pause, within } from '../../../base/environment.ts';
+import { isTransient } from '../../../base/retry.ts';
 import { KvorumError } from '../../../errors.ts';
 import type { Database } from '../../database/types.ts';
 import { doneKey } from '../../tx/done.ts';

@@ -13,9 +13,9 @@
  *
  * Invariant: a copy is a state that its journal has had, never a state with a commit left out.
  */
-import { Backoff } from '../../../client/calls/backoff.ts';
-import { isTransient } from '../../../client/calls/retry.ts';
-import { pause, within } from '../../../client/environment.ts';
+import { Backoff } from '../../../base/backoff.ts';
+import { pause, within } from '../../../base/environment.ts';
+import { isTransient } from '../../../base/retry.ts';
 import { KvorumError } from '../../../errors.ts';
 import type { Database, Sql } from '../../database/types.ts';
 import { inParallel } from '../../in-parallel.ts';

@@ -11,7 +11,7 @@
  * mark of the old owner, and begins at once. After a restore no mark exists, so the owner compares
  * first. A mark that is missing for another reason only costs a comparison.
  */
-import { isTransient } from '../../../client/calls/retry.ts';
+import { isTransient } from '../../../base/retry.ts';
 import { put } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
 import { Bulkhead } from '../../calls/bulkhead.ts';

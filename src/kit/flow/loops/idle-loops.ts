@@ -3,7 +3,7 @@
  * starts it again. A message that finds no loop starts one too: `add` has two commits, and the loop
  * may be deleted between them.
  */
-import { randomId } from '../../../client/random-id.ts';
+import { randomId } from '../../../base/random-id.ts';
 import { endOf, joined } from '../../keys.ts';
 import type { KitContext } from '../../types.ts';
 import type { RunName } from '../record/describe-run.ts';

@@ -1,4 +1,4 @@
-/** Words for the children of a call. Each command loads this file, so it imports only types. */
+/** Words for the children of a call, for the command line and the console. */
 import type { ChildrenDescription } from './run-description.ts';
 
 /** For example `100 children: 97 succeeded, 3 failed`. */

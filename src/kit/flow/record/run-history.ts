@@ -4,9 +4,9 @@
  * row into the cluster as a deferred row, and any instance moves it later. So no crash loses a row,
  * and the end of a run does not depend on the database.
  */
-import { Backoff } from '../../../client/calls/backoff.ts';
-import { isTransient } from '../../../client/calls/retry.ts';
-import { pause, reasonOf, within } from '../../../client/environment.ts';
+import { Backoff } from '../../../base/backoff.ts';
+import { pause, reasonOf, within } from '../../../base/environment.ts';
+import { isTransient } from '../../../base/retry.ts';
 import { del, put } from '../../../client/index.ts';
 import type { Operation, Shard } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';

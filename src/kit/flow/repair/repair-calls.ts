@@ -3,11 +3,11 @@
  * is a key below the prefix of the service, so it needs `write` for that, and reaches a service
  * that is down.
  */
+import { REAL_ENVIRONMENT, sleep } from '../../../base/environment.ts';
+import type { ClientEnvironment } from '../../../base/environment.ts';
+import { shardOfKey } from '../../../base/key-hash.ts';
+import { randomId } from '../../../base/random-id.ts';
 import { text } from '../../../client/codec.ts';
-import { REAL_ENVIRONMENT, sleep } from '../../../client/environment.ts';
-import type { ClientEnvironment } from '../../../client/environment.ts';
-import { randomId } from '../../../client/random-id.ts';
-import { shardOfKey } from '../../../client/shards/key-hash.ts';
 import { createRevision, missing, modRevision } from '../../../client/txn.ts';
 import type { Guard, Operation } from '../../../client/txn.ts';
 import { KvorumError } from '../../../errors.ts';

@@ -1,7 +1,7 @@
 /** RepairInbox has the requests for the runs of one owned shard, until they are answered. */
+import { isTransient } from '../../../base/retry.ts';
 import { del, put } from '../../../client/index.ts';
 import type { Operation } from '../../../client/index.ts';
-import { isTransient } from '../../../client/calls/retry.ts';
 import { KvorumError } from '../../../errors.ts';
 import type { KitContext } from '../../types.ts';
 import type { RunName } from '../record/describe-run.ts';

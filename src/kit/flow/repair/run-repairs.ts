@@ -6,7 +6,7 @@
  * A new owner first has to find out which steps the previous owner may have begun. So a cancel, and
  * a request that finds no attempt, wait until the replay is at rest.
  */
-import { pause } from '../../../client/environment.ts';
+import { pause } from '../../../base/environment.ts';
 import { KvorumError } from '../../../errors.ts';
 import { joined } from '../../keys.ts';
 import { doneKey, insertDone, isDone, UNDATED } from '../../tx/done.ts';

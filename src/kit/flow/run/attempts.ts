@@ -1,6 +1,6 @@
 /** Attempts of a step or of its undo, with back-off. */
+import { Backoff } from '../../../base/backoff.ts';
 import type { Shard } from '../../../client/index.ts';
-import { Backoff } from '../../../client/calls/backoff.ts';
 import { KvorumError } from '../../../errors.ts';
 import { runInContext } from '../../calls/call-context.ts';
 import type { Trace } from '../../calls/call-context.ts';

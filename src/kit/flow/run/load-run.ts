@@ -1,6 +1,6 @@
 /** Reads a run whose timer is due, and finds out what may have happened to it before. */
-import { Backoff } from '../../../client/calls/backoff.ts';
-import { pause } from '../../../client/environment.ts';
+import { Backoff } from '../../../base/backoff.ts';
+import { pause } from '../../../base/environment.ts';
 import type { Client } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
 import { wakeChildren } from '../children/run-children.ts';

@@ -1,6 +1,6 @@
 /** The object that the function of a flow gets. It validates arguments. */
-import { durationMs } from '../../../client/duration.ts';
-import { reasonOf } from '../../../client/environment.ts';
+import { durationMs } from '../../../base/duration-option.ts';
+import { reasonOf } from '../../../base/environment.ts';
 import type { Duration, StandardSchema } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
 import { currentContext } from '../../calls/call-context.ts';

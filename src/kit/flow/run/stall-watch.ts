@@ -2,7 +2,7 @@
  * StallWatch measures how long the event loop stands still while steps run. The instance cannot
  * renew its lease meanwhile. A paused process looks the same.
  */
-import { leaseNow } from '../../../client/environment.ts';
+import { leaseNow } from '../../../base/environment.ts';
 import type { KitEnvironment } from '../../types.ts';
 
 const INTERVAL_MS = 1000;

@@ -2,9 +2,9 @@
  * TopicCleaner deletes events that all subscribers have processed and released. It works on the
  * owner of shard 0 of the publishing service.
  */
+import { pause } from '../../../base/environment.ts';
 import { del, json, put } from '../../../client/index.ts';
 import type { Operation, Shard } from '../../../client/index.ts';
-import { pause } from '../../../client/environment.ts';
 import { hasShard } from '../../cells/cell-place.ts';
 import { ownedShard } from '../../cells/cell-shard.ts';
 import { TopicKeys } from '../../keys.ts';

@@ -3,9 +3,9 @@
  * topics are. A subscriber that is down cannot report that, and a full topic stops all others. It
  * works on the owner of shard 0 of the publishing service.
  */
+import { pause } from '../../../base/environment.ts';
 import { LiveMetrics } from '../../../base/live-metrics.ts';
 import type { Shard } from '../../../client/index.ts';
-import { pause } from '../../../client/environment.ts';
 import type { KitContext, ShardWork } from '../../types.ts';
 import { readSubscriberPositions } from '../subscriber-positions.ts';
 import { readTopic, registrationOf } from '../topic-list.ts';

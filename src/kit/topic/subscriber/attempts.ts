@@ -1,6 +1,6 @@
 /** Attempts of parked events: their number, and the time of the next one. */
+import { Backoff } from '../../../base/backoff.ts';
 import type { Shard } from '../../../client/index.ts';
-import { Backoff } from '../../../client/calls/backoff.ts';
 import { KvorumError, messageOf } from '../../../errors.ts';
 import { MAX_RETRY_AFTER_MS } from '../../calls/http-exchange.ts';
 import { isRefusal } from '../../calls/refusals.ts';

@@ -2,10 +2,10 @@
  * OwnedWriter writes to the cluster for the shards that this process owns. It joins the writes of
  * many shards to one commit.
  */
+import { Backoff } from '../../../base/backoff.ts';
+import { sleep } from '../../../base/environment.ts';
+import { json } from '../../../client/index.ts';
 import type { Operation, Shard } from '../../../client/index.ts';
-import { Backoff } from '../../../client/calls/backoff.ts';
-import { sleep } from '../../../client/environment.ts';
-import { json } from '../../../client/codec.ts';
 import { KvorumError } from '../../../errors.ts';
 import { ownedShard } from '../../cells/cell-shard.ts';
 import type { KitContext } from '../../types.ts';

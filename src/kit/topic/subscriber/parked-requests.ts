@@ -2,7 +2,7 @@
  * ParkedRequests performs the requests of operators to replay or drop parked events. A request is a
  * key in the cluster, so it also reaches a service that is down. The owner of the shard deletes it.
  */
-import { textOf } from '../../../client/bytes.ts';
+import { textOf } from '../../../base/utf8.ts';
 import { del } from '../../../client/index.ts';
 import type { Shard } from '../../../client/index.ts';
 import { followPrefix } from '../../follow-prefix.ts';

@@ -2,7 +2,7 @@
  * ParkedRetrier tries the parked events of a shard again, while the subscriber processes the events
  * of other keys.
  */
-import { Backoff } from '../../../client/calls/backoff.ts';
+import { Backoff } from '../../../base/backoff.ts';
 import { KvorumError } from '../../../errors.ts';
 import type { RemoteHandler } from '../versions/unhandled-events.ts';
 import { afterAskedWait, beginAttempt, dueOf, nextAttempt, postpone } from './attempts.ts';

@@ -2,8 +2,8 @@
  * ShardSubscriber processes the events of one shard of a topic, one after the other. An event that
  * fails is parked: later events of its key queue behind it, and all others continue.
  */
-import { Backoff } from '../../../client/calls/backoff.ts';
-import { pause } from '../../../client/environment.ts';
+import { Backoff } from '../../../base/backoff.ts';
+import { pause } from '../../../base/environment.ts';
 import { KvorumError } from '../../../errors.ts';
 import { ofShard } from '../../shard-report.ts';
 import type { Transaction } from '../../tx/types.ts';

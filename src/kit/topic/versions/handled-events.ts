@@ -5,7 +5,7 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 
-import { isTransient } from '../../../client/calls/retry.ts';
+import { isTransient } from '../../../base/retry.ts';
 import { KvorumError } from '../../../errors.ts';
 import { keepTrying } from '../../keep-trying.ts';
 import { followPrefix } from '../../follow-prefix.ts';

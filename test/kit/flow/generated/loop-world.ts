@@ -8,7 +8,7 @@
  */
 import type { DatabaseSync } from 'node:sqlite';
 
-import { sleep } from '../../../../src/client/environment.ts';
+import { sleep } from '../../../../src/base/environment.ts';
 import { readRun } from '../../../../src/kit/flow/record/read-run.ts';
 import { repairRun } from '../../../../src/kit/flow/repair/repair-calls.ts';
 import * as kit from '../../../../src/kit/index.ts';

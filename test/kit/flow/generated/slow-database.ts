@@ -1,5 +1,5 @@
 /** A database whose transactions keep its only connection for a while. */
-import { sleep } from '../../../../src/client/environment.ts';
+import { sleep } from '../../../../src/base/environment.ts';
 import type { Database, ServiceOptions } from '../../../../src/kit/index.ts';
 
 /** Returns the database of a simulated process. `delayMs` is called for each transaction. */

@@ -4,7 +4,7 @@
  */
 import type { DatabaseSync } from 'node:sqlite';
 
-import { isTransient } from '../../../../src/client/calls/retry.ts';
+import { isTransient } from '../../../../src/base/retry.ts';
 import type { Client } from '../../../../src/client/index.ts';
 import { listRuns } from '../../../../src/kit/flow/record/run-list.ts';
 import { readRun } from '../../../../src/kit/flow/record/read-run.ts';

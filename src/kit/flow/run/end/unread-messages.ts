@@ -5,9 +5,9 @@
  * only the messages that the run knows. Any other message stays with its timer, which makes the
  * owner report and delete it: see `removeTimers`.
  */
-import { Backoff } from '../../../../client/calls/backoff.ts';
-import { isTransient } from '../../../../client/calls/retry.ts';
-import { pause } from '../../../../client/environment.ts';
+import { Backoff } from '../../../../base/backoff.ts';
+import { pause } from '../../../../base/environment.ts';
+import { isTransient } from '../../../../base/retry.ts';
 import { del, delRange } from '../../../../client/index.ts';
 import type { Operation } from '../../../../client/index.ts';
 import { KvorumError } from '../../../../errors.ts';

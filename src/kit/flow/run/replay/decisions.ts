@@ -1,8 +1,8 @@
 /** Decisions of an operator for one held run. They have the effect of the options in the code. */
+import { REAL_ENVIRONMENT } from '../../../../base/environment.ts';
+import { randomId } from '../../../../base/random-id.ts';
 import { missing, modRevision } from '../../../../client/index.ts';
 import type { Client } from '../../../../client/index.ts';
-import { REAL_ENVIRONMENT } from '../../../../client/environment.ts';
-import { randomId } from '../../../../client/random-id.ts';
 import { KvorumError } from '../../../../errors.ts';
 import { checkPart, ServiceKeys } from '../../../keys.ts';
 import { haltOf } from '../../records.ts';

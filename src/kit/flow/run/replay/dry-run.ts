@@ -2,8 +2,8 @@
  * Replays an exported run with the code of a live run, so that the two cannot differ. The run has
  * an owner that writes nothing, and steps that execute nothing.
  */
+import { sleep } from '../../../../base/environment.ts';
 import type { Shard } from '../../../../client/index.ts';
-import { sleep } from '../../../../client/environment.ts';
 import { KvorumError } from '../../../../errors.ts';
 import { KitMetrics } from '../../../health/metrics.ts';
 import { ServiceKeys } from '../../../keys.ts';

@@ -1,5 +1,5 @@
 /** Compares the time for which the code sleeps with the time of a sleep in the journal. */
-import { durationMs } from '../../../../client/duration.ts';
+import { durationMs } from '../../../../base/duration-option.ts';
 import type { Duration } from '../../../../client/index.ts';
 import type { JournalEntry } from '../../records.ts';
 

@@ -2,8 +2,8 @@
  * UnknownFlows holds the due runs of a shard whose flows this version does not declare. They stay
  * as they are. An owner that knows the flow removes the reason, and continues them.
  */
+import { isTransient } from '../../../../base/retry.ts';
 import { modRevision, put } from '../../../../client/index.ts';
-import { isTransient } from '../../../../client/calls/retry.ts';
 import { KvorumError } from '../../../../errors.ts';
 import { ownedShard } from '../../../cells/cell-shard.ts';
 import { HELD } from '../../records.ts';

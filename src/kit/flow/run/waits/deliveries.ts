@@ -6,9 +6,9 @@
  * All runs of the instance share one look at the outbox. A run waits only for the messages of its
  * shard unless it has children, and not for messages that are committed while it waits.
  */
-import { Backoff } from '../../../../client/calls/backoff.ts';
-import { isTransient } from '../../../../client/calls/retry.ts';
-import { pause, within } from '../../../../client/environment.ts';
+import { Backoff } from '../../../../base/backoff.ts';
+import { pause, within } from '../../../../base/environment.ts';
+import { isTransient } from '../../../../base/retry.ts';
 import { KvorumError } from '../../../../errors.ts';
 import { nameInCell } from '../../../cells/cell-place.ts';
 import { formerOutboxes } from '../../../cells/late-rows.ts';

@@ -3,7 +3,7 @@
  * delay is a random part of a bound that doubles. So clients that failed together do not retry
  * together.
  */
-import type { ClientEnvironment } from '../environment.ts';
+import type { ClientEnvironment } from './environment.ts';
 
 /** Exponential back-off between the attempts of a call. Each delay is random, up to its bound. */
 export interface BackoffOptions {

@@ -1,5 +1,5 @@
-/** Durations in options. */
-import { parseDuration } from '../base/duration.ts';
+/** Reads a duration in an option of the client or the kit. */
+import { parseDuration } from './duration.ts';
 import { invalidOption } from '../errors.ts';
 
 /**

@@ -2,9 +2,9 @@
  * Classification of errors: whether a call may be repeated, at which node, and whether a write may
  * have been applied.
  */
-import { KvorumError } from '../../errors.ts';
-import type { ErrorCode, Outcome } from '../../errors.ts';
-import { DEFINITE } from '../../base/race.ts';
+import { KvorumError } from '../errors.ts';
+import type { ErrorCode, Outcome } from '../errors.ts';
+import { DEFINITE } from './race.ts';
 
 /**
  * - `read`: changes nothing.

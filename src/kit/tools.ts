@@ -1,0 +1,46 @@
+/**
+ * All that the command line uses of the kit: functions that inspect, repair, reset and move what
+ * services have stored. They need a client, and no running service. This is no public API.
+ *
+ * Every command loads the declarations of all commands, so a command imports this file with
+ * `import()` when it runs. The web console has `browser-tools.ts`.
+ */
+export { cellOfKey, nameInCell } from './cells/cell-place.ts';
+export { postgres } from './database/postgres.ts';
+export type { PostgresPool } from './database/postgres.ts';
+export { sqlite } from './database/sqlite.ts';
+export { kitTableStatements } from './database/tables.ts';
+export type { Database } from './database/types.ts';
+export { countVersions, exportRuns } from './flow/inspection.ts';
+export type { VersionCount } from './flow/inspection.ts';
+export { childrenText } from './flow/record/children-text.ts';
+export type { RunName } from './flow/record/describe-run.ts';
+export { foldFields } from './flow/record/error-fields.ts';
+export { readRun } from './flow/record/read-run.ts';
+export type { RunDescription, RunError, RunRepair, StepDescription, UndoDescription } from './flow/record/run-description.ts';
+export { isFinal, listRuns, mostUrgentFirst } from './flow/record/run-list.ts';
+export type { RunInfo } from './flow/record/run-list.ts';
+export { repairParked, repairRun } from './flow/repair/repair-calls.ts';
+export type { RepairResult } from './flow/repair/repair-calls.ts';
+export type { Repair } from './flow/repair/repair-request.ts';
+export { selectEndedRuns, selectOpenRuns } from './flow/repair/run-selection.ts';
+export type { SelectedRun } from './flow/repair/run-selection.ts';
+export { findRun, idOfMessage, sendMessage, startRun } from './flow/requests.ts';
+export { continueRun } from './flow/run/replay/decisions.ts';
+export { inParallel } from './in-parallel.ts';
+export { ServiceKeys, SHARDS } from './keys.ts';
+export type { Names } from './move/named-copy.ts';
+export { abortMove, moveSet } from './move/set-move.ts';
+export type { MoveEvent } from './move/set-move.ts';
+export { checkFlow, checkService, checkTopic, instancesOf, shardCountOf, unlessForbidden } from './names/known-names.ts';
+export { performReset, planReset } from './names/reset.ts';
+export type { ResetPlan } from './names/reset.ts';
+export { changeSetting } from './setting/change-setting.ts';
+export { listSettings } from './setting/setting-list.ts';
+export type { SettingInfo } from './setting/setting-list.ts';
+export { counted } from './start-move/drain-check.ts';
+export { checkNotSubscribed, countEvents, dropEvents, listParked, listSubscribers, replayDead, requestParked, sumSubscribers, unsubscribe } from './topic/inspection.ts';
+export type { ParkedInfo, SubscriberInfo } from './topic/inspection.ts';
+export { transferTopic } from './topic/publisher/topic-registration.ts';
+export { listTopics } from './topic/topic-list.ts';
+export type { RequestContext } from './types.ts';
