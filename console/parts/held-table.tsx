@@ -27,7 +27,7 @@ interface Props<T> {
   readonly scope?: string;
   readonly isSelected?: (row: T) => boolean;
   /** Changes with the content of the row, which is then highlighted once. */
-  readonly stampOf?: (row: T) => string | number;
+  readonly versionOf?: (row: T) => string | number;
 }
 
 /** Applies the changes that were held back. It stands in an element of the class `held`. */
@@ -48,7 +48,7 @@ export function HeldTable<T>({
   cellsOf,
   scope,
   isSelected,
-  stampOf,
+  versionOf,
 }: Props<T>): JSX.Element {
   const highlight = useHighlight(scope);
   const held = useHeld(rows, keyOf, scope);
@@ -73,7 +73,7 @@ export function HeldTable<T>({
           {held.rows.map((row, number) => (
             <tr
               key={keyOf(row)}
-              class={`${isSelected?.(row) === true ? 'selected' : ''} ${highlight(keyOf(row), stampOf?.(row))}`}
+              class={`${isSelected?.(row) === true ? 'selected' : ''} ${highlight(keyOf(row), versionOf?.(row))}`}
             >
               {shown.map(({ column, at }) => (
                 <td key={column.title} class={classOf(column)}>

@@ -88,7 +88,7 @@ const OWNERS_MS = 10_000;
  */
 export function useOwners(service: string, at: number): (shard: number) => string | null {
   const path = at === 0 ? null : `/v1/shards/${encodeURIComponent(service)}`;
-  const { data } = useLoad<ShardMap>(path, { stamp: Math.floor(at / OWNERS_MS) });
+  const { data } = useLoad<ShardMap>(path, { version: Math.floor(at / OWNERS_MS) });
   const names = new Map(data?.instances.map(({ lease, name }) => [lease, name]));
   const owners = data?.owners ?? [];
   // The space of a cell has every C-th shard of the service, numbered from 0.
@@ -98,8 +98,8 @@ export function useOwners(service: string, at: number): (shard: number) => strin
 /** Says that the unfinished runs of a service wait for an instance. `at`: see `useOwners`. */
 export function NoInstance({ service, at }: { readonly service: string; readonly at: number }): JSX.Element | null {
   // Once more after the last change, which may be the end of the last instance.
-  const stamp = Math.floor(Math.min(useNow(), at + OWNERS_MS) / OWNERS_MS);
-  const { data, error } = useLoad<ShardMap>(`/v1/shards/${encodeURIComponent(service)}`, { stamp });
+  const version = Math.floor(Math.min(useNow(), at + OWNERS_MS) / OWNERS_MS);
+  const { data, error } = useLoad<ShardMap>(`/v1/shards/${encodeURIComponent(service)}`, { version });
   if (data?.instances.length !== 0 && error?.code !== 'ERR_NOT_FOUND') return null;
   return (
     <p class="problem run-state" role="status">

@@ -30,11 +30,11 @@ export interface LoadOptions<T> {
    * The answer changes only if this does, such as the revision of a value. Absent: whenever the
    * store has changed.
    */
-  readonly stamp?: number | undefined;
+  readonly version?: number | undefined;
 }
 
 /** `path`: null loads nothing. */
-export function useLoad<T>(path: string | null, { headers, stamp, read: readData }: LoadOptions<T> = {}): Loaded<T> {
+export function useLoad<T>(path: string | null, { headers, version, read: readData }: LoadOptions<T> = {}): Loaded<T> {
   const [state, setState] = useState<State<T>>({ path, ...NOTHING });
   const load = useRef<() => void>(() => undefined);
   useEffect(() => {
@@ -86,7 +86,7 @@ export function useLoad<T>(path: string | null, { headers, stamp, read: readData
     void read();
     let isFirst = true;
     const unsubscribe = changes.subscribe(() => {
-      if (stamp !== undefined) return;
+      if (version !== undefined) return;
       if (isFirst) isFirst = false;
       else if (isBusy || document.hidden) isDue = true;
       else void read();
@@ -96,7 +96,7 @@ export function useLoad<T>(path: string | null, { headers, stamp, read: readData
       clearTimeout(timer);
       unsubscribe();
     };
-  }, [path, stamp]);
+  }, [path, version]);
   const current = state.path === path ? state : { path, ...NOTHING };
   return { ...current, reload: () => load.current() };
 }

@@ -63,7 +63,7 @@ export function DhtPage(): JSX.Element {
 }
 
 function Result({ find }: { readonly find: string }): JSX.Element {
-  const { data, error } = useLoad<Lookup>(`/v1/dht/lookup/${encodeURIComponent(find)}?trace=true`, { stamp: 0 });
+  const { data, error } = useLoad<Lookup>(`/v1/dht/lookup/${encodeURIComponent(find)}?trace=true`, { version: 0 });
   if (error !== null) return <Problem error={error} />;
   if (data === null) return <Loading />;
   const { requests, elapsedMs } = data.cost;

@@ -75,7 +75,7 @@ interface ProblemProps {
 
 /** Shows why the keys cannot be read, and the folders that the caller may read. */
 export function KeysProblem({ error, addressOfPrefix = prefixAddress }: ProblemProps): JSX.Element {
-  const { data } = useLoad<Caller>(error.code === 'ERR_FORBIDDEN' ? '/v1/access/me' : null, { stamp: 0 });
+  const { data } = useLoad<Caller>(error.code === 'ERR_FORBIDDEN' ? '/v1/access/me' : null, { version: 0 });
   const prefixes = data === null ? [] : readablePrefixes(data);
   if (prefixes.length === 0) return <Problem error={error} />;
   return (
@@ -209,7 +209,7 @@ function Rows({ list, folder, prefix, selected, shown }: RowsProps): JSX.Element
       ]}
       rows={rows}
       keyOf={keyOf}
-      stampOf={(row) => ('entry' in row ? row.entry.modRevision : 0)}
+      versionOf={(row) => ('entry' in row ? row.entry.modRevision : 0)}
       isSelected={(row) => 'entry' in row && row.entry.key === selected}
       cellsOf={(row) => {
         if ('folder' in row) {

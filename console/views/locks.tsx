@@ -133,7 +133,7 @@ function LockTable({ locks, scope }: { readonly locks: readonly LockSummary[]; r
       ]}
       rows={locks}
       keyOf={({ name }) => name}
-      stampOf={({ holder }) => holder?.token ?? 0}
+      versionOf={({ holder }) => holder?.token ?? 0}
       cellsOf={({ name, held, waiting, holder, limit, kind }) => [
         <a class="cut block" href={addressOf('locks', name)}>
           <span class="link">

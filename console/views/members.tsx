@@ -140,7 +140,7 @@ interface ReportsProps {
 
 /** Status of the member as it reports it, and as the others do. */
 function Reports({ cluster: shown, member }: ReportsProps): JSX.Element {
-  const { data } = useLoad<StatsFrame>('/v1/stats?latest=true', { stamp: Math.floor(statsAt.value / REPORTS_MS) });
+  const { data } = useLoad<StatsFrame>('/v1/stats?latest=true', { version: Math.floor(statsAt.value / REPORTS_MS) });
   // Only gossip knows agents, and members report nothing about them.
   const stats = member.role === 'agent' ? [] : (data?.members ?? []);
   const own = stats.find(({ name }) => name === member.name);

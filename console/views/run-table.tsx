@@ -37,7 +37,7 @@ export function RunTable({ service }: { readonly service: string }): JSX.Element
   const loaded = useLoad(addressOfParts('flows', [service], { state, rows: limit, ...filter }), {
     read: (signal) =>
       readRuns(staleList(signal), service, { state, limit, now: clusterNow(), flow: filter.flow, idPrefix: filter.id }),
-    stamp: hasEnded ? reads : undefined,
+    version: hasEnded ? reads : undefined,
   });
   const { data, error } = loaded;
   const ownerOf = useOwners(service, hasEnded ? 0 : loaded.at);

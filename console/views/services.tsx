@@ -131,7 +131,7 @@ function Instances({ name, rows, selected }: InstancesProps): JSX.Element {
       ]}
       rows={rows}
       keyOf={({ instance }) => instance}
-      stampOf={({ status }) => status}
+      versionOf={({ status }) => status}
       isSelected={({ instance }) => instance === selected}
       cellsOf={({ instance, address: at, version, weight, status, note, node, since }) => [
         <a class="cut block" href={addressOfParts('services', [name, instance])}>

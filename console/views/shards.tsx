@@ -76,7 +76,7 @@ function useFailing(space: string): readonly FailingInstance[] {
 
 /** Shows nothing to a caller that may not read the space. */
 function SpaceState({ space, version }: Pick<ShardSpace, 'space' | 'version'>): JSX.Element | null {
-  const { data } = useLoad<ShardMap>(`/v1/shards/${encodeURIComponent(space)}`, { stamp: version });
+  const { data } = useLoad<ShardMap>(`/v1/shards/${encodeURIComponent(space)}`, { version });
   if (data === null) return null;
   return data.instances.length === 0 ? <span class="chip warn">No instances</span> : <span class="soft">Active</span>;
 }
@@ -280,7 +280,7 @@ function OneShard({ space, shard: state, instances, load }: ShardProps): JSX.Ele
   const { shard, lease, token, draining, next, pinned, waitUntil } = state;
   const nameOf = (id: string | null): string => instances.find((each) => each.lease === id)?.name ?? id ?? '';
   const path = `/v1/shards/${encodeURIComponent(space)}/history?shard=${shard}`;
-  const { data } = useLoad<{ readonly owners: readonly PastShardOwner[] }>(path, { stamp: token ?? 0 });
+  const { data } = useLoad<{ readonly owners: readonly PastShardOwner[] }>(path, { version: token ?? 0 });
   const past = data?.owners ?? [];
   return (
     <section class="card span-12">

@@ -35,7 +35,9 @@ const usageAddress = (prefix: string): string => addressOf('usage', prefix);
 
 function KeysByPrefix({ prefix }: { readonly prefix: string }): JSX.Element {
   // The node visits each key for the answer, so a change of the store does not repeat the request.
-  const loaded = useLoad<KeyUsage>(withQuery('/v1/usage', { prefix, consistency: 'stale', limit: ROWS }), { stamp: 0 });
+  const loaded = useLoad<KeyUsage>(withQuery('/v1/usage', { prefix, consistency: 'stale', limit: ROWS }), {
+    version: 0,
+  });
   const { data, error, at, reload } = loaded;
   return (
     <section class="card span-12">
@@ -108,7 +110,7 @@ function PrefixTable({ usage, prefix }: { readonly usage: KeyUsage; readonly pre
 }
 
 function RequestsByPrincipal(): JSX.Element {
-  const loaded = useLoad<ClusterStats>('/v1/stats?latest=true', { stamp: Math.floor(statsAt.value / REQUESTS_MS) });
+  const loaded = useLoad<ClusterStats>('/v1/stats?latest=true', { version: Math.floor(statsAt.value / REQUESTS_MS) });
   const { data, error } = loaded;
   const { principals, missing } = sumRequests(cluster.value?.members ?? [], data?.members ?? []);
   return (

@@ -77,7 +77,7 @@ export function useVersion(named: NamedKey, version: Version | undefined, compac
     read.current = { of: modRevision, at: oldest, isLost: false };
   }
   const path = pathOfKey(named, { consistency: 'stale', revision: read.current.at ?? undefined });
-  const loaded = useLoad<Entry>(version === undefined ? null : path, { headers: AS_ENTRY, stamp: modRevision });
+  const loaded = useLoad<Entry>(version === undefined ? null : path, { headers: AS_ENTRY, version: modRevision });
   read.current.isLost = loaded.data === null && loaded.error?.code === 'ERR_COMPACTED';
   return loaded;
 }

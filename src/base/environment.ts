@@ -1,4 +1,4 @@
-/** Clock, timers and random numbers of client and kit. Tests and the simulator provide their own. */
+/** Clock, timers and random numbers of client and kit. Tests and the simulator have their own. */
 
 export interface ClientEnvironment {
   /** Returns monotonic milliseconds. */

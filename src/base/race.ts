@@ -6,12 +6,12 @@
  * A node that hangs neither answers nor refuses, so each call would wait for its timeout. But if
  * the whole cluster is slow, hedging every late call doubles its load. One trial tells the two
  * cases apart. Say answers take 5 ms, and node A hangs with 100 calls pending. After 250 ms, one of
- * them (the "scout") is also sent to B. If B answers first and A stays silent for another 50 ms,
+ * them, the canary, is also sent to B. If B answers first and A stays silent for another 50 ms,
  * the other 99 calls are hedged too. While B is silent as well, they are not.
  *
- * - A call is late if its node has been silent for `Pace.lateMs`. An answer that is arriving in
+ * - A call is late if its node has been silent for `Hedging.lateMs`. An answer that is arriving in
  *   parts is not silence.
- * - A call has at most two attempts at a time, and a node at most one scout.
+ * - A call has at most two attempts at a time, and a node at most one canary.
  * - Hedges are paid from one budget, which answers refill. Only an overdue renewal is exempt.
  */
 import { KvorumError, type ErrorCode } from '../errors.ts';
@@ -25,12 +25,12 @@ export interface RaceClock {
   after(delayMs: number, task: () => void): () => void;
 }
 
-/** A node that can serve calls (a "rival"), with the state that all races keep about it. */
-export interface Rival {
+/** A node that can serve calls, with the state that all races keep about it. */
+export interface RaceTarget {
   /** Time at which a hedge first won against this node; Infinity if the node has answered since. */
   overtakenAt: number;
   /** One late call of this node is being hedged as a trial. The others wait for its result. */
-  hasScout: boolean;
+  hasCanary: boolean;
 }
 
 /** Progress of an answer that arrives in parts. */
@@ -39,9 +39,9 @@ export interface Inflow {
   arrivedAt: number;
 }
 
-/** One attempt of a call (an "entrant"), as the code that sends it sees it. */
-export interface Entrant<R> {
-  readonly rival: R;
+/** One attempt of a call, as the code that sends it sees it. */
+export interface RacedAttempt<R> {
+  readonly target: R;
   /** The sender must start the timeout of the attempt with this, or the call is never hedged. */
   readonly after: After;
   /** Set by the sender, if it can tell that the answer is arriving. */
@@ -99,15 +99,15 @@ const NODE_FAULTS: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
 ]);
 
 /** State that all races of a client or agent share: the usual latency and the hedge budget. */
-export class Pace {
+export class Hedging {
   readonly clock: RaceClock;
-  /** Number of hedges that may be sent. Calls that follow a scout can make it negative. */
+  /** Number of hedges that may be sent. Calls that follow a canary can make it negative. */
   budget = MAX_BUDGET;
   /**
    * The node that gave the latest answer to a repeatable call, if that answer was late. `all`: a
    * call has timed out at its first node while its hedge was late too. Null: no sign of slowness.
    */
-  slow: Rival | 'all' | null = null;
+  slow: RaceTarget | 'all' | null = null;
   /** The usual latency: the shortest among the recent answers. */
   #usualMs = FIRST_LATE_MS / LATE_FACTOR;
   #answeredAt: number;
@@ -126,15 +126,15 @@ export class Pace {
    * True if a slow cluster may explain the silence of the node. The late answer of another node
    * does not: it may have waited for an election, because this node has led and is gone.
    */
-  isSlow(node: Rival): boolean {
+  isSlow(node: RaceTarget): boolean {
     return this.slow === node || this.slow === 'all';
   }
 
   /**
-   * True if the budget permits a scout. In a slow cluster it must be full: if hundreds of clients
+   * True if the budget permits a canary. In a slow cluster it must be full: if hundreds of clients
    * spent their savings at once, they would turn a stall into an overload.
    */
-  mayScout(node: Rival): boolean {
+  mayBeCanary(node: RaceTarget): boolean {
     return this.budget >= (this.isSlow(node) ? MAX_BUDGET : 1);
   }
 
@@ -161,7 +161,7 @@ export interface RaceTiming {
   readonly overdueMs?: number | undefined;
 }
 
-export interface RacedCall<R extends Rival, T> extends RaceTiming {
+export interface RacedCall<R extends RaceTarget, T> extends RaceTiming {
   /** False: the call has one attempt only, because a second could have another effect. */
   readonly isRepeatable: boolean;
   /**
@@ -170,30 +170,30 @@ export interface RacedCall<R extends Rival, T> extends RaceTiming {
    */
   readonly isSelfDefeating?: boolean | undefined;
   /** Sends an attempt, which must end by itself. */
-  send(entrant: Entrant<R>): Promise<T>;
+  send(raced: RacedAttempt<R>): Promise<T>;
   /** Returns a node for the second attempt, except the `tried` ones; null for none. */
   choose(tried: readonly R[]): R | null;
   /**
    * Called when an attempt has ended, also after the race, unless it was cancelled. `error` is null
    * for an answer.
    */
-  ended(rival: R, error: Error | null): void;
+  ended(target: R, error: Error | null): void;
   /** Called for a node that is still silent on a late attempt when `winner` ends the race. */
-  overtaken(rival: R, winner: R, sentAt: number): void;
+  overtaken(target: R, winner: R, sentAt: number): void;
   /** Cleans up after an answer that arrives when the race is over, such as an open stream. */
   readonly discard?: ((answer: T) => void) | undefined;
 }
 
-interface Run<R> extends Entrant<R> {
+interface Run<R> extends RacedAttempt<R> {
   readonly sentAt: number;
   state: 'pending' | 'cancelled' | 'ended';
 }
 
-export class Race<R extends Rival, T> {
+export class Race<R extends RaceTarget, T> {
   /** Node whose attempt has decided the race. */
   last: R;
   isOver = false;
-  readonly #pace: Pace;
+  readonly #hedging: Hedging;
   readonly #call: RacedCall<R, T>;
   #first!: Run<R>;
   #second: Run<R> | null = null;
@@ -212,18 +212,18 @@ export class Race<R extends Rival, T> {
   #untilOverdueMs: number;
   /** The first node has given no answer within the time of an attempt. */
   #hasTimedOut = false;
-  /** This call is the one trial hedge of its first node: see `Rival.hasScout`. */
-  #isScout = false;
+  /** This call is the one trial hedge of its first node: see `RaceTarget.hasCanary`. */
+  #isCanary = false;
   /** The budget was charged for this call. A hedge that replaces a failed hedge is free. */
   #hasPaid = false;
   #cancelCheck: (() => void) | null = null;
 
-  constructor(pace: Pace, call: RacedCall<R, T>, first: R) {
-    this.#pace = pace;
+  constructor(hedging: Hedging, call: RacedCall<R, T>, first: R) {
+    this.#hedging = hedging;
     this.#call = call;
     this.last = first;
     this.#untilOverdueMs = call.overdueMs ?? Infinity;
-    this.#lateMs = Math.round(Math.min(this.#untilOverdueMs, pace.lateMs + (call.extraMs ?? 0)));
+    this.#lateMs = Math.round(Math.min(this.#untilOverdueMs, hedging.lateMs + (call.extraMs ?? 0)));
   }
 
   /**
@@ -241,7 +241,7 @@ export class Race<R extends Rival, T> {
 
   /** Time limit of the first attempt. Its timer also tells when the call is late. */
   #afterLate(delayMs: number, task: () => void): () => void {
-    const { clock } = this.#pace;
+    const { clock } = this.#hedging;
     const lateMs = this.#lateMs;
     if (!this.#call.isRepeatable || delayMs <= lateMs) return clock.after(delayMs, task);
     const endsAt = clock.now() + delayMs;
@@ -259,16 +259,16 @@ export class Race<R extends Rival, T> {
     return () => cancel();
   }
 
-  #start(rival: R, after: After): Run<R> {
-    const sentAt = this.#pace.clock.now();
-    const run: Run<R> = { rival, after, progress: null, cancel: null, sentAt, state: 'pending' };
-    this.#tried.push(rival);
+  #start(target: R, after: After): Run<R> {
+    const sentAt = this.#hedging.clock.now();
+    const run: Run<R> = { target, after, progress: null, cancel: null, sentAt, state: 'pending' };
+    this.#tried.push(target);
     this.#call.send(run).then(
       (answer) => {
         if (this.isOver) this.#call.discard?.(answer);
         const wasCancelled = run.state === 'cancelled';
         this.#answered(run);
-        if (!wasCancelled) this.#call.ended(rival, null);
+        if (!wasCancelled) this.#call.ended(target, null);
         this.#resolve(answer);
       },
       (error: Error) => this.#failed(run, error),
@@ -277,20 +277,20 @@ export class Race<R extends Rival, T> {
   }
 
   #answered(run: Run<R>): void {
-    const pace = this.#pace;
+    const hedging = this.#hedging;
     const first = this.#first;
     run.state = 'ended';
-    run.rival.overtakenAt = Infinity;
+    run.target.overtakenAt = Infinity;
     if (this.isOver) return;
-    pace.answered(run.sentAt);
-    if (this.#call.isRepeatable) pace.slow = pace.clock.now() - run.sentAt >= this.#lateMs ? run.rival : null;
-    if (first.state !== 'ended' && first.rival !== run.rival) {
+    hedging.answered(run.sentAt);
+    if (this.#call.isRepeatable) hedging.slow = hedging.clock.now() - run.sentAt >= this.#lateMs ? run.target : null;
+    if (first.state !== 'ended' && first.target !== run.target) {
       // Marking the node lets all its late calls be hedged on credit. No node is marked while the
       // budget is negative, which bounds the debt.
-      if (pace.budget >= 0) first.rival.overtakenAt = Math.min(first.rival.overtakenAt, pace.clock.now());
-      this.#call.overtaken(first.rival, run.rival, first.sentAt);
+      if (hedging.budget >= 0) first.target.overtakenAt = Math.min(first.target.overtakenAt, hedging.clock.now());
+      this.#call.overtaken(first.target, run.target, first.sentAt);
     }
-    this.#end(run.rival);
+    this.#end(run.target);
   }
 
   #failed(run: Run<R>, error: Error): void {
@@ -304,12 +304,12 @@ export class Race<R extends Rival, T> {
     const isFirst = run === this.#first;
     run.state = 'ended';
     if (isAnswer) this.#answered(run);
-    else if (isForgotten) run.rival.overtakenAt = Infinity;
-    this.#call.ended(run.rival, error);
+    else if (isForgotten) run.target.overtakenAt = Infinity;
+    this.#call.ended(run.target, error);
     if (isAnswer) return this.#reject(error);
     if (this.isOver) {
       // The first attempt has failed after all, so the hedge has only replaced a retry: refund it.
-      if (isFirst && isNodeFault && this.#hasPaid) this.#pace.earn(1);
+      if (isFirst && isNodeFault && this.#hasPaid) this.#hedging.earn(1);
       return;
     }
     if (known?.outcome !== 'none' && !isForgotten) this.#doubt ??= error;
@@ -318,22 +318,22 @@ export class Race<R extends Rival, T> {
       // The other attempt goes on. If the hedge's node is down or has no leader, the next check may
       // hedge at another node.
       if (isNodeFault) this.#second = null;
-      else this.#endScouting();
+      else this.#endCanary();
       // A node reports a timeout if the leader changes during a write. It is alive, so it may be
       // chosen again.
       if (known?.code === 'ERR_TIMEOUT') this.#tried.pop();
       return;
     }
     // The retry must not go to a second node that is silent too.
-    if (other?.state === 'pending' && this.#pace.clock.now() - other.sentAt >= this.#lateMs) {
-      this.#call.overtaken(other.rival, run.rival, other.sentAt);
-      if (this.#hasTimedOut) this.#pace.slow = 'all';
+    if (other?.state === 'pending' && this.#hedging.clock.now() - other.sentAt >= this.#lateMs) {
+      this.#call.overtaken(other.target, run.target, other.sentAt);
+      if (this.#hasTimedOut) this.#hedging.slow = 'all';
     }
     if (other !== null && other.state !== 'ended' && known !== null) {
       const { code, message, details } = known;
       this.#doubt ??= new KvorumError(code, message, { outcome: 'unknown', cause: known, details });
     }
-    this.#end(run.rival);
+    this.#end(run.target);
     this.#reject(this.#doubt ?? error);
   }
 
@@ -341,19 +341,19 @@ export class Race<R extends Rival, T> {
     this.isOver = true;
     this.last = last;
     this.#cancelCheck?.();
-    this.#endScouting();
+    this.#endCanary();
     if (this.#second === null) return;
     cancelRun(this.#first);
     cancelRun(this.#second);
   }
 
-  #endScouting(): void {
-    if (this.#isScout) this.#first.rival.hasScout = false;
-    this.#isScout = false;
+  #endCanary(): void {
+    if (this.#isCanary) this.#first.target.hasCanary = false;
+    this.#isCanary = false;
   }
 
   #checkAfter(mostMs: number): void {
-    const { clock, lateMs } = this.#pace;
+    const { clock, lateMs } = this.#hedging;
     const delayMs = Math.min(mostMs, lateMs / 2);
     this.#cancelCheck = clock.after(delayMs, () => {
       this.#check(delayMs);
@@ -375,30 +375,30 @@ export class Race<R extends Rival, T> {
   }
 
   #sinceArrivalMs({ progress }: Run<R>): number {
-    return this.#pace.clock.now() - (progress?.inflow?.arrivedAt ?? -Infinity);
+    return this.#hedging.clock.now() - (progress?.inflow?.arrivedAt ?? -Infinity);
   }
 
   /**
-   * Sends the hedge if the call is overdue, or if it is late and has paid already, follows a scout
-   * that has won, or may be the scout itself.
+   * Sends the hedge if the call is overdue, or if it is late and has paid already, follows a canary
+   * that has won, or may be the canary itself.
    */
   #hedge(): void {
-    const pace = this.#pace;
-    const { rival } = this.#first;
+    const hedging = this.#hedging;
+    const { target } = this.#first;
     const isOverdue = this.#untilOverdueMs <= 0;
     const isFree = isOverdue || this.#hasPaid;
-    const follows = rival.overtakenAt <= pace.clock.now() - SILENCE_MS;
-    const mayScout = pace.mayScout(rival) && !rival.hasScout;
-    if (!isOverdue && (this.#silentMs < this.#lateMs || !(isFree || follows || mayScout))) return;
+    const follows = target.overtakenAt <= hedging.clock.now() - SILENCE_MS;
+    const mayBeCanary = hedging.mayBeCanary(target) && !target.hasCanary;
+    if (!isOverdue && (this.#silentMs < this.#lateMs || !(isFree || follows || mayBeCanary))) return;
     const next = this.#call.choose(this.#tried) ?? (isOverdue ? this.#call.choose([]) : null);
-    if (next === null) return this.#endScouting();
+    if (next === null) return this.#endCanary();
     if (isOverdue) this.#untilOverdueMs = Infinity;
     if (!isFree) {
-      pace.budget--;
+      hedging.budget--;
       this.#hasPaid = true;
-      if (!follows) this.#isScout = rival.hasScout = true;
+      if (!follows) this.#isCanary = target.hasCanary = true;
     }
-    this.#second = this.#start(next, (delayMs, task) => pace.clock.after(delayMs, task));
+    this.#second = this.#start(next, (delayMs, task) => hedging.clock.after(delayMs, task));
   }
 }
 

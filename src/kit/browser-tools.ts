@@ -7,7 +7,14 @@ export { cellOfKey } from './cells/cell-place.ts';
 export { childrenText } from './flow/record/children-text.ts';
 export { foldFields } from './flow/record/error-fields.ts';
 export { readRun } from './flow/record/read-run.ts';
-export type { ChildrenDescription, RunDescription, RunError, RunRepair, RunState, StepDescription } from './flow/record/run-description.ts';
+export type {
+  ChildrenDescription,
+  RunDescription,
+  RunError,
+  RunRepair,
+  RunState,
+  StepDescription,
+} from './flow/record/run-description.ts';
 export { FINAL_STATES, isFinal, listRuns, OPEN_STATES, sleepName } from './flow/record/run-list.ts';
 export type { RunInfo, RunList } from './flow/record/run-list.ts';
 export type { SpanReader } from './flow/record/run-scan.ts';

@@ -17,7 +17,13 @@ export { childrenText } from './flow/record/children-text.ts';
 export type { RunName } from './flow/record/describe-run.ts';
 export { foldFields } from './flow/record/error-fields.ts';
 export { readRun } from './flow/record/read-run.ts';
-export type { RunDescription, RunError, RunRepair, StepDescription, UndoDescription } from './flow/record/run-description.ts';
+export type {
+  RunDescription,
+  RunError,
+  RunRepair,
+  StepDescription,
+  UndoDescription,
+} from './flow/record/run-description.ts';
 export { isFinal, listRuns, mostUrgentFirst } from './flow/record/run-list.ts';
 export type { RunInfo } from './flow/record/run-list.ts';
 export { repairParked, repairRun } from './flow/repair/repair-calls.ts';
@@ -32,14 +38,31 @@ export { ServiceKeys, SHARDS } from './keys.ts';
 export type { Names } from './move/named-copy.ts';
 export { abortMove, moveSet } from './move/set-move.ts';
 export type { MoveEvent } from './move/set-move.ts';
-export { checkFlow, checkService, checkTopic, instancesOf, shardCountOf, unlessForbidden } from './names/known-names.ts';
+export {
+  checkFlow,
+  checkService,
+  checkTopic,
+  instancesOf,
+  shardCountOf,
+  unlessForbidden,
+} from './names/known-names.ts';
 export { performReset, planReset } from './names/reset.ts';
 export type { ResetPlan } from './names/reset.ts';
 export { changeSetting } from './setting/change-setting.ts';
 export { listSettings } from './setting/setting-list.ts';
 export type { SettingInfo } from './setting/setting-list.ts';
 export { counted } from './start-move/drain-check.ts';
-export { checkNotSubscribed, countEvents, dropEvents, listParked, listSubscribers, replayDead, requestParked, sumSubscribers, unsubscribe } from './topic/inspection.ts';
+export {
+  checkNotSubscribed,
+  countEvents,
+  dropEvents,
+  listParked,
+  listSubscribers,
+  replayDead,
+  requestParked,
+  sumSubscribers,
+  unsubscribe,
+} from './topic/inspection.ts';
 export type { ParkedInfo, SubscriberInfo } from './topic/inspection.ts';
 export { transferTopic } from './topic/publisher/topic-registration.ts';
 export { listTopics } from './topic/topic-list.ts';

@@ -337,7 +337,7 @@ test.each(SEEDS)('under overload, second attempts add at most a tenth to the req
     for (let call = 0; call < CALLS / callers; call++) await client.put('a', '2');
   };
   await time.until(Promise.all(Array.from({ length: callers }, caller)), CALLS * 3000);
-  // Renewals of the session earn attempts too. The calls that follow the last scout pay later.
+  // Renewals of the session earn attempts too. The calls that follow the last canary pay later.
   const renewals = nodes.flatMap((node) => node.of('leaseRenew')).length;
   const most = CALLS + (CALLS + renewals) * 0.04 + 5 + callers;
   expect(puts(made).reduce((sum, count) => sum + count)).toBeLessThanOrEqual(Math.min(most, CALLS * 1.1));

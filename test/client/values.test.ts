@@ -5,7 +5,15 @@ import { describe, expect, expectTypeOf, test } from 'vitest';
 import { durationMs } from '../../src/base/duration-option.ts';
 import { textOf } from '../../src/base/utf8.ts';
 import type { PutRequest, RawEntry, TxnRequest } from '../../src/client/transport/api.ts';
-import { base64, base64url, byteKeyOf, byteKeyOfText, bytesOfBase64, bytesOfByteKey, textOfByteKey } from '../../src/client/bytes.ts';
+import {
+  base64,
+  base64url,
+  byteKeyOf,
+  byteKeyOfText,
+  bytesOfBase64,
+  bytesOfByteKey,
+  textOfByteKey,
+} from '../../src/client/bytes.ts';
 import {
   bytes,
   createRevision,

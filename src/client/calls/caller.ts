@@ -10,7 +10,7 @@ import { finalOutcome, isEndpointFault, isTransient, mayRepeat, retryAfterMs, wi
 import type { CallKind } from '../../base/retry.ts';
 import { KvorumError, messageOf } from '../../errors.ts';
 import type { Outcome } from '../../errors.ts';
-import { Pace, Race, type After, type Inflow, type RaceTiming } from '../../base/race.ts';
+import { Hedging, Race, type After, type Inflow, type RaceTiming } from '../../base/race.ts';
 import type { Attempt, ClientTransport, ClusterInfo, Once } from '../transport/api.ts';
 import type { Endpoints } from '../transport/endpoints.ts';
 import type { Endpoint } from '../transport/endpoints.ts';
@@ -126,7 +126,7 @@ export class Caller {
   readonly environment: ClientEnvironment;
   readonly endpoints: Endpoints;
   readonly options: CallerOptions;
-  readonly #pace: Pace;
+  readonly #hedging: Hedging;
   /** Each class of calls has its own turns, so that it never waits behind another class. */
   readonly #turns: Readonly<Record<'short' | 'stream' | 'release', Turns>>;
   readonly #quick: SessionPool;
@@ -144,8 +144,8 @@ export class Caller {
     this.environment = environment;
     this.endpoints = endpoints;
     this.options = options;
-    this.#pace = new Pace(environment);
-    const turns = (): Turns => new Turns(endpoints, this.#pace);
+    this.#hedging = new Hedging(environment);
+    const turns = (): Turns => new Turns(endpoints, this.#hedging);
     this.#turns = { short: turns(), stream: turns(), release: turns() };
     const pool = (maxSessions: number): SessionPool =>
       new SessionPool(environment, this.#sessionCalls(), {
@@ -225,21 +225,21 @@ export class Caller {
         isOpen = true;
         const numbered = slot;
         const race: Race<Endpoint, T> = new Race(
-          this.#pace,
+          this.#hedging,
           {
             // A wait in a queue is not late, and the node that ends it would end its twin, too.
             isRepeatable: waitMs === 0 && (kind !== 'write' || bySession || key !== null),
             extraMs: options.extraMs,
             overdueMs: options.overdueMs,
             discard: options.discard,
-            send: (entrant) => {
+            send: (raced) => {
               attempts++;
-              const to = entrant.rival;
+              const to = raced.target;
               if (leave === null) turns?.take(to);
               leave = null;
               const waitLeftMs = waitMs === 0 ? 0 : Math.max(0, started + waitMs - this.environment.now());
               // A slow cluster still works on the attempt, and a retry would only queue behind it.
-              const graceMs = this.#pace.isSlow(to) ? attemptMs + GRACE_MS : GRACE_MS;
+              const graceMs = this.#hedging.isSlow(to) ? attemptMs + GRACE_MS : GRACE_MS;
               const budgetMs = Math.min(attemptMs + graceMs + waitLeftMs, deadline - this.environment.now());
               const attempt = new PendingAttempt(
                 attemptMs,
@@ -248,9 +248,9 @@ export class Caller {
                 race,
               );
               attempt.deadline = deadline;
-              entrant.progress = attempt;
+              raced.progress = attempt;
               if (kind === 'read') {
-                entrant.cancel = () => {
+                raced.cancel = () => {
                   attempt.abort(new Error('another node has answered'));
                   turns?.end(to, false);
                 };
@@ -261,7 +261,7 @@ export class Caller {
                 options.signal,
                 () => noAnswer(to, budgetMs),
                 () => send(to.transport, attempt),
-                entrant.after,
+                raced.after,
               );
             },
             choose: (tried) => this.#chooseOther(tried, deadline, options),

@@ -6,7 +6,7 @@
  * A waiting call belongs to no endpoint: it goes where a new call would go when its turn comes.
  */
 import { KvorumError } from '../../errors.ts';
-import type { Pace } from '../../base/race.ts';
+import type { Hedging } from '../../base/race.ts';
 import type { Endpoint, Endpoints } from '../transport/endpoints.ts';
 
 /** Turns of an endpoint without connections. A tenth of a core dials as many within a second. */
@@ -28,7 +28,7 @@ interface Window {
   silentSince: number;
 }
 
-/** Place of a call in the queue. */
+/** A call that waits in the queue. */
 export interface Waiter {
   /** Resolves with the endpoint at which the call has taken a turn. */
   readonly turn: Promise<Endpoint>;
@@ -36,7 +36,7 @@ export interface Waiter {
   readonly leave: () => void;
 }
 
-interface Place {
+interface QueuedCall {
   /** Endpoint at which the last attempt has failed. */
   readonly failed: Endpoint | null;
   /** Time at which the call has waited for half of the time that it had left. */
@@ -52,14 +52,14 @@ export function needsTurns({ transport: { endpoint } }: Endpoint): boolean {
 
 export class Turns {
   readonly #endpoints: Endpoints;
-  readonly #pace: Pace;
+  readonly #hedging: Hedging;
   readonly #windows = new WeakMap<Endpoint, Window>();
-  readonly #queue: Place[] = [];
+  readonly #queue: QueuedCall[] = [];
   #cancelCheck: (() => void) | null = null;
 
-  constructor(endpoints: Endpoints, pace: Pace) {
+  constructor(endpoints: Endpoints, hedging: Hedging) {
     this.#endpoints = endpoints;
-    this.#pace = pace;
+    this.#hedging = hedging;
   }
 
   /** True if a new call may take a turn at once. */
@@ -70,7 +70,7 @@ export class Turns {
   /** Takes a turn, also beyond the limit: the second attempt of a late call does not wait. */
   take(endpoint: Endpoint): void {
     const window = this.#windowOf(endpoint);
-    const now = this.#pace.clock.now();
+    const now = this.#hedging.clock.now();
     if (window.busy++ === 0) window.silentSince = now;
     if (2 * window.busy >= window.limit) window.usedAt = now;
   }
@@ -80,9 +80,9 @@ export class Turns {
     const window = this.#windowOf(endpoint);
     window.busy--;
     if (isAnswered) {
-      window.silentSince = window.answeredAt = this.#pace.clock.now();
+      window.silentSince = window.answeredAt = this.#hedging.clock.now();
       // Each round of answers doubles the turns. If it is late, it adds only as many as at first.
-      const growth = this.#pace.isSlow(endpoint) ? FIRST_TURNS / window.limit : 1;
+      const growth = this.#hedging.isSlow(endpoint) ? FIRST_TURNS / window.limit : 1;
       if (this.#queue.length > 0) window.limit = Math.min(MAX_TURNS, window.limit + growth);
     } else window.limit = Math.max(FIRST_TURNS, window.limit - 1);
     this.#serve();
@@ -99,11 +99,11 @@ export class Turns {
     const { promise: turn, resolve } = Promise.withResolvers<Endpoint>();
     let granted: Endpoint | null = null;
     const grant = (endpoint: Endpoint): void => resolve((granted = endpoint));
-    const place = { failed, halfAt: (this.#pace.clock.now() + deadline) / 2, grant, hasLeft: false };
-    this.#queue.push(place);
+    const queued = { failed, halfAt: (this.#hedging.clock.now() + deadline) / 2, grant, hasLeft: false };
+    this.#queue.push(queued);
     this.#serve();
     const leave = (): void => {
-      place.hasLeft = true;
+      queued.hasLeft = true;
       if (granted === null) this.#serve();
       else this.end(granted, false);
     };
@@ -112,15 +112,15 @@ export class Turns {
 
   #serve(): void {
     const queue = this.#queue;
-    const { clock, lateMs } = this.#pace;
+    const { clock, lateMs } = this.#hedging;
     while (queue.length > 0) {
       const now = clock.now();
       // If the oldest call came first under overload too, each would be sent just before its
       // deadline, and none would get its answer.
       const isOldest = queue[0]!.hasLeft || now < queue[0]!.halfAt;
-      const place = queue.at(isOldest ? 0 : -1)!;
-      if (!place.hasLeft) {
-        const endpoint = this.#choose(now, place.failed);
+      const queued = queue.at(isOldest ? 0 : -1)!;
+      if (!queued.hasLeft) {
+        const endpoint = this.#choose(now, queued.failed);
         if (endpoint === null) {
           // No event tells that an endpoint has become silent.
           this.#cancelCheck ??= clock.after(lateMs / 2, () => {
@@ -130,7 +130,7 @@ export class Turns {
           return;
         }
         this.take(endpoint);
-        place.grant(endpoint);
+        queued.grant(endpoint);
       }
       if (isOldest) queue.shift();
       else queue.pop();
@@ -147,7 +147,7 @@ export class Turns {
     const usual = this.#endpoints.pick(now, failed);
     if (this.#hasRoom(usual)) return usual;
     const { silentSince } = this.#windowOf(usual);
-    if (now - silentSince < this.#pace.lateMs) return null;
+    if (now - silentSince < this.#hedging.lateMs) return null;
     return this.#endpoints.best(now, (other) => {
       const { busy, answeredAt } = this.#windowOf(other);
       return other.restUntil <= now && this.#hasRoom(other) && (busy === 0 || answeredAt > silentSince);
@@ -156,7 +156,7 @@ export class Turns {
 
   #hasRoom(endpoint: Endpoint): boolean {
     const window = this.#windowOf(endpoint);
-    if (this.#pace.clock.now() - window.usedAt > IDLE_MS) {
+    if (this.#hedging.clock.now() - window.usedAt > IDLE_MS) {
       window.limit = Math.max(FIRST_TURNS, Math.min(window.limit, 2 * window.busy));
     }
     return window.busy + 1 <= window.limit || !needsTurns(endpoint);

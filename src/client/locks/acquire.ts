@@ -11,6 +11,8 @@ import type { Grant, GrantRequest } from '../transport/api.ts';
 import type { RunOptions } from '../calls/caller.ts';
 import type { ClientContext, AddCleanup } from '../client-context.ts';
 import type { AcquireOptions } from './acquire-options.ts';
+import { Acquisition } from './acquisition.ts';
+import type { GrantCalls, HoldCalls } from './acquisition.ts';
 import { HoldHandle } from './hold.ts';
 import type { Hold, HoldParts } from './hold.ts';
 import { isLeaseHandle, openLease, releaseOrExpire, undoUnanswered, type LeaseHandle } from './lease.ts';
@@ -20,8 +22,6 @@ import type { CallOptions } from '../options.ts';
 import type { LockSet } from './lock.ts';
 import { LockSetHandle } from './lock-set.ts';
 import { ownerOf } from './owner.ts';
-import { Tenancy } from './tenancy.ts';
-import type { GrantCalls, HoldCalls } from './tenancy.ts';
 
 /**
  * Part of the TTL that must remain when `acquire` returns. Otherwise the client renews the lease
@@ -43,15 +43,15 @@ export function acquire<H extends HoldHandle>(
   Handle: new (context: ClientContext, parts: HoldParts) => H,
 ): Promise<H> {
   return context.runWithCleanup(async (addCleanup) => {
-    const tenancy = new Tenancy(context, options, calls);
+    const acquisition = new Acquisition(context, options, calls);
     try {
-      const fresh = await whileOpen(context, tenancy.options, tenancy.sideOf, async (stoppable) => {
-        if (tenancy.hasSpentGrant) await tenancy.releaseSpent(stoppable);
-        return acquireFresh(context, stoppable, tenancy, addCleanup);
+      const fresh = await whileOpen(context, acquisition.options, acquisition.sideOf, async (stoppable) => {
+        if (acquisition.hasSpentGrant) await acquisition.releaseSpent(stoppable);
+        return acquireFresh(context, stoppable, acquisition, addCleanup);
       });
-      return new Handle(context, { ...fresh, tenancy });
+      return new Handle(context, { ...fresh, acquisition });
     } catch (error) {
-      tenancy.fail(error);
+      acquisition.fail(error);
       throw error;
     }
   });
@@ -119,12 +119,12 @@ export function passBarrier(context: ClientContext, options: AcquireOptions, cal
 async function acquireFresh(
   context: ClientContext,
   options: AcquireOptions,
-  tenancy: Tenancy,
+  acquisition: Acquisition,
   addCleanup: AddCleanup,
 ): Promise<FreshGrant> {
-  const { calls } = tenancy;
-  const { grant, sentAt, ownLease } = await waitForGrant(context, options, calls, addCleanup, tenancy);
-  tenancy.granted(grant);
+  const { calls } = acquisition;
+  const { grant, sentAt, ownLease } = await waitForGrant(context, options, calls, addCleanup, acquisition);
+  acquisition.granted(grant);
   const { ttlMs } = grant;
   const { lease, once } = options;
   const holder = ownLease ?? (isLeaseHandle(lease) ? lease : null);
@@ -137,17 +137,17 @@ async function acquireFresh(
   const isFresh = holder !== null || context.leaseNow() - since < ttlMs * (1 - FRESH);
   // The answer to an idempotency key may name a grant that has ended long ago, and a side lease
   // gets its grant even if the shared lease has ended.
-  const isCertain = typeof once !== 'object' && tenancy.unwatchedLease === undefined;
+  const isCertain = typeof once !== 'object' && acquisition.unwatchedLease === undefined;
   if (isFresh && isCertain) return { grant, life: { ttlMs, sentAt: since }, ownLease };
   try {
     const life = await context.renew(ttlMs, context.leaseNow() + ttlMs, options.signal, (transport, attempt) =>
-      tenancy.renew(transport, grant, attempt),
+      acquisition.renew(transport, grant, attempt),
     );
     return { grant, life, ownLease };
   } catch (error) {
-    const released = tenancy.release(grant, context.leaseNow() + ttlMs);
+    const released = acquisition.release(grant, context.leaseNow() + ttlMs);
     addCleanup(Promise.allSettled([released]).then(() => ownLease?.close()));
-    if (!KvorumError.is(error) || error === tenancy.options.signal?.reason) throw error;
+    if (!KvorumError.is(error) || error === acquisition.options.signal?.reason) throw error;
     throw new KvorumError(
       'ERR_LOCK_LOST',
       `${calls.what} was lost before the client could return it: ${error.message}`,
@@ -173,7 +173,7 @@ async function waitForGrant(
   options: AcquireOptions,
   calls: GrantCalls,
   addCleanup: AddCleanup,
-  tenancy?: Tenancy,
+  acquisition?: Acquisition,
 ): Promise<WaitResult> {
   const { caller } = context;
   const { signal } = options;
@@ -188,7 +188,7 @@ async function waitForGrant(
   let ownLease: LeaseHandle | null = null;
   /** The cluster has answered once. Only then does a long wait survive an outage. */
   let hasAnswered = given !== undefined;
-  const isInherited = tenancy?.isInherited ?? false;
+  const isInherited = acquisition?.isInherited ?? false;
   /** A node may cancel the wait of an earlier caller late, and with it the wait of this one. */
   let mayBeCancelled = isInherited;
   try {
@@ -229,7 +229,7 @@ async function waitForGrant(
       } catch (error) {
         const resizing = resizingError(error, calls);
         const isRefused = resizing !== null || (isInherited && KvorumError.is(error, 'ERR_LOCK_HELD'));
-        if (isRefused && (await tenancy?.releaseObstacle(options)) === true) continue;
+        if (isRefused && (await acquisition?.releaseObstacle(options)) === true) continue;
         if (resizing !== null) {
           if (context.now() >= until) throw resizing;
           await caller.pause(Math.min(backoff.next(), until - context.now()), signal);

@@ -3,11 +3,11 @@ import { within } from '../../base/environment.ts';
 import { invariant, KvorumError } from '../../errors.ts';
 import type { Grant } from '../transport/api.ts';
 import type { ClientContext } from '../client-context.ts';
+import type { Acquisition } from './acquisition.ts';
 import type { Drainable, LockLease } from './holds.ts';
 import { KeepAlive } from './keep-alive.ts';
 import type { Renewal } from './keep-alive.ts';
 import type { LeaseHandle } from './lease.ts';
-import type { Tenancy } from './tenancy.ts';
 
 /** A held lock, permit or leadership. The client renews it until it is released or lost. */
 export interface Hold extends AsyncDisposable {
@@ -55,7 +55,7 @@ export interface HoldParts {
   readonly life: Renewal;
   /** Lease made for this lock because of a long wait. It is revoked with the lock. */
   readonly ownLease: LeaseHandle | null;
-  readonly tenancy: Tenancy;
+  readonly acquisition: Acquisition;
 }
 
 export class HoldHandle implements Hold {
@@ -64,7 +64,7 @@ export class HoldHandle implements Hold {
   readonly token: number;
   readonly lease: string;
   readonly #context: ClientContext;
-  readonly #tenancy: Tenancy;
+  readonly #acquisition: Acquisition;
   readonly #grant: Grant;
   readonly #life: KeepAlive;
   readonly #ownLease: LeaseHandle | null;
@@ -80,16 +80,16 @@ export class HoldHandle implements Hold {
   #closing: Promise<void> | null = null;
   #isReleased = false;
 
-  constructor(context: ClientContext, { grant, life, ownLease, tenancy }: HoldParts) {
+  constructor(context: ClientContext, { grant, life, ownLease, acquisition }: HoldParts) {
     this.name = grant.name;
     this.scope = context.scope;
     this.token = grant.token;
     this.lease = grant.lease;
     this.#context = context;
-    this.#tenancy = tenancy;
+    this.#acquisition = acquisition;
     this.#grant = grant;
     this.#ownLease = ownLease;
-    this.#leases = [ownLease, tenancy.lease].filter((lease) => lease !== null);
+    this.#leases = [ownLease, acquisition.lease].filter((lease) => lease !== null);
     this.#drainable = {
       isWorking: () => this.#work !== null,
       drain: (reason) => (this.#draining ??= this.#drain(reason)),
@@ -97,18 +97,18 @@ export class HoldHandle implements Hold {
     };
     this.#life = new KeepAlive({
       environment: context.caller.environment,
-      what: tenancy.calls.what,
+      what: acquisition.calls.what,
       lostCode: 'ERR_LOCK_LOST',
       ...life,
       renew: (deadline, signal) =>
         context.renew(this.#life.ttlMs, deadline, signal, (transport, attempt) =>
-          tenancy.renew(transport, grant, attempt),
+          acquisition.renew(transport, grant, attempt),
         ),
       onEnd: () => this.#onEnd(),
     });
     context.track(this);
     // The revocation of the shared lease would not release a side lease.
-    if (tenancy.isSide) tenancy.list('add', grant, this.#drainable);
+    if (acquisition.isSide) acquisition.list('add', grant, this.#drainable);
     for (const lease of this.#leases) lease.signal.addEventListener('abort', this.#onLeaseLost, { once: true });
     if (this.#leases.some((lease) => lease.signal.aborted)) this.#onLeaseLost();
   }
@@ -117,14 +117,14 @@ export class HoldHandle implements Hold {
   static async run<T>(held: Iterable<unknown>, work: () => T | Promise<T>): Promise<T> {
     const holds = Array.from(held, (hold) => {
       invariant(hold instanceof HoldHandle, 'the client makes all its handles');
-      hold.#tenancy.refuseIfClosing();
+      hold.#acquisition.refuseIfClosing();
       hold.guard();
       return hold;
     });
     const { promise, resolve } = Promise.withResolvers<void>();
     for (const hold of holds) {
       hold.#work = promise;
-      hold.#tenancy.list('add', hold.#grant, hold.#drainable);
+      hold.#acquisition.list('add', hold.#grant, hold.#drainable);
     }
     try {
       return await work();
@@ -180,9 +180,9 @@ export class HoldHandle implements Hold {
     this.#ownLease?.expire();
     // A function keeps the claim until it has ended.
     if (this.#work !== null) return;
-    this.#tenancy.list('delete', this.#grant, this.#drainable);
-    if (this.#life.isGone) this.#tenancy.drop();
-    else this.#tenancy.lose(this.#grant);
+    this.#acquisition.list('delete', this.#grant, this.#drainable);
+    if (this.#life.isGone) this.#acquisition.drop();
+    else this.#acquisition.lose(this.#grant);
   }
 
   async #drain(reason: string): Promise<boolean> {
@@ -191,7 +191,7 @@ export class HoldHandle implements Hold {
       const { environment, options } = this.#context.caller;
       // The renewals of the lock also renew a lease whose handle is closed.
       this.#ignoreLeases();
-      this.#life.interrupt(new KvorumError('ERR_LOCK_LOST', `${this.#tenancy.calls.what} ends: ${reason}`));
+      this.#life.interrupt(new KvorumError('ERR_LOCK_LOST', `${this.#acquisition.calls.what} ends: ${reason}`));
       await within(environment, options.closeTimeoutMs, work);
       if (this.#work !== null && !this.#isReleased) {
         this.#life.end(this.#life.lostError(reason));
@@ -207,13 +207,13 @@ export class HoldHandle implements Hold {
     if (this.#isReleased) return;
     this.#isReleased = true;
     const endsBy = this.#life.endsBy();
-    this.#life.end(new KvorumError('ERR_LOCK_LOST', `${this.#tenancy.calls.what} was released`));
-    this.#tenancy.list('delete', this.#grant, this.#drainable);
+    this.#life.end(new KvorumError('ERR_LOCK_LOST', `${this.#acquisition.calls.what} was released`));
+    this.#acquisition.list('delete', this.#grant, this.#drainable);
     try {
       // Releases the lock before its lease: a lock that ends with its lease counts as lost, and its
       // lock delay applies.
-      if (this.#life.isGone) this.#tenancy.drop();
-      else await this.#tenancy.release(this.#grant, endsBy);
+      if (this.#life.isGone) this.#acquisition.drop();
+      else await this.#acquisition.release(this.#grant, endsBy);
       await this.#ownLease?.close();
     } finally {
       this.#context.untrack(this);

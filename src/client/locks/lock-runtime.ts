@@ -5,11 +5,11 @@ import type { ClientContext } from '../client-context.ts';
 import type { CallOptions } from '../options.ts';
 import { acquire } from './acquire.ts';
 import type { AcquireOptions } from './acquire-options.ts';
+import type { HoldCalls } from './acquisition.ts';
 import { HoldHandle } from './hold.ts';
 import type { Lock, LockOptions, LockSet } from './lock.ts';
 import { announceLockRequest } from './lock-requests.ts';
 import { acquireSet } from './lock-set.ts';
-import type { HoldCalls } from './tenancy.ts';
 import type { Term } from './term.ts';
 
 export { passBarrier, whileHeld } from './acquire.ts';

@@ -14,14 +14,14 @@ import type { Lock, LockOptions, LockSet } from './lock.ts';
 /** As many as a transaction has conditions, so that one transaction can check all tokens. */
 const MAX_NAMES = 128;
 
-type Member = HoldHandle & Lock;
+type HeldLock = HoldHandle & Lock;
 
 /** Acquires all names by `acquireOne`, or none: it releases the earlier locks if one fails. */
 export async function acquireSet(
   context: ClientContext,
   given: readonly string[],
   options: LockOptions,
-  acquireOne: (name: string, options: LockOptions) => Promise<Member>,
+  acquireOne: (name: string, options: LockOptions) => Promise<HeldLock>,
 ): Promise<LockSet> {
   const names = [...given];
   const sorted = [...new Set(names)].toSorted();
@@ -32,7 +32,7 @@ export async function acquireSet(
   const waitMs = durationMs('wait', options.wait ?? 0, { endless: true });
   const timeoutMs = durationMs('timeout', options.timeout ?? context.caller.options.timeoutMs);
   const until = context.now() + waitMs;
-  const held = new Map<string, Member>();
+  const held = new Map<string, HeldLock>();
   // Ends the wait for the next lock if the caller aborts, or an earlier lock is lost.
   const stop = new AbortController();
   const onAbort = (): void => stop.abort(signal!.reason);
@@ -69,7 +69,7 @@ export class LockSetHandle implements LockSet {
   readonly tokens: Readonly<Record<string, number>>;
   readonly #controller = new AbortController();
 
-  constructor(locks: readonly Member[]) {
+  constructor(locks: readonly HeldLock[]) {
     this.locks = Object.freeze(locks);
     this.tokens = Object.fromEntries(locks.map(({ name, token }) => [name, token]));
     const distinct = [...new Set(locks)];

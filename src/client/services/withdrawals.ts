@@ -4,7 +4,7 @@
  */
 import type { ClientContext } from '../client-context.ts';
 
-interface Place {
+interface InstanceAddress {
   readonly space: string;
   /** Undefined: all addresses. */
   readonly address?: string | undefined;
@@ -29,7 +29,7 @@ export class Withdrawals {
   }
 
   /** Null: the instance has joined the space, or was closed. */
-  set({ space, address }: Place, reason: string | null): void {
+  set({ space, address }: InstanceAddress, reason: string | null): void {
     const key = this.#keyOf({ space, address });
     if (reason === null) this.#state.reasons.delete(key);
     else this.#state.reasons.set(key, reason);
@@ -51,7 +51,7 @@ export class Withdrawals {
     signal.addEventListener('abort', () => this.#state.listeners.delete(listener), { once: true });
   }
 
-  #keyOf({ space, address }: Place): string {
+  #keyOf({ space, address }: InstanceAddress): string {
     return JSON.stringify([this.#scope + space, address]);
   }
 }

@@ -6,9 +6,9 @@
 import type { ClientEnvironment } from '../../base/environment.ts';
 
 /** Calls that run at the same time. */
-const PLACES = 32;
-/** Time after which a running call leaves its place to the next shard: it may hang for good. */
-const PLACE_MS = 1000;
+const SLOTS = 32;
+/** Time after which a running call leaves its slot to the next shard: it may hang for good. */
+const SLOT_MS = 1000;
 
 export class AcquireGate {
   readonly #environment: ClientEnvironment;
@@ -20,8 +20,8 @@ export class AcquireGate {
   }
 
   /**
-   * Waits for a place, and resolves with the function that leaves it. If `signal` aborts meanwhile,
-   * it resolves at once, without a place.
+   * Waits for a slot, and resolves with the function that leaves it. If `signal` aborts meanwhile,
+   * it resolves at once, without a slot.
    */
   enter(signal: AbortSignal): Promise<() => void> {
     return new Promise((resolve) => {
@@ -35,7 +35,7 @@ export class AcquireGate {
         resolve(this.#take());
       };
       if (signal.aborted) return giveUp();
-      if (this.#taken < PLACES) return admit();
+      if (this.#taken < SLOTS) return admit();
       this.#waiting.add(admit);
       signal.addEventListener('abort', giveUp, { once: true });
     });
@@ -51,7 +51,7 @@ export class AcquireGate {
       const [next] = this.#waiting;
       next?.();
     };
-    const cancel = this.#environment.after(PLACE_MS, leave, true);
+    const cancel = this.#environment.after(SLOT_MS, leave, true);
     this.#taken++;
     return leave;
   }

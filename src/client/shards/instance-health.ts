@@ -28,7 +28,7 @@ const EXCUSED_MS = 3_600_000;
 /** Longest time between two uses of a resource that is inferred from the errors of workers. */
 const MAX_POLL_MS = 60_000;
 
-/** Errors in a row of the function for one ownership. */
+/** Consecutive errors of the function for one ownership. */
 interface Errors {
   readonly firstAt: number;
   readonly lastAt: number;

@@ -27,7 +27,7 @@ import { WithdrawalTime } from './withdrawal-time.ts';
 import type { Census } from './withdrawal-time.ts';
 
 /** The instance, as its withdrawal needs it. No function rejects. */
-export interface Member {
+export interface WithdrawingInstance {
   readonly request: ShardsJoinRequest;
   readonly health: InstanceHealth;
   /** Aborts when the instance is closed. */
@@ -55,7 +55,7 @@ const LOOK_MS_PER_INSTANCE = 10;
 const RECOVERED_MS = 10_000;
 /** Time before the first trial. It doubles with each failure. */
 const FIRST_BACKOFF_MS = 10_000;
-/** Longer than the minute for which a trial may delay balancing. Also ends a row of failures. */
+/** Longer than the minute for which a trial may delay balancing. Also ends a streak of failures. */
 const MAX_BACKOFF_MS = 300_000;
 /** Longest back-off while all peers fail. */
 const NEEDED_BACKOFF_MS = 30_000;
@@ -68,7 +68,7 @@ export class Withdrawal {
   /** Settles when the record is gone, null if the instance does not fail. Never rejects. */
   running: Promise<void> | null = null;
   readonly #environment: ClientEnvironment;
-  readonly #member: Member;
+  readonly #instance: WithdrawingInstance;
   readonly #record: FailureRecord;
   readonly #withdrawals: Withdrawals;
   readonly #time = new WithdrawalTime();
@@ -78,14 +78,14 @@ export class Withdrawal {
   /** Message of the last error with the records, so that it is reported once. */
   #lastError: string | null = null;
 
-  constructor(context: ClientContext, member: Member) {
+  constructor(context: ClientContext, instance: WithdrawingInstance) {
     this.#environment = context.caller.environment;
-    this.#member = member;
-    this.#record = new FailureRecord(new Services(context), member.request.space, member.signal);
+    this.#instance = instance;
+    this.#record = new FailureRecord(new Services(context), instance.request.space, instance.signal);
     this.#withdrawals = new Withdrawals(context);
     this.#setReason(null);
-    member.health.held = () => member.held();
-    member.health.onFailure = () => void (this.running ??= this.#run());
+    instance.health.held = () => instance.held();
+    instance.health.onFailure = () => void (this.running ??= this.#run());
   }
 
   /** Null unless the instance is withdrawn or on trial. */
@@ -94,24 +94,24 @@ export class Withdrawal {
   }
 
   get #isClosed(): boolean {
-    return this.#member.signal.aborted;
+    return this.#instance.signal.aborted;
   }
 
   async #run(): Promise<void> {
-    const member = this.#member;
+    const instance = this.#instance;
     do {
       const failing = await this.#awaitHealthyPeers();
-      member.health.isRecorded = false;
+      instance.health.isRecorded = false;
       if (failing !== null) await this.#stayOut(failing);
       await this.#attempt(() => this.#record.remove());
-    } while (!this.#isClosed && member.health.failure(member.held()) !== null);
+    } while (!this.#isClosed && instance.health.failure(instance.held()) !== null);
     this.running = null;
   }
 
   /** Returns null if the instance has recovered before, or was closed. */
   async #awaitHealthyPeers(): Promise<FailingInstance | null> {
-    const member = this.#member;
-    const { health, request } = member;
+    const instance = this.#instance;
+    const { health, request } = instance;
     let first: Failure | null = null;
     let failedAt = -Infinity;
     /** Null during a break of the failure. */
@@ -120,7 +120,7 @@ export class Withdrawal {
     for (;;) {
       await this.#pause();
       if (this.#isClosed) return null;
-      const failure = health.failure(member.held());
+      const failure = health.failure(instance.held());
       if (failure === null) {
         // The record outlasts the failure, so that luck does not make this instance look healthy.
         if (this.#environment.now() - failedAt >= RECOVERED_MS) return null;
@@ -131,15 +131,15 @@ export class Withdrawal {
       if (failingSince === null) this.#time.beginFailure((failingSince = failedAt));
       // Messages may differ each time, and each change would be a write.
       if (first === null || first.cause !== failure.cause) first = failure;
-      const lease = member.lease();
+      const lease = instance.lease();
       const record = { ...first, name: request.name, lease: lease ?? '', state: 'failing' } as const;
       const census = lease === null ? null : await this.#attempt(() => this.#store(record));
       health.isRecorded = census !== null;
       const now = this.#environment.now();
-      const patienceMs = health.patienceMs(member.held());
+      const patienceMs = health.patienceMs(instance.held());
       const dueAt = this.#time.after(census, now, patienceMs);
-      if (census === null || this.#isClosed || member.lease() !== lease) continue;
-      const lasting = now >= dueAt ? health.failure(member.held(), dueAt) : null;
+      if (census === null || this.#isClosed || instance.lease() !== lease) continue;
+      const lasting = now >= dueAt ? health.failure(instance.held(), dueAt) : null;
       if (lasting !== null) return { ...record, ...lasting, state: 'withdrawn' };
       if (hasWarned || dueAt < Infinity || census.count === 1 || now < failingSince + patienceMs) continue;
       hasWarned = true;
@@ -163,24 +163,24 @@ export class Withdrawal {
 
   #warn({ name, reason }: FailingInstance, consequence: string): void {
     const message = `instance ${JSON.stringify(name)} cannot work, and ${consequence}: ${reason}`;
-    this.#member.warn(new KvorumError('ERR_UNAVAILABLE', message));
+    this.#instance.warn(new KvorumError('ERR_UNAVAILABLE', message));
   }
 
   #peers(ownLease: string): readonly string[] {
-    const instances = this.#member.map()?.instances ?? [];
+    const instances = this.#instance.map()?.instances ?? [];
     return instances.flatMap((each) => (each.leaving || isOnTrial(each) || each.lease === ownLease ? [] : each.lease));
   }
 
   /** Resolves when the instance has returned, or was closed. */
   async #stayOut(failing: FailingInstance): Promise<void> {
-    const member = this.#member;
+    const instance = this.#instance;
     if (this.#environment.now() - this.#returnedAt >= MAX_BACKOFF_MS) this.#backoffMs = FIRST_BACKOFF_MS;
     this.#time.reset();
     let record = failing;
     for (;;) {
       this.#setReason(record.reason);
       this.#warn(record, 'leaves its shards to the others');
-      await Promise.all([this.#publish(record), member.leave()]);
+      await Promise.all([this.#publish(record), instance.leave()]);
       if (record.cause === 'check') {
         await this.#awaitPassingCheck(record);
         break;
@@ -189,13 +189,13 @@ export class Withdrawal {
       const failure = await this.#trial();
       if (this.#isClosed) break;
       if (failure === null) {
-        await member.leave();
+        await instance.leave();
         break;
       }
       record = { ...failing, ...failure };
     }
-    member.health.reset();
-    await member.join(false);
+    instance.health.reset();
+    await instance.join(false);
     this.#returnedAt = this.#environment.now();
     // Also after `close`: nothing else would clear it, and a registration may outlive the instance.
     this.#setReason(null);
@@ -213,7 +213,7 @@ export class Withdrawal {
       if (!this.#canStayOut(record)) return;
       // Writes only if the record is missing. Without it, the peers would not count this instance.
       await this.#publish(record);
-      if (this.#member.health.failure([]) !== null) failedAt = this.#environment.now();
+      if (this.#instance.health.failure([]) !== null) failedAt = this.#environment.now();
     }
   }
 
@@ -232,7 +232,7 @@ export class Withdrawal {
         isNeeded = (await this.#attempt(() => this.#store(record)))?.healthy.length === 0;
         readAt = environment.now() + NEEDED_BACKOFF_MS;
       }
-      if (this.#member.health.failure([]) === null && (isNeeded || environment.now() >= dueAt)) return true;
+      if (this.#instance.health.failure([]) === null && (isNeeded || environment.now() >= dueAt)) return true;
     }
   }
 
@@ -243,18 +243,18 @@ export class Withdrawal {
 
   /** Returns null if the instance has passed. */
   async #trial(): Promise<Failure | null> {
-    const member = this.#member;
-    member.health.reset();
-    await member.join(true);
-    const beginsAt = this.#environment.now() + (member.map()?.stabilizationMs ?? 0);
+    const instance = this.#instance;
+    instance.health.reset();
+    await instance.join(true);
+    const beginsAt = this.#environment.now() + (instance.map()?.stabilizationMs ?? 0);
     let hadShards = false;
     for (;;) {
-      await pause(this.#environment, LOOK_MS, member.signal);
-      if (this.#isClosed || member.lease() === null)
+      await pause(this.#environment, LOOK_MS, instance.signal);
+      if (this.#isClosed || instance.lease() === null)
         return { cause: 'work', reason: 'the lease of its trial was lost' };
-      const held = member.held();
+      const held = instance.held();
       // The shards come from several peers, and the first one alone may fail everywhere.
-      const verdict = member.health.verdict(hadShards ? held : []);
+      const verdict = instance.health.verdict(hadShards ? held : []);
       if (verdict !== null) return verdict === 'passed' ? null : verdict;
       hadShards = held.length > 0;
       if (this.#environment.now() >= beginsAt + (hadShards ? TRIAL_MS : TRIAL_WAIT_MS)) return null;
@@ -263,12 +263,12 @@ export class Withdrawal {
 
   #setReason(reason: string | null): void {
     this.#reason = reason;
-    this.#withdrawals.set(this.#member.request, reason);
+    this.#withdrawals.set(this.#instance.request, reason);
   }
 
   #pause(): Promise<void> {
-    const count = this.#member.map()?.instances.length ?? 0;
-    return pause(this.#environment, Math.max(LOOK_MS, count * LOOK_MS_PER_INSTANCE), this.#member.signal);
+    const count = this.#instance.map()?.instances.length ?? 0;
+    return pause(this.#environment, Math.max(LOOK_MS, count * LOOK_MS_PER_INSTANCE), this.#instance.signal);
   }
 
   /** Returns null after an error. */
@@ -276,7 +276,7 @@ export class Withdrawal {
     try {
       return await call();
     } catch (error) {
-      if (String(error) !== this.#lastError) this.#member.report(error);
+      if (String(error) !== this.#lastError) this.#instance.report(error);
       this.#lastError = String(error);
       return null;
     }

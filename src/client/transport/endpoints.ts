@@ -1,8 +1,8 @@
 /** Chooses the endpoint of the next call: the last one that answered, as long as it answers. */
-import type { Rival } from '../../base/race.ts';
+import type { RaceTarget } from '../../base/race.ts';
 import type { ClientTransport, ClusterInfo, MemberInfo } from './api.ts';
 
-export interface Endpoint extends Rival {
+export interface Endpoint extends RaceTarget {
   readonly transport: ClientTransport;
   /** The endpoint has failed: others are asked first until then. */
   avoidUntil: number;
@@ -263,7 +263,7 @@ function fresh(transport: ClientTransport, isProved: boolean, rank = 0): Endpoin
     isProbed: false,
     streams: new Set(),
     overtakenAt: Infinity,
-    hasScout: false,
+    hasCanary: false,
   };
 }
 

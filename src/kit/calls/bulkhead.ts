@@ -57,7 +57,7 @@ export class Bulkhead {
     });
   }
 
-  /** Passes the place on to the next call. */
+  /** Passes the slot on to the next call. */
   #release(): void {
     const [next] = this.#waiting;
     if (next === undefined) {

@@ -5,8 +5,8 @@
  */
 import type { ClientEnvironment } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
-import { FailureRun } from './failure-run.ts';
-import type { TrackedCall } from './failure-run.ts';
+import { FailureStreak } from './failure-streak.ts';
+import type { TrackedCall } from './failure-streak.ts';
 
 /**
  * Result of a call. `ignored`: says nothing about the health of the receiver, for example because
@@ -33,7 +33,7 @@ export interface CircuitBreakerOptions {
 export class CircuitBreaker {
   readonly #environment: ClientEnvironment;
   readonly #options: CircuitBreakerOptions;
-  #failures = new FailureRun();
+  #failures = new FailureStreak();
   /** Time of the next trial; null while the breaker is closed. */
   #trialAt: number | null = null;
   #hasTrial = false;
@@ -99,7 +99,7 @@ export class CircuitBreaker {
 
   #set(trialAt: number | null): void {
     this.#epoch++;
-    this.#failures = new FailureRun();
+    this.#failures = new FailureStreak();
     this.#trialAt = trialAt;
     this.#options.onChange(this.isOpen);
   }

@@ -17,7 +17,7 @@ import {
 } from './open-transaction.ts';
 import { checkOrm, originalOf, withOrm } from './shared-pool.ts';
 import type { Orm, TransactionOf } from './shared-pool.ts';
-import { TablePlaces } from './table-places.ts';
+import { TableLocations } from './table-locations.ts';
 import { kitTables } from './tables.ts';
 import type { Table } from './tables.ts';
 import { PLAIN_QUERY } from './types.ts';
@@ -142,7 +142,7 @@ export function postgres<O extends Orm | undefined = undefined>(
     throw invalidOption('schema', `must be the name of a schema, such as 'kvorum', not ${JSON.stringify(schema)}`);
   }
   if (orm !== undefined) checkOrm(orm, pool);
-  const database: Database = new PostgresDatabase(pool, environment, orm, new TablePlaces(schema));
+  const database: Database = new PostgresDatabase(pool, environment, orm, new TableLocations(schema));
   return database as Database<TransactionOf<O>>;
 }
 
@@ -157,15 +157,15 @@ class PostgresDatabase implements Database {
   readonly #environment: ClientEnvironment;
   /** Errors of this database that say that it was unavailable. */
   readonly #outages = new WeakSet<object>();
-  readonly #places: TablePlaces;
+  readonly #locations: TableLocations;
   /**
    * Functions of this service change their role. To ask for the role costs a round trip, so the
    * other services never do.
    */
   #hasRoles = false;
 
-  constructor(pool: PostgresPool, environment: ClientEnvironment, orm: Orm | undefined, places: TablePlaces) {
-    this.#places = places;
+  constructor(pool: PostgresPool, environment: ClientEnvironment, orm: Orm | undefined, locations: TableLocations) {
+    this.#locations = locations;
     if (orm !== undefined) this.withOrm = (sql, work) => withOrm(orm, pool, sql, work);
     this.#pool = originalOf(pool);
     this.#background = backgroundShareOf(this.#pool);
@@ -187,13 +187,13 @@ class PostgresDatabase implements Database {
 
   async #create(tables: readonly Table[]): Promise<void> {
     await this.transaction(async (sql) => {
-      const isComplete = (await this.#places.find(sql, tables)).length === 0;
+      const isComplete = (await this.#locations.find(sql, tables)).length === 0;
       // After a statement, as with `once`: an ORM that sets its own isolation level then fails.
       await this.withOrm?.(sql, () => Promise.resolve());
       // A service whose user may not create tables needs a migration, and then starts.
       if (isComplete) return;
       await sql.query('select pg_advisory_xact_lock($1)', [CREATE_LOCK]);
-      await this.#places.create(sql, await this.#places.find(sql, tables));
+      await this.#locations.create(sql, await this.#locations.find(sql, tables));
     });
   }
 
@@ -207,7 +207,7 @@ class PostgresDatabase implements Database {
     checkIsolation(options);
     OpenTransaction.refuseNested(this);
     const backoff = new Backoff(this.#environment, CONFLICT_PAUSE);
-    // An outer transaction of another service may have the place for which this one would wait.
+    // An outer transaction of another service may have the slot for which this one would wait.
     const isLimited = options.isBackground === true && !OpenTransaction.isInside;
     const run = (): Promise<T> => this.#attempt(work, options);
     for (let attempt = 1; ; attempt++) {
@@ -230,7 +230,7 @@ class PostgresDatabase implements Database {
   }
 
   #qualified(target: Pick<PostgresPool, 'query'>): Pick<PostgresPool, 'query'> {
-    return { query: (text, values) => target.query(this.#places.qualify(text), values) };
+    return { query: (text, values) => target.query(this.#locations.qualify(text), values) };
   }
 
   /**
@@ -297,7 +297,7 @@ class PostgresDatabase implements Database {
     const route = (text: string, values: readonly unknown[], config?: object): Promise<QueryResult<unknown>> => {
       hasUserStatement ||= config !== undefined;
       if (config !== undefined) return send(connection, text, values, config);
-      const own = (): Promise<QueryResult<unknown>> => send(connection, this.#places.qualify(text), values);
+      const own = (): Promise<QueryResult<unknown>> => send(connection, this.#locations.qualify(text), values);
       // The marks of savepoints need no rights.
       return hasUserStatement && !UNWINDING.test(text) ? this.#afterUser(connection, own) : own();
     };
@@ -343,8 +343,8 @@ class PostgresDatabase implements Database {
       // Row-level security hides rows from a role without an error.
       if (first.rowCount > 0) return first;
     }
-    const role = await changeRole(connection, this.#places.role);
-    if (role === this.#places.role) return first ?? (await own());
+    const role = await changeRole(connection, this.#locations.role);
+    if (role === this.#locations.role) return first ?? (await own());
     const result = await own();
     await changeRole(connection, role);
     return result;

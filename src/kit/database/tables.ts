@@ -22,7 +22,7 @@ const ID = {
 
 /**
  * Tables with their indexes. Every service that uses the database has its own rows. Statements name
- * them without a schema, after `from`, `into`, `join`, `update` or `using`: see `TablePlaces`.
+ * them without a schema, after `from`, `into`, `join`, `update` or `using`: see `TableLocations`.
  */
 export function kitTables(dialect: Database['dialect']): readonly Table[] {
   return [

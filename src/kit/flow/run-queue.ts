@@ -1,13 +1,13 @@
 /**
  * RunQueue decides which runs an instance executes, and which it keeps in memory.
  *
- * Rule: a run needs one of the places of its flow to be loaded, to be woken and to begin an
- * attempt, and gives up the place whenever it waits. A due run without a place is only a ticket.
- * An attempt that has begun never waits for a place: it takes the next free one, and goes on.
+ * Rule: a run needs one of the slots of its flow to be loaded, to be woken and to begin an
+ * attempt, and gives up the slot whenever it waits. A due run without a slot is only a ticket.
+ * An attempt that has begun never waits for a slot: it takes the next free one, and goes on.
  *
  * | the run                                     | is                 | limit                     |
  * |---------------------------------------------|--------------------|---------------------------|
- * | is read, replays, executes a step, writes   | placed             | `concurrency` of its flow |
+ * | is read, replays, executes a step, writes   | active             | `concurrency` of its flow |
  * | sleeps, waits for a message, backs off      | idle: may leave    | bytes, for all flows      |
  * | awaits a promise, such as that of `execute` | pinned: must stay  | new ones in 10 s          |
  */
@@ -17,21 +17,21 @@ import type { KitEnvironment } from '../types.ts';
 
 /** Default of `FlowOptions.concurrency`. */
 const CONCURRENCY = 1000;
-/** Places for the runs of a flow that are loaded for a repair, and for those that were held. */
-const SIDE_PLACES = 64;
+/** Slots for the runs of a flow that are loaded for a repair, and for those that were held. */
+const SIDE_SLOTS = 64;
 /**
  * Number of recently pinned runs of a lane at which its tickets wait. Older ones do not count: they
  * may wait for a run that is still a ticket.
  */
 const MAX_PINNED = 4000;
 const PINNED_MS = 10_000;
-/** Interval at which the placed runs look for attempts that hang. */
+/** Interval at which the active runs look for attempts that hang. */
 const LOOK_MS = 15_000;
 /** A run that continues within this time is evicted last. Covers the default back-off of a step. */
 const SOON_MS = 60_000;
 
 /**
- * `due`: the places of the flow. The other lanes only load a run: a cancel must not wait behind
+ * `due`: the slots of the flow. The other lanes only load a run: a cancel must not wait behind
  * 100,000 due runs, and the repeated replays of held runs must not delay the healthy ones.
  */
 export type LaneKind = 'due' | 'repair' | 'held';
@@ -43,13 +43,13 @@ interface QueuedFlow {
 /** A run in memory, as the queue needs it. */
 export interface QueuedRun {
   readonly flow: QueuedFlow;
-  /** The run has got a place. */
-  placed(): void;
-  /** Called at intervals while the run has a place. */
+  /** The run has got a slot. */
+  gotSlot(): void;
+  /** Called at intervals while the run has a slot. */
   lookForHangs(): void;
 }
 
-/** A due run that waits for a place. */
+/** A due run that waits for a slot. */
 export interface Ticket {
   /** Null if the ticket is void. */
   owner: TicketOwner | null;
@@ -57,7 +57,7 @@ export interface Ticket {
 }
 
 export interface TicketOwner {
-  /** Returns the run that takes the place, or null if there is none. */
+  /** Returns the run that takes the slot, or null if there is none. */
   redeem(ticket: Ticket): QueuedRun | null;
 }
 
@@ -70,7 +70,7 @@ interface IdleRun {
 
 class Lane {
   readonly limit: number;
-  readonly placed = new Set<QueuedRun>();
+  readonly active = new Set<QueuedRun>();
   /** Run → time at which it was first pinned, roughly the oldest first. */
   readonly pinned = new Map<QueuedRun, number>();
   /** Pinned runs that continue. They come before the tickets, since they are in memory. */
@@ -84,7 +84,7 @@ class Lane {
   }
 
   get hasRoom(): boolean {
-    return this.placed.size < this.limit;
+    return this.active.size < this.limit;
   }
 }
 
@@ -92,14 +92,14 @@ export class RunQueue {
   readonly #environment: KitEnvironment;
   readonly #maxIdleBytes: number;
   readonly #lanes = new Map<QueuedFlow, Record<LaneKind, Lane>>();
-  /** Lane of the present or last place of each run. */
+  /** Lane of the present or last slot of each run. */
   readonly #laneOfRun = new Map<QueuedRun, Lane>();
   /** Each scan wakes the pinned runs. They are not new in memory then. */
   readonly #firstPinnedAt = new WeakMap<QueuedRun, number>();
   readonly #idle = new Map<QueuedRun, IdleRun>();
   /** `IdleRun.second` → its runs, the oldest first. */
   readonly #idleBySecond = new Map<number, Set<QueuedRun>>();
-  /** A step may free a place. The run that gets it must not inherit the context of that step. */
+  /** A step may free a slot. The run that gets it must not inherit the context of that step. */
   readonly #inOwnContext = AsyncLocalStorage.snapshot();
   #idleBytes = 0;
   #isLookDue = false;
@@ -118,39 +118,39 @@ export class RunQueue {
     this.#fill(lane);
   }
 
-  /** Whether the run has a place in any lane. */
-  isPlaced(run: QueuedRun): boolean {
-    return this.#laneOfRun.get(run)?.placed.has(run) === true;
+  /** Whether the run has a slot in any lane. */
+  hasSlot(run: QueuedRun): boolean {
+    return this.#laneOfRun.get(run)?.active.has(run) === true;
   }
 
-  /** Takes a place for attempts if one is free. Returns whether the run has such a place. */
-  tryPlace(run: QueuedRun): boolean {
+  /** Takes a slot for attempts if one is free. Returns whether the run has such a slot. */
+  tryTakeSlot(run: QueuedRun): boolean {
     const lane = this.#lanesOf(run.flow).due;
-    if (lane.placed.has(run)) return true;
+    if (lane.active.has(run)) return true;
     if (!lane.hasRoom) return false;
-    this.#place(run, lane);
+    this.#giveSlot(run, lane);
     return true;
   }
 
-  /** Gives the run the next free place for attempts. */
-  placeNext(run: QueuedRun): void {
+  /** Gives the run the next free slot for attempts. */
+  reserveNextSlot(run: QueuedRun): void {
     this.#lanesOf(run.flow).due.urgent.add(run);
   }
 
-  /** The run gives up its place, and has to stay in memory. */
+  /** The run gives up its slot, and has to stay in memory. */
   pin(run: QueuedRun): void {
     const lane = this.#laneOfRun.get(run);
-    if (lane === undefined || lane.pinned.has(run) || (!lane.placed.has(run) && !this.isIdle(run))) return;
+    if (lane === undefined || lane.pinned.has(run) || (!lane.active.has(run) && !this.isIdle(run))) return;
     this.busy(run);
     const now = this.#environment.now();
     const since = this.#firstPinnedAt.get(run) ?? now;
     this.#firstPinnedAt.set(run, since);
     if (now - since < PINNED_MS) lane.pinned.set(run, since);
-    if (lane.placed.delete(run)) this.#fill(lane);
+    if (lane.active.delete(run)) this.#fill(lane);
   }
 
   /**
-   * The run gives up its place. `evict` is called if too many runs are idle: first for the oldest
+   * The run gives up its slot. `evict` is called if too many runs are idle: first for the oldest
    * of those that do not continue soon, and then for the run that continues last.
    */
   idle(run: QueuedRun, bytes: number, dueInMs: number, evict: () => void): void {
@@ -199,7 +199,7 @@ export class RunQueue {
     let lanes = this.#lanes.get(flow);
     if (lanes === undefined) {
       const due = new Lane(flow.concurrency ?? CONCURRENCY);
-      lanes = { due, repair: new Lane(SIDE_PLACES), held: new Lane(SIDE_PLACES) };
+      lanes = { due, repair: new Lane(SIDE_SLOTS), held: new Lane(SIDE_SLOTS) };
       this.#lanes.set(flow, lanes);
     }
     return lanes;
@@ -207,13 +207,13 @@ export class RunQueue {
 
   #release(run: QueuedRun): void {
     const lane = this.#laneOfRun.get(run);
-    if (lane !== undefined && (lane.placed.delete(run) || lane.pinned.delete(run))) this.#fill(lane);
+    if (lane !== undefined && (lane.active.delete(run) || lane.pinned.delete(run))) this.#fill(lane);
   }
 
-  #place(run: QueuedRun, lane: Lane): void {
+  #giveSlot(run: QueuedRun, lane: Lane): void {
     const before = this.#laneOfRun.get(run);
     this.busy(run);
-    lane.placed.add(run);
+    lane.active.add(run);
     lane.pinned.delete(run);
     lane.urgent.delete(run);
     if (before !== undefined && before !== lane) this.#release(run);
@@ -237,8 +237,8 @@ export class RunQueue {
         run = ticket.owner?.redeem(ticket) ?? null;
       }
       if (run === null) continue;
-      this.#place(run, lane);
-      run.placed();
+      this.#giveSlot(run, lane);
+      run.gotSlot();
     }
   }
 
@@ -267,7 +267,7 @@ export class RunQueue {
     this.#isLookDue = true;
     const look = (): void => {
       this.#isLookDue = false;
-      const runs = [...this.#lanes.values()].flatMap(({ due }) => [...due.placed]);
+      const runs = [...this.#lanes.values()].flatMap(({ due }) => [...due.active]);
       if (runs.length > 0) this.#lookLater();
       for (const run of runs) run.lookForHangs();
     };

@@ -14,13 +14,13 @@ import { ShardEnds } from './copies/shard-ends.ts';
 import { FutureTimers } from './future-timers.ts';
 import type { JournalMemory } from './journal-memory.ts';
 import { restingKeys } from './loops/idle-loops.ts';
+import { ResidentRun } from './run/resident-run.ts';
 import type { Deliveries } from './run/waits/deliveries.ts';
 import { EXPIRY_CAUSE, MESSAGE_CAUSE, removeTimers } from './run/waits/early-messages.ts';
 import type { Overruns } from './run/attempt-timeout.ts';
 import type { FailingSteps } from './run/failing-steps.ts';
 import type { KeptAttempts } from './run/kept-attempts.ts';
-import { RunShell } from './run/run-shell.ts';
-import type { Backlog, DeclaredFlow, EndExtras, OwnedRun, ReadJournal, RunOwner, Shell } from './run/run-types.ts';
+import type { Backlog, DeclaredFlow, EndExtras, OwnedRun, ReadJournal, Resident, RunOwner } from './run/run-types.ts';
 import type { RunHistory } from './record/run-history.ts';
 import type { FinishedRun } from './records.ts';
 import { RepairInbox } from './repair/repair-inbox.ts';
@@ -119,13 +119,13 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
   readonly #options: ShardRunsOptions;
   readonly #stop = new AbortController();
   /** By key. */
-  readonly #runs = new Map<string, RunShell>();
-  /** Due runs that wait for a place, by flow and id. */
+  readonly #runs = new Map<string, ResidentRun>();
+  /** Due runs that wait for a slot, by flow and id. */
   readonly #tickets = new Map<DeclaredFlow, Map<string, RunTicket>>();
   /** Runs that have left the memory because too many others waited. */
-  readonly #evicted = new WeakSet<Shell>();
+  readonly #evicted = new WeakSet<Resident>();
   /** Evicted runs whose function has gone on. */
-  readonly #resumed = new WeakSet<Shell>();
+  readonly #resumed = new WeakSet<Resident>();
   /**
    * Key of a resumed run → its progress at the eviction. The run stays in memory until it has come
    * further. Otherwise its replay would be evicted during the same promise, again and again.
@@ -134,7 +134,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
   readonly #timers: FutureTimers;
   /** Tasks of the runs that wait for deliveries, by key. Null for a run that was evicted. */
   readonly #afterDeliveries = new Map<string, { task: (() => void) | null }>();
-  readonly #alarms = new Map<Shell, { readonly due: number; readonly cancel: () => void }>();
+  readonly #alarms = new Map<Resident, { readonly due: number; readonly cancel: () => void }>();
   /** Results that this owner has written, the oldest first: key → key of the whole input. */
   readonly #results = new Map<string, string | null>();
   /** Keys of runs that have left the memory during a step or undo, or were put back. */
@@ -143,7 +143,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
   readonly #restarted = new Set<string>();
   /**
    * Runs that are held, stuck or backing off, and have left the memory, by key. See
-   * `Shell.holds`.
+   * `Resident.holds`.
    */
   readonly #absent = new Map<string, ActiveRun & { readonly holds: number; readonly timers: readonly string[] }>();
   /** By the key of a run that is between two rounds. */
@@ -267,7 +267,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     return (this.#recovery ??= this.#options.restores.recover(this));
   }
 
-  load({ left }: Shell, read: () => Promise<ReadJournal>): Promise<ReadJournal> {
+  load({ left }: Resident, read: () => Promise<ReadJournal>): Promise<ReadJournal> {
     const { loads, memory } = this.#options;
     return loads.run(this.stopping, () =>
       memory.load(read, {
@@ -393,7 +393,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     }
   }
 
-  async removeTimers({ flow, id, wakeUps }: Shell): Promise<boolean> {
+  async removeTimers({ flow, id, wakeUps }: Resident): Promise<boolean> {
     const timers = [...wakeUps.timers];
     do {
       const batch = timers.splice(0, MAX_TIMERS);
@@ -402,7 +402,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     return true;
   }
 
-  takeBacklog({ flow, id, wakeUps }: Shell): Backlog | null {
+  takeBacklog({ flow, id, wakeUps }: Resident): Backlog | null {
     const key = this.context.keys.run(flow.name, id);
     const backlog = this.#backlogs.get(key) ?? null;
     this.#backlogs.delete(key);
@@ -416,13 +416,13 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
   restart(run: OwnedRun, backlog: Backlog | null): void {
     const { key } = run.journal;
     // A run that has left earlier may have missed the timer of a message.
-    if (backlog !== null && this.#runs.get(key) === run.shell && this.#backlogs.size < MAX_BACKLOGS)
+    if (backlog !== null && this.#runs.get(key) === run.resident && this.#backlogs.size < MAX_BACKLOGS)
       this.#backlogs.set(key, backlog);
     this.#restarted.add(this.context.keys.run(run.flow.name, run.id));
     this.#wakeAgain(run);
   }
 
-  #wakeAgain({ shell: run }: OwnedRun): void {
+  #wakeAgain({ resident: run }: OwnedRun): void {
     void run.left.then(() => {
       for (const timer of run.wakeUps.timers) this.#wake(run.flow.name, run.id, timer, 0);
     });
@@ -448,7 +448,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     });
   }
 
-  wakeAt(due: number, { shell: run }: OwnedRun): void {
+  wakeAt(due: number, { resident: run }: OwnedRun): void {
     const alarm = this.#alarms.get(run);
     if (alarm?.due === due || this.stopping.aborted) return;
     alarm?.cancel();
@@ -461,31 +461,31 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     this.#alarms.set(run, { due, cancel: environment.after(delayMs, ring, true) });
   }
 
-  tryPlace({ shell: run }: OwnedRun, isUrgent: boolean): boolean {
+  tryTakeSlot({ resident: run }: OwnedRun, isUrgent: boolean): boolean {
     const { queue } = this.#options;
-    if (queue.tryPlace(run)) return true;
-    if (isUrgent) queue.placeNext(run);
+    if (queue.tryTakeSlot(run)) return true;
+    if (isUrgent) queue.reserveNextSlot(run);
     else this.#enqueue(run.flow, run.id, 'due', null);
     return false;
   }
 
   idle(run: OwnedRun): void {
     const { bytes, childBytes, entries, key, progress } = run.journal;
-    if (this.#kept.get(key)?.progress === progress) return this.#options.queue.pin(run.shell);
+    if (this.#kept.get(key)?.progress === progress) return this.#options.queue.pin(run.resident);
     // The function has copies of its results.
     const size = RUN_BYTES + ENTRY_BYTES * entries.size + 2 * (bytes + childBytes);
-    const due = Math.min(run.retryAt ?? Infinity, this.#alarms.get(run.shell)?.due ?? Infinity);
+    const due = Math.min(run.retryAt ?? Infinity, this.#alarms.get(run.resident)?.due ?? Infinity);
     const dueInMs = this.#afterDeliveries.has(key) ? 0 : due - this.context.environment.wallNow();
-    this.#options.queue.idle(run.shell, size, dueInMs, () => this.#evict(run));
+    this.#options.queue.idle(run.resident, size, dueInMs, () => this.#evict(run));
   }
 
   pin(run: OwnedRun): void {
     // A run without attempts is idle if it has said so, until it moves.
-    if (run.isAttempting || !this.#options.queue.isIdle(run.shell)) this.#options.queue.pin(run.shell);
+    if (run.isAttempting || !this.#options.queue.isIdle(run.resident)) this.#options.queue.pin(run.resident);
   }
 
   busy(run: OwnedRun): void {
-    this.#options.queue.busy(run.shell);
+    this.#options.queue.busy(run.resident);
   }
 
   reload(run: OwnedRun): void {
@@ -496,14 +496,16 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
   #evict(run: OwnedRun): void {
     const retryAt = run.evict();
     if (!run.hasLeft) return;
-    this.#evicted.add(run.shell);
+    this.#evicted.add(run.resident);
     if (retryAt === null) return;
     // The waits beside a step have no timer in the cluster.
-    const due = Math.ceil(Math.min(retryAt, this.#alarms.get(run.shell)?.due ?? Infinity));
-    void run.shell.left.then(() => this.timer(this.context.keys.timer(due, run.flow.name, run.id, BACK_OFF_CAUSE), 0));
+    const due = Math.ceil(Math.min(retryAt, this.#alarms.get(run.resident)?.due ?? Infinity));
+    void run.resident.left.then(() =>
+      this.timer(this.context.keys.timer(due, run.flow.name, run.id, BACK_OFF_CAUSE), 0),
+    );
   }
 
-  resume({ shell: run, journal: { key, progress } }: OwnedRun): void {
+  resume({ resident: run, journal: { key, progress } }: OwnedRun): void {
     if (!this.#evicted.has(run) || this.#resumed.has(run)) return;
     this.#resumed.add(run);
     this.#keep(key, progress);
@@ -534,8 +536,8 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
       void run.left.then(() => this.#wake(flow, id, timer, messageRevision));
     } else {
       run.note(timer, messageRevision);
-      const needsPlace = !hasRequests && !this.#options.queue.isPlaced(run) && run.live?.hasBegunAttempt !== true;
-      if (needsPlace) return this.#enqueue(declared, id, 'due', null);
+      const needsSlot = !hasRequests && !this.#options.queue.hasSlot(run) && run.live?.hasBegunAttempt !== true;
+      if (needsSlot) return this.#enqueue(declared, id, 'due', null);
       this.#options.queue.busy(run);
       run.live?.check();
     }
@@ -561,7 +563,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     for (const tickets of this.#tickets.values()) yield* tickets.values();
   }
 
-  redeem(ticket: Ticket): RunShell | null {
+  redeem(ticket: Ticket): ResidentRun | null {
     const { flow, id } = ticket as RunTicket;
     const key = this.context.keys.run(flow.name, id);
     this.#tickets.get(flow)?.delete(id);
@@ -574,7 +576,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     }
     const absent = this.#absent.get(key);
     this.#absent.delete(key);
-    const run = new RunShell(
+    const run = new ResidentRun(
       this,
       flow,
       id,
@@ -588,14 +590,14 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
   }
 
   /** Wakes a run that is leaving the memory. The timers of a run that has ended are gone. */
-  #wakeAfter(run: Shell): void {
+  #wakeAfter(run: Resident): void {
     void run.left.then(() => {
       this.#wake(run.flow.name, run.id, null, 0);
       if (this.#evicted.has(run)) for (const timer of run.wakeUps.timers) this.#wake(run.flow.name, run.id, timer, 0);
     });
   }
 
-  #onLeft(key: string, run: RunShell): void {
+  #onLeft(key: string, run: ResidentRun): void {
     const { flow, id, state, wakeUps } = run;
     const wasAbandoned = run.live?.wasAbandoned === true;
     const isEvicted = this.#evicted.has(run);

@@ -33,7 +33,7 @@ export interface RawEvent {
 }
 
 /** Key of an entry. */
-export interface EntryPlace {
+export interface EntryKey {
   readonly shard: number;
   /** Position of the last event. */
   readonly position: number;
@@ -72,13 +72,13 @@ export function entryOf(keys: TopicKeys, events: readonly PlacedText[]): readonl
 }
 
 /** Reads the key of an entry, without its beginning `TopicKeys.allEvents`. */
-export function placeOf(name: string): EntryPlace {
+export function parseEntryKey(name: string): EntryKey {
   const [shard, position, count = 1] = name.split(/[/+]/u).map(Number);
   return { shard: shard!, position: position!, count };
 }
 
 /** Returns the events of an entry. */
-export function eventsOf({ position, count }: EntryPlace, value: Uint8Array): RawEvent[] {
+export function eventsOf({ position, count }: EntryKey, value: Uint8Array): RawEvent[] {
   if (count === 1) return [{ position, body: value }];
   const events: RawEvent[] = [];
   let start = 1;

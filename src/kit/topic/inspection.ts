@@ -3,8 +3,8 @@ import { del, json, put } from '../../client/index.ts';
 import type { Client } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import { endOf, joined, ServiceKeys, shardOf, TopicKeys } from '../keys.ts';
-import { placeOf } from './event-entry.ts';
-import type { EntryPlace } from './event-entry.ts';
+import { parseEntryKey } from './event-entry.ts';
+import type { EntryKey } from './event-entry.ts';
 import type { ParkedAction } from './subscriber/parked-retrier.ts';
 import type { ParkedCopy } from './subscriber/progress.ts';
 import type { StoredPosition } from './subscriber/stored-progress.ts';
@@ -72,14 +72,14 @@ export async function countEvents(client: Client, topic: string): Promise<number
   return events;
 }
 
-/** Yields the places of all entries, without reading their events. */
-async function* entriesOf(client: Client, keys: TopicKeys): AsyncGenerator<EntryPlace> {
+/** Yields the keys of all entries, without reading their events. */
+async function* entriesOf(client: Client, keys: TopicKeys): AsyncGenerator<EntryKey> {
   let start = keys.allEvents;
   const end = endOf(start);
   for (;;) {
     // Without a cursor, which fails if its revision is compacted meanwhile.
     const { entries } = await client.keys({ start, end, limit: PAGE });
-    for (const { key } of entries) yield placeOf(key.slice(keys.allEvents.length));
+    for (const { key } of entries) yield parseEntryKey(key.slice(keys.allEvents.length));
     if (entries.length < PAGE) return;
     start = `${entries.at(-1)!.key}\0`;
   }

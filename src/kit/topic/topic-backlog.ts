@@ -13,7 +13,7 @@ import { shardsOf } from '../cells/cell-place.ts';
 import { inParallel } from '../in-parallel.ts';
 import { endOf, TopicKeys } from '../keys.ts';
 import type { KitContext, StoredEvent } from '../types.ts';
-import { eventsOf, placeOf } from './event-entry.ts';
+import { eventsOf, parseEntryKey } from './event-entry.ts';
 import type { StoredPosition } from './subscriber/stored-progress.ts';
 
 interface Outage {
@@ -112,18 +112,19 @@ export class TopicBacklog {
     for await (const { key, value } of client.with(json<StoredPosition>()).entries({ prefix, signal })) {
       positions.set(Number(key.slice(prefix.length)), value.position);
     }
-    const placeIn = (key: string): ReturnType<typeof placeOf> => placeOf(key.slice(keys.allEvents.length));
+    const entryKeyOf = (key: string): ReturnType<typeof parseEntryKey> =>
+      parseEntryKey(key.slice(keys.allEvents.length));
     // A small topic needs no request for each shard.
     const { entries, nextCursor } = await client.keys({ prefix: keys.allEvents, limit: PAGE, signal });
     const unread = entries
-      .map(({ key }) => placeIn(key))
+      .map(({ key }) => entryKeyOf(key))
       .filter(({ shard, position }) => position > (positions.get(shard) ?? 0));
     const shards = nextCursor === null ? [...new Set(unread.map(({ shard }) => shard))] : shardsOf(cell);
     const waiting = await inParallel(shards, async (shard) => {
       const position = positions.get(shard) ?? 0;
       const range = { start: keys.event(shard, position + 1), end: endOf(keys.events(shard)) };
       const [entry] = (await client.with(bytes).list({ ...range, limit: 1, signal })).entries;
-      const next = entry && eventsOf(placeIn(entry.key), entry.value).find((event) => event.position > position);
+      const next = entry && eventsOf(entryKeyOf(entry.key), entry.value).find((event) => event.position > position);
       return next !== undefined && (JSON.parse(decoder.decode(next.body)) as StoredEvent).at < before ? [position] : [];
     });
     return waiting.flat();

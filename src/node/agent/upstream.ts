@@ -4,7 +4,7 @@
  * lost member reject with outcome unknown; the caller decides whether to repeat them.
  */
 import { KvorumError } from '../../errors.ts';
-import { Pace, Race, type After, type Inflow, type Rival } from '../../base/race.ts';
+import { Hedging, Race, type After, type Inflow, type RaceTarget } from '../../base/race.ts';
 import type { NodeId } from '../../raft/types.ts';
 import type { Peer } from '../../transport/types.ts';
 import { RemoteNode } from '../remote/remote-node.ts';
@@ -56,7 +56,7 @@ const ANSWER_GRACE_MS = 1000;
  */
 const ANSWERED_MS = 1000;
 
-interface Member extends Rival {
+interface Member extends RaceTarget {
   readonly id: NodeId;
   readonly name: string;
   readonly requester: Requester;
@@ -78,7 +78,7 @@ class NothingReleased extends KvorumError {
 }
 
 export class Upstream {
-  readonly #pace: Pace;
+  readonly #hedging: Hedging;
   readonly #options: UpstreamOptions;
   readonly #members = new Map<NodeId, Member>();
   #current: NodeId | null = null;
@@ -88,7 +88,7 @@ export class Upstream {
 
   constructor(options: UpstreamOptions) {
     this.#options = options;
-    this.#pace = new Pace(options);
+    this.#hedging = new Hedging(options);
   }
 
   /** Number of members that can be asked now. */
@@ -140,19 +140,19 @@ export class Upstream {
             throw new NothingReleased(answer);
           };
     const race = new Race<Member, T>(
-      this.#pace,
+      this.#hedging,
       {
         isRepeatable: repetition !== null,
         isSelfDefeating: hasReleased !== undefined,
         extraMs: repetition?.extraMs,
         overdueMs: repetition?.overdueMs,
         discard,
-        send: (entrant) => {
-          const { node } = (entrant.progress = entrant.rival);
+        send: (raced) => {
+          const { node } = (raced.progress = raced.target);
           const lost = repetition?.isCancellable === true ? new AbortController() : undefined;
-          if (lost !== undefined) entrant.cancel = () => lost.abort();
+          if (lost !== undefined) raced.cancel = () => lost.abort();
           const limitMs = Math.round(deadline - options.now()) + ANSWER_GRACE_MS;
-          return this.#within(node, limitMs, entrant.after, () => attempt(node, lost?.signal), discard);
+          return this.#within(node, limitMs, raced.after, () => attempt(node, lost?.signal), discard);
         },
         choose: (tried) => (options.now() < deadline ? this.#choose(tried) : null),
         ended: (member, error) => {
@@ -232,7 +232,7 @@ export class Upstream {
       passedOverUntilMs: -Infinity,
       answeredAtMs: -Infinity,
       overtakenAt: Infinity,
-      hasScout: false,
+      hasCanary: false,
     });
   }
 

@@ -84,7 +84,7 @@ test('by default, 1,000 of the runs that are due at a takeover are loaded, and m
     loaded++;
     return run.step('charge', () => call(run.id, 3_600_000));
   });
-  await cluster.until(() => bank.open === 1000, 'all places are taken');
+  await cluster.until(() => bank.open === 1000, 'all slots are taken');
   await cluster.advance('50s');
   expect([loaded, await gauge(app, 'queued_runs')]).toEqual([1000, 200]);
   await cluster.advance('30s');
@@ -102,7 +102,7 @@ const WAITS: Record<string, Work> = {
   },
 };
 
-test.each(Object.keys(WAITS))('a run that %s takes no place meanwhile, and needs one afterwards', async (name) => {
+test.each(Object.keys(WAITS))('a run that %s takes no slot meanwhile, and needs one afterwards', async (name) => {
   const app = await start(
     async (run, tools) => {
       await WAITS[name]!(run, tools);
@@ -114,7 +114,7 @@ test.each(Object.keys(WAITS))('a run that %s takes no place meanwhile, and needs
   expect([bank.calls.length, bank.most]).toEqual([20, 2]);
 });
 
-test('a step that executes a run of its own flow gives its place to that run, and goes on without one', async () => {
+test('a step that executes a run of its own flow gives its slot to that run, and goes on without one', async () => {
   const app = await start(
     (run, { orders, call }) =>
       run.step('split', async () => {
@@ -129,7 +129,7 @@ test('a step that executes a run of its own flow gives its place to that run, an
   expect(bank.most).toBeLessThanOrEqual(5);
 });
 
-test('a flow whose places are taken delays neither another flow nor a cancel', async () => {
+test('a flow whose slots are taken delays neither another flow nor a cancel', async () => {
   const app = await start((run, { call }) => run.step('charge', () => call(run.id, 3_600_000)), { concurrency: 1 });
   await startAll(app, ['first']);
   await startAll(app, idsOf(20));
@@ -140,7 +140,7 @@ test('a flow whose places are taken delays neither another flow nor a cancel', a
   expect(bank.calls).toEqual(['first']);
 });
 
-test('the undos of many cancelled runs need places too', async () => {
+test('the undos of many cancelled runs need slots too', async () => {
   const app = await start(
     async (run, { call }) => {
       await run.step('charge', () => null, { undo: () => call(run.id) });
@@ -176,7 +176,7 @@ test('retries wait behind the queued runs', async () => {
   expect(bank.most).toBe(1);
 });
 
-test('runs whose replay stands still take no place', async () => {
+test('runs whose replay stands still take no slot', async () => {
   let isSkipped = false;
   const app = await start(
     async (run, { call }) => {

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 
 import { TopicKeys } from '../../../src/kit/keys.ts';
-import { entryOf, eventsOf, groupsOf, placeOf } from '../../../src/kit/topic/event-entry.ts';
+import { entryOf, eventsOf, groupsOf, parseEntryKey } from '../../../src/kit/topic/event-entry.ts';
 import type { PlacedText } from '../../../src/kit/topic/event-entry.ts';
 import { array, assert, constantFrom, property, record, string } from '../../support/property.ts';
 
@@ -15,10 +15,10 @@ function placed(shard: number, position: number, data: unknown = position): Plac
 function restored(events: readonly PlacedText[]): PlacedText[] {
   return groupsOf(events, () => true).flatMap((group) => {
     const [key, value] = entryOf(keys, group);
-    const place = placeOf(key.slice(keys.allEvents.length));
-    return eventsOf(place, new TextEncoder().encode(value)).map(({ position, body }) => ({
+    const entryKey = parseEntryKey(key.slice(keys.allEvents.length));
+    return eventsOf(entryKey, new TextEncoder().encode(value)).map(({ position, body }) => ({
       topic: 'orders',
-      shard: place.shard,
+      shard: entryKey.shard,
       position,
       body: new TextDecoder().decode(body),
     }));

@@ -11,7 +11,7 @@ import { KvorumError, sqlite, topic } from '../../../src/kit/index.ts';
 import type { Database } from '../../../src/kit/index.ts';
 import { KitMetrics } from '../../../src/kit/health/metrics.ts';
 import { ServiceKeys, SHARDS, TopicKeys } from '../../../src/kit/keys.ts';
-import { eventsOf, placeOf } from '../../../src/kit/topic/event-entry.ts';
+import { eventsOf, parseEntryKey } from '../../../src/kit/topic/event-entry.ts';
 import { registerTopic } from '../../../src/kit/topic/publisher/topic-registration.ts';
 import { HeldStarts } from '../../../src/kit/tx/held-starts.ts';
 import { Outbox } from '../../../src/kit/tx/outbox.ts';
@@ -272,8 +272,8 @@ export class RelayModel {
       const prefix = topicKeys.events(shard);
       const keys = [...this.#entries.keys()].filter((key) => key.startsWith(prefix)).toSorted();
       for (const key of keys) {
-        const place = placeOf(key.slice(topicKeys.allEvents.length));
-        for (const { position, body } of eventsOf(place, Buffer.from(this.#entries.get(key)!.value))) {
+        const entryKey = parseEntryKey(key.slice(topicKeys.allEvents.length));
+        for (const { position, body } of eventsOf(entryKey, Buffer.from(this.#entries.get(key)!.value))) {
           if (position <= (this.#positions.get(shard) ?? 0)) continue;
           const { data } = JSON.parse(Buffer.from(body).toString()) as StoredEvent;
           const { order, n } = data as Numbered;

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import type { Client, Guard, Operation } from '../../../src/client/index.ts';
 import { KvorumError, topic } from '../../../src/kit/index.ts';
 import type { Database } from '../../../src/kit/index.ts';
-import { placeOf } from '../../../src/kit/topic/event-entry.ts';
+import { parseEntryKey } from '../../../src/kit/topic/event-entry.ts';
 import { Outbox } from '../../../src/kit/tx/outbox.ts';
 import { Relay } from '../../../src/kit/tx/relay.ts';
 import { Transactions } from '../../../src/kit/tx/transactions.ts';
@@ -76,7 +76,7 @@ async function start({
       if (before !== published) return { succeeded: false, responses: [{ entry: { value: published } }] };
       const events = then.flatMap((operation) => {
         const [, name] = 'key' in operation ? String(operation.key).split('/e/') : [];
-        return name === undefined ? [] : placeOf(name).count;
+        return name === undefined ? [] : parseEntryKey(name).count;
       });
       commits.push(events.reduce((sum, count) => sum + count, 0));
       for (const operation of then) {

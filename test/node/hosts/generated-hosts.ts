@@ -1,7 +1,7 @@
 /** Generated troubles of hosts. Each function plays one seed, and throws if a rule is broken. */
 import assert from 'node:assert/strict';
 
-import { Pace } from '../../../src/base/race.ts';
+import { Hedging } from '../../../src/base/race.ts';
 import { check, type Operation } from '../../../src/checker/index.ts';
 import type { Client } from '../../../src/client/client.ts';
 import { KvorumError } from '../../../src/errors.ts';
@@ -53,9 +53,9 @@ export async function playCommonTrouble(seed: number, onEnd: OnEnd): Promise<voi
 /** Hedged requests, and several batches and reads in flight, must keep histories linearizable. */
 export async function playHedgedCalls(seed: number, onEnd: OnEnd): Promise<void> {
   // With its budget, a client would hedge only few calls.
-  const original = Object.getOwnPropertyDescriptor(Pace.prototype, 'earn')!;
-  onEnd(() => void Object.defineProperty(Pace.prototype, 'earn', original));
-  Pace.prototype.earn = function (this: Pace) {
+  const original = Object.getOwnPropertyDescriptor(Hedging.prototype, 'earn')!;
+  onEnd(() => void Object.defineProperty(Hedging.prototype, 'earn', original));
+  Hedging.prototype.earn = function (this: Hedging) {
     this.budget = 5;
   };
   const random = new Random(seed);

@@ -13,7 +13,7 @@ import { contextOf, deliverOutcome } from './child-requests.ts';
 
 export interface EndingChild extends OwnedRun {
   readonly hasLeft: boolean;
-  /** The parent cannot be reached. Its cell may be away for long, so the child needs no place. */
+  /** The parent cannot be reached. Its cell may be away for long, so the child frees its slot. */
   isParentAway: boolean;
 }
 

@@ -8,7 +8,7 @@
  * since some results of steps are copied in parallel with their commits.
  *
  * The rule: a copy that is ahead is put back into the cluster. If the copy is behind, missing or
- * may still change, the journal gets a new stamp (version) and is copied whole under a new name.
+ * may still change, the journal gets a new version stamp and is copied whole under a new name.
  * The other copies of the id are then deleted.
  */
 import type { RunName } from '../record/describe-run.ts';
@@ -20,7 +20,7 @@ import { selectCopies, selectParts } from './copies-table.ts';
 import type { StoredCopy } from './copies-table.ts';
 import { putBack, write } from './put-back.ts';
 import type { CopyOwner } from './put-back.ts';
-import { isAhead, isCopyOfRound } from './stamp.ts';
+import { isAhead, isCopyOfRound } from './version-stamp.ts';
 
 /**
  * Resolves with false if a copy was put back, so that the journal has to be read again.
@@ -63,8 +63,8 @@ export async function catchUp(
   known.delete(journal.stamp!.copy);
   // The first copy of a round also marks the messages of earlier rounds as taken. That write may be
   // the missing one, so the marks are written again.
-  const lacking = isCurrent ? {} : { commit: { stamp: journal.stamp! }, taken: journal.record.taken ?? [] };
-  await history.copies.change(name, { ...lacking, dropped: [...known] });
+  const missing = isCurrent ? {} : { commit: { stamp: journal.stamp! }, taken: journal.record.taken ?? [] };
+  await history.copies.change(name, { ...missing, dropped: [...known] });
   return true;
 }
 

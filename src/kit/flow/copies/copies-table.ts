@@ -11,7 +11,7 @@ import { takenKey } from '../../tx/done.ts';
 import type { RunName } from '../record/describe-run.ts';
 import { executeForRows } from '../record/row-statements.ts';
 import type { Row, RowStatement } from '../record/row-statements.ts';
-import type { CopiedCommit, Parts, Stamp } from './stamp.ts';
+import type { CopiedCommit, Parts, VersionStamp } from './version-stamp.ts';
 
 /** Changes to the copies of one id. */
 export interface CopyChange extends RunName {
@@ -23,7 +23,7 @@ export interface CopyChange extends RunName {
   readonly taken: readonly string[];
 }
 
-export interface StoredCopy extends RunName, Stamp {
+export interface StoredCopy extends RunName, VersionStamp {
   /** Number of the entries of the journal. */
   readonly entries: number;
 }

@@ -8,7 +8,7 @@
  * copy is missing or behind, and deletes the copies of ended runs.
  *
  * The owners of the shards keep working meanwhile. That is safe, since a row of a copy is never
- * replaced by a row with an older stamp (version).
+ * replaced by a row with an older version stamp.
  *
  * A copy may also be ahead of a shard whose owner has already put its copies back. The owner has
  * then seen an incomplete database. That is reported, and all copies of runs that the cluster lacks
@@ -33,8 +33,8 @@ import type { CopyChange, StoredCopy } from './copies-table.ts';
 import { comparedShards, confirmGrant } from './marks.ts';
 import { ShardEnds } from './shard-ends.ts';
 import { copiesByRun, listRuns } from './shard-list.ts';
-import { isAhead, parseStamp, STAMP_PART } from './stamp.ts';
-import type { Parts } from './stamp.ts';
+import { isAhead, parseStamp, STAMP_PART } from './version-stamp.ts';
+import type { Parts } from './version-stamp.ts';
 import { readWhole } from './whole-copy.ts';
 
 /** See `RunHistory`. */

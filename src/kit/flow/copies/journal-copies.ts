@@ -26,7 +26,7 @@ import { refusalOf, withLockTimeout } from '../record/runs-table.ts';
 import { storedMessage } from '../stored-error.ts';
 import { changeCopies } from './copies-table.ts';
 import type { CopyChange } from './copies-table.ts';
-import type { CopiedCommit, Parts, Stamp } from './stamp.ts';
+import type { CopiedCommit, Parts, VersionStamp } from './version-stamp.ts';
 import { readWhole } from './whole-copy.ts';
 
 export interface CopyRequest {
@@ -34,17 +34,17 @@ export interface CopyRequest {
    * The commit to copy. Without `parts`, the whole journal is read from the cluster. If a restore
    * has lost the commit by then, the request changes nothing.
    */
-  readonly commit?: CopiedCommit | { readonly stamp: Stamp; readonly parts?: undefined };
+  readonly commit?: CopiedCommit | { readonly stamp: VersionStamp; readonly parts?: undefined };
   /** See `CopyChange`. */
   readonly dropped?: readonly string[];
   readonly taken?: readonly string[];
 }
 
 /**
- * A "lack" is a pending write: the changes to the copies of one run id that the database does not
- * have yet. Further changes of that id are merged into it until a statement takes it.
+ * The changes to the copies of one run id that the database does not have yet. Further changes of
+ * that id are merged into it until a statement takes it.
  */
-interface Lack extends RunName {
+interface PendingWrite extends RunName {
   /** Null if there is nothing to write. `parts` is null for the whole journal. */
   commit: (Omit<CopiedCommit, 'parts'> & { readonly parts: Parts | null }) | null;
   readonly dropped: Set<string>;
@@ -63,13 +63,13 @@ type Outcome = 'written' | 'gap' | 'refused row';
 const MAX_RUNS = 500;
 const MAX_LENGTH = 4 * 1024 * 1024;
 /** Most journals that one statement copies whole. Each may have 1 MiB. */
-const MAX_LATE_RUNS = 64;
+const MAX_WHOLE_RUNS = 64;
 /**
  * Number of pending writes from which further deletions and marks of messages are discarded, to
  * bound the memory in an outage. `dropOldCopies` and `dropEnded` delete those copies later.
  */
-const MAX_LACKS = 100_000;
-/** Like `MAX_LATE_RUNS`, if runs wait for the statement: the backlog must not slow them down. */
+const MAX_QUEUED = 100_000;
+/** Like `MAX_WHOLE_RUNS`, if runs wait for the statement: the backlog must not slow them down. */
 const MAX_ADDED_RUNS = 8;
 /** Longest wait of a run for its copy. After that, the copies are behind. */
 const WAIT_MS = 1000;
@@ -88,14 +88,14 @@ export class JournalCopies {
   readonly #report: (kind: string, error: unknown, key?: string) => void;
   readonly #onOutcome: (isCopied: boolean) => void;
   /** Pending writes that no statement has taken yet, by flow and id, the oldest first. */
-  readonly #lacks = new Map<string, Lack>();
+  readonly #queued = new Map<string, PendingWrite>();
   /**
    * Keys of the pending writes for which a run may be waiting → time of their arrival. The other
-   * keys of `#lacks` are the backlog.
+   * keys of `#queued` are the backlog.
    */
   readonly #arrivals = new Map<string, number>();
   /** Pending writes of the running statement. */
-  #sent: readonly Lack[] = [];
+  #sent: readonly PendingWrite[] = [];
   /** Ids whose last change the database has refused. Their next change is the whole journal. */
   readonly #refused = new Set<string>();
   #lastAwaited: Promise<boolean> | null = null;
@@ -124,7 +124,7 @@ export class JournalCopies {
 
   /** Number of runs that have gone on although the database lacks their last commits. */
   get uncopied(): number {
-    const late = [...(this.#isBehind ? this.#sent : []), ...this.#lacks.values()].filter(
+    const late = [...(this.#isBehind ? this.#sent : []), ...this.#queued.values()].filter(
       ({ commit }) => commit !== null && (this.#isBehind || commit.parts === null),
     );
     return new Set([...late.map(keyOf), ...this.#refused]).size;
@@ -150,34 +150,34 @@ export class JournalCopies {
    */
   change(name: RunName, { commit, dropped = [], taken = [] }: CopyRequest): Promise<boolean> {
     const key = keyOf(name);
-    const found = this.#lacks.get(key) ?? newLack(name);
+    const found = this.#queued.get(key) ?? newWrite(name);
     // A write in the backlog has resolved its promise already, so this caller needs a new promise.
-    const lack = this.#arrivals.has(key) ? found : { ...found, copied: Promise.withResolvers<boolean>() };
-    const before = lack.commit;
+    const write = this.#arrivals.has(key) ? found : { ...found, copied: Promise.withResolvers<boolean>() };
+    const before = write.commit;
     if (commit !== undefined) {
       const { stamp, parts } = commit;
       const earlier = before?.stamp.copy === stamp.copy ? before : null;
       const isWhole = this.#refused.delete(key) || this.#isBehind || earlier?.parts === null;
-      if (isWhole || parts === undefined) lack.commit = { stamp, parts: null };
-      else lack.commit = earlier ? { ...earlier, stamp, parts: new Map([...earlier.parts, ...parts]) } : commit;
+      if (isWhole || parts === undefined) write.commit = { stamp, parts: null };
+      else write.commit = earlier ? { ...earlier, stamp, parts: new Map([...earlier.parts, ...parts]) } : commit;
     } else if (dropped.length > 0) {
       this.#refused.delete(key);
-      if (before !== null && dropped.includes(before.stamp.copy)) lack.commit = null;
+      if (before !== null && dropped.includes(before.stamp.copy)) write.commit = null;
     }
-    const hasRoom = !this.#isTableRefused && this.#lacks.size < MAX_LACKS;
-    if (!hasRoom && lack.commit !== null && dropped.includes(lack.commit.stamp.copy)) lack.commit = null;
-    if (hasRoom) for (const copy of dropped) lack.dropped.add(copy);
-    if (hasRoom) for (const id of taken) lack.taken.add(id);
-    if (lack.commit === null && lack.dropped.size + lack.taken.size === 0) {
-      this.#lacks.delete(key);
+    const hasRoom = !this.#isTableRefused && this.#queued.size < MAX_QUEUED;
+    if (!hasRoom && write.commit !== null && dropped.includes(write.commit.stamp.copy)) write.commit = null;
+    if (hasRoom) for (const copy of dropped) write.dropped.add(copy);
+    if (hasRoom) for (const id of taken) write.taken.add(id);
+    if (write.commit === null && write.dropped.size + write.taken.size === 0) {
+      this.#queued.delete(key);
       this.#arrivals.delete(key);
-      lack.copied.resolve(false);
+      write.copied.resolve(false);
     } else {
-      this.#lacks.set(key, lack);
+      this.#queued.set(key, write);
       if (!this.#isBehind && !this.#arrivals.has(key)) this.#arrivals.set(key, this.#context.environment.now());
     }
     if (!this.#isWriting) void this.#writeUntilDone();
-    return this.#isBehind ? Promise.resolve(false) : lack.copied.promise;
+    return this.#isBehind ? Promise.resolve(false) : write.copied.promise;
   }
 
   /** Reports that the service cannot use the table. */
@@ -194,7 +194,7 @@ export class JournalCopies {
     this.#isWriting = true;
     // Runs that shared a commit of the cluster call `change` in this tick, and share a statement.
     await new Promise<void>((resolve) => process.nextTick(resolve));
-    while (this.#lacks.size > 0 && !this.#stop.aborted) {
+    while (this.#queued.size > 0 && !this.#stop.aborted) {
       const [since = environment.now()] = this.#arrivals.values();
       const sent = (this.#sent = this.#take());
       let outcome = null as Outcome | null;
@@ -208,7 +208,7 @@ export class JournalCopies {
       this.#sent = [];
       if (outcome !== null) {
         this.#isBehind = this.#isTableRefused = false;
-        for (const lack of sent) this.#settle(lack, outcome);
+        for (const write of sent) this.#settle(write, outcome);
         this.#onOutcome(true);
         backoff.reset();
         continue;
@@ -222,45 +222,45 @@ export class JournalCopies {
   }
 
   /** Lets the run of a written change continue. After a gap, copies its whole journal first. */
-  #settle(lack: Lack, outcome: Outcome): void {
-    const { commit, copied } = lack;
+  #settle(write: PendingWrite, outcome: Outcome): void {
+    const { commit, copied } = write;
     const hasParts = commit !== null && commit.parts !== null;
     if (outcome === 'written' || !hasParts) return copied.resolve(hasParts);
     if (outcome === 'refused row') return copied.resolve(false);
     // A later change of the run may have replaced or deleted the copy.
-    const next = this.#lacks.get(keyOf(lack));
+    const next = this.#queued.get(keyOf(write));
     if (next?.dropped.has(commit.stamp.copy) === true) return copied.resolve(false);
-    void this.change(lack, { commit: { stamp: next?.commit?.stamp ?? commit.stamp } }).then(() =>
+    void this.change(write, { commit: { stamp: next?.commit?.stamp ?? commit.stamp } }).then(() =>
       copied.resolve(false),
     );
   }
 
   /** Takes the new changes first, and then a part of the backlog. */
-  #take(): readonly Lack[] {
-    const taken: Lack[] = [];
+  #take(): readonly PendingWrite[] {
+    const taken: PendingWrite[] = [];
     let [length, wholes] = [0, 0];
     const takeFrom = (keys: Iterable<string>, maxWholes: number): void => {
       for (const key of keys) {
         if (taken.length === MAX_RUNS || length > MAX_LENGTH || wholes >= maxWholes) return;
-        const lack = this.#lacks.get(key)!;
-        this.#lacks.delete(key);
+        const write = this.#queued.get(key)!;
+        this.#queued.delete(key);
         this.#arrivals.delete(key);
-        taken.push(lack);
-        if (lack.commit?.parts === null) wholes++;
-        for (const value of lack.commit?.parts?.values() ?? []) length += value.length;
+        taken.push(write);
+        if (write.commit?.parts === null) wholes++;
+        for (const value of write.commit?.parts?.values() ?? []) length += value.length;
       }
     };
-    takeFrom(this.#arrivals.keys(), MAX_LATE_RUNS);
-    takeFrom(this.#lacks.keys(), this.#isBehind ? 1 : taken.length > 0 ? MAX_ADDED_RUNS : MAX_LATE_RUNS);
+    takeFrom(this.#arrivals.keys(), MAX_WHOLE_RUNS);
+    takeFrom(this.#queued.keys(), this.#isBehind ? 1 : taken.length > 0 ? MAX_ADDED_RUNS : MAX_WHOLE_RUNS);
     return taken;
   }
 
-  async #write(lacks: readonly Lack[]): Promise<Outcome> {
-    const wholes = lacks.filter(({ commit }) => commit?.parts === null);
-    const read = wholes.length === 0 ? [] : await inParallel(wholes, (lack) => this.#read(lack));
-    const changes = lacks.flatMap((lack): CopyChange | [] => {
-      const { flow, id, commit, dropped, taken } = lack;
-      const written = commit && (commit.parts ? { ...commit, parts: commit.parts } : read[wholes.indexOf(lack)]!);
+  async #write(writes: readonly PendingWrite[]): Promise<Outcome> {
+    const wholes = writes.filter(({ commit }) => commit?.parts === null);
+    const read = wholes.length === 0 ? [] : await inParallel(wholes, (write) => this.#read(write));
+    const changes = writes.flatMap((write): CopyChange | [] => {
+      const { flow, id, commit, dropped, taken } = write;
+      const written = commit && (commit.parts ? { ...commit, parts: commit.parts } : read[wholes.indexOf(write)]!);
       if (written === 'lost') return [];
       // The cluster uses the copy that was to be deleted, so a restore has taken the run back. Keep
       // the copy, and do not mark the messages as taken: the run needs them again.
@@ -275,7 +275,7 @@ export class JournalCopies {
    * and with `lost` if a restore has lost the commit. The existing copy is then the newest state of
    * the run, and must stay as it is.
    */
-  async #read({ flow, id, commit }: Lack): Promise<CopyChange['written'] | 'lost'> {
+  async #read({ flow, id, commit }: PendingWrite): Promise<CopyChange['written'] | 'lost'> {
     const { client, keys } = this.#context;
     const whole = await readWhole(this.#context, { flow, id });
     // No journal: an ended run has left a result, whereas a restore deletes all results.
@@ -299,7 +299,7 @@ export class JournalCopies {
         return outcomes.includes('gap') ? 'gap' : 'refused row';
       }
       const key = keyOf(changes[0]!);
-      const next = this.#lacks.get(key);
+      const next = this.#queued.get(key);
       if (next === undefined) this.#refused.add(key);
       else next.commit &&= { ...next.commit, parts: null };
       this.#report('row', error, changes[0]!.id);
@@ -316,16 +316,16 @@ export class JournalCopies {
   }
 
   /** Returns the writes of a failed statement to the queue, or merges them into newer writes. */
-  #keep(failed: readonly Lack[]): void {
-    for (const lack of failed) {
-      const next = this.#lacks.get(keyOf(lack));
+  #keep(failed: readonly PendingWrite[]): void {
+    for (const write of failed) {
+      const next = this.#queued.get(keyOf(write));
       if (next === undefined) {
-        this.#lacks.set(keyOf(lack), { ...lack, copied: Promise.withResolvers() });
+        this.#queued.set(keyOf(write), { ...write, copied: Promise.withResolvers() });
         continue;
       }
-      for (const copy of lack.dropped) next.dropped.add(copy);
-      for (const id of lack.taken) next.taken.add(id);
-      if (lack.commit !== null && !next.dropped.has(lack.commit.stamp.copy)) next.commit ??= lack.commit;
+      for (const copy of write.dropped) next.dropped.add(copy);
+      for (const id of write.taken) next.taken.add(id);
+      if (write.commit !== null && !next.dropped.has(write.commit.stamp.copy)) next.commit ??= write.commit;
     }
     this.#fallBehind();
   }
@@ -335,15 +335,15 @@ export class JournalCopies {
     this.#isBehind = true;
     this.#arrivals.clear();
     for (const { copied } of this.#sent) copied.resolve(false);
-    for (const lack of this.#lacks.values()) {
-      lack.commit &&= { ...lack.commit, parts: null };
-      lack.copied.resolve(false);
+    for (const write of this.#queued.values()) {
+      write.commit &&= { ...write.commit, parts: null };
+      write.copied.resolve(false);
     }
     this.#onOutcome(false);
   }
 }
 
-function newLack({ flow, id }: RunName): Lack {
+function newWrite({ flow, id }: RunName): PendingWrite {
   return { flow, id, commit: null, dropped: new Set(), taken: new Set(), copied: Promise.withResolvers() };
 }
 

@@ -8,7 +8,7 @@
  * must come back. Or the run has ended and its copy was left over, perhaps because the database has
  * lost its last commits. That run must not come back.
  *
- * The rule: such a run comes back only if its stamp (version) is above the last end number of its
+ * The rule: such a run comes back only if its version stamp is above the last end number of its
  * shard (shard-ends.ts), and neither store has its end. A copy whose run has provably ended is
  * deleted. In doubt, the copy stays in the database, and is reported.
  */
@@ -30,8 +30,8 @@ import { selectCopies, selectParts } from './copies-table.ts';
 import type { StoredCopy } from './copies-table.ts';
 import { confirmGrant } from './marks.ts';
 import { copiesByRun, listRuns } from './shard-list.ts';
-import { isAhead, isOfEarlierRelease, parseStamp, STAMP_PART, stampText } from './stamp.ts';
-import type { Parts } from './stamp.ts';
+import { isAhead, isOfEarlierRelease, parseStamp, STAMP_PART, stampText } from './version-stamp.ts';
+import type { Parts } from './version-stamp.ts';
 
 export type CopyOwner = Pick<RunOwner, 'context' | 'shard' | 'stopping' | 'write' | 'distrust' | 'ends'>;
 

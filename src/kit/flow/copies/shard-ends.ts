@@ -4,8 +4,8 @@
  * In both cases the database may have a copy of the run's journal. A missing row in kit_runs does
  * not tell the cases apart, since the database can lose its last commits too.
  *
- * So the last commit of each run stores an "end number" in the cluster, and all later stamps
- * (versions of journals) of the shard are larger, whatever the clocks say. Suppose that the last
+ * So the last commit of each run stores an "end number" in the cluster, and all later version
+ * stamps of the shard are larger, whatever the clocks say. Suppose that the last
  * end number in the cluster is 1500. The run of a copy with the stamp 1200 existed before that end,
  * so the cluster has had the run, and has deleted it. The run of a copy with the stamp 1700 may be
  * newer than the snapshot, and comes back unless a store has its end.
@@ -16,7 +16,7 @@
 import { put } from '../../../client/index.ts';
 import type { Entry, Operation } from '../../../client/index.ts';
 import type { KitContext } from '../../types.ts';
-import type { Stamp } from './stamp.ts';
+import type { VersionStamp } from './version-stamp.ts';
 
 /** Time by which the numbers of a busy shard may be ahead of a right clock. */
 const MAX_LEAD_MS = 1000;
@@ -65,7 +65,7 @@ export class ShardEnds {
   }
 
   /** Calls `commit` with the operations for the last commit of a run with this stamp. */
-  async end<T>(stamp: Stamp | null, commit: (operations: readonly Operation[]) => Promise<T>): Promise<T> {
+  async end<T>(stamp: VersionStamp | null, commit: (operations: readonly Operation[]) => Promise<T>): Promise<T> {
     if (stamp === null && !this.#isKept) return await commit([]);
     let index = 0;
     while (this.#usedKeys.has(index)) index++;

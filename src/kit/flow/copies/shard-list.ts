@@ -3,7 +3,7 @@ import type { ServiceKeys } from '../../keys.ts';
 import type { KitContext } from '../../types.ts';
 import type { RunName } from '../record/describe-run.ts';
 import type { StoredCopy } from './copies-table.ts';
-import { STAMP_PART } from './stamp.ts';
+import { STAMP_PART } from './version-stamp.ts';
 
 /** Returns the runs that have had a copy, and the numbers of entries of all runs. */
 export async function listRuns(

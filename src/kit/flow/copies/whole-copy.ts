@@ -3,8 +3,8 @@ import type { KitContext } from '../../types.ts';
 import type { RunName } from '../record/describe-run.ts';
 import type { RunRecord } from '../records.ts';
 import { readAll } from '../run/journal.ts';
-import { isCopied, isCopyOfRound, parseStamp, STAMP_PART } from './stamp.ts';
-import type { CopiedCommit } from './stamp.ts';
+import { isCopied, isCopyOfRound, parseStamp, STAMP_PART } from './version-stamp.ts';
+import type { CopiedCommit } from './version-stamp.ts';
 
 /**
  * Resolves with null if the run has no stamp, or if an owner without copies has begun another

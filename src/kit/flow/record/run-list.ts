@@ -72,7 +72,7 @@ export const FINAL_STATES = ['finished', 'failed', 'cancelled'] as const;
 
 /** The clocks of the owner and of the caller may differ. */
 const CLOCK_MARGIN_MS = 60_000;
-/** Time within which an owner with a free place continues a due run. */
+/** Time within which an owner with a free slot continues a due run. */
 const WAKE_MS = 2000;
 const EMPTY = {
   messages: [],

@@ -1,5 +1,5 @@
 /**
- * AttemptControl makes the attempts of one step or undo wait: for their back-off, and for a place
+ * AttemptControl makes the attempts of one step or undo wait: for their back-off, and for a slot
  * of their run. A repair can hasten or end them.
  */
 import type { Shard } from '../../../client/index.ts';
@@ -28,16 +28,16 @@ export interface ControlledRun extends Pick<OwnedRun, 'flow' | 'id' | 'journal'>
   readonly isFailing: boolean;
   /** The run may have something to do. */
   check(): void;
-  /** See `RunOwner.tryPlace`. */
-  tryPlace(isUrgent: boolean): boolean;
+  /** See `RunOwner.tryTakeSlot`. */
+  tryTakeSlot(isUrgent: boolean): boolean;
   /** The activity of a step or undo has changed. */
-  reviewPlace(): void;
+  reviewSlot(): void;
 }
 
 /**
- * - `working`: needs the place of its run.
+ * - `working`: needs the slot of its run.
  * - `waiting`: the function of the step is under way, but waits for the kit or has given up its
- *   place.
+ *   slot.
  * - `pausing`: no function is under way.
  */
 export type Activity = 'working' | 'waiting' | 'pausing';
@@ -67,14 +67,14 @@ export class AttemptControl implements StepScope {
   /** Start of the attempt that is under way. Null during a pause. */
   #attemptAt: number | null = null;
   #skipsPause = false;
-  /** From the start of a pause until the run has a place again. */
+  /** From the start of a pause until the run has a slot again. */
   #isPausing = false;
   #hasYielded = false;
   /** Calls of the kit for which the present attempt waits. Null before the first. */
   #awaited: Set<unknown> | null = null;
   /** Time at which the last of these calls ended. */
   #continuedAt = -Infinity;
-  #placed: PromiseWithResolvers<void> | null = null;
+  #slotWait: PromiseWithResolvers<void> | null = null;
   #wake: (() => void) | null = null;
   /** Null until the first attempt has been called. */
   #resolve: ((result: AttemptResult | null) => void) | null = null;
@@ -129,13 +129,14 @@ export class AttemptControl implements StepScope {
       signal.removeEventListener('abort', leave);
       if (this.#awaited?.delete(call) !== true) return;
       this.#continuedAt = this.#environment.now();
-      // The attempt goes on without a place: it may hold a lock for which the placed runs wait.
-      if (this.hasBegun && this.activity === 'working' && !this.isEnded && !this.#run.hasLeft) this.#run.tryPlace(true);
+      // The attempt goes on without a slot: it may hold a lock for which the runs with slots wait.
+      if (this.hasBegun && this.activity === 'working' && !this.isEnded && !this.#run.hasLeft)
+        this.#run.tryTakeSlot(true);
     };
     signal.addEventListener('abort', leave);
     call.then(end, end);
     (this.#awaited ??= new Set()).add(call);
-    this.#run.reviewPlace();
+    this.#run.reviewSlot();
   }
 
   /** The function of the step is under way. */
@@ -153,39 +154,39 @@ export class AttemptControl implements StepScope {
     return this.#hasYielded || (this.#awaited?.size ?? 0) > 0 ? 'waiting' : 'working';
   }
 
-  /** The attempt that is under way does not need the place of its run any more. */
-  yieldPlace(): void {
+  /** The attempt that is under way does not need the slot of its run any more. */
+  yieldSlot(): void {
     this.#hasYielded = true;
   }
 
   /**
-   * Returns whether the next attempt may begin. Otherwise `waitForPlace` follows. After a pause,
+   * Returns whether the next attempt may begin. Otherwise `waitForSlot` follows. After a pause,
    * the run waits behind the queued runs: retries must not starve them.
    */
-  tryPlace(): boolean {
+  tryTakeSlot(): boolean {
     // The step waits until the failure of the run is stored, and `end` follows.
     if (this.#isPausing && this.#run.isFailing && !this.#isInner) return false;
     // An inner step is part of an attempt that has begun.
-    return !this.#run.hasLeft && (this.#run.tryPlace(!this.#isPausing) || this.#isInner);
+    return !this.#run.hasLeft && (this.#run.tryTakeSlot(!this.#isPausing) || this.#isInner);
   }
 
-  /** Resolves with true when the run may have a place, and with false if it has to stop. */
-  async waitForPlace(stop: AbortSignal): Promise<boolean> {
+  /** Resolves with true when the run may have a slot, and with false if it has to stop. */
+  async waitForSlot(stop: AbortSignal): Promise<boolean> {
     const mustStop = (): boolean => stop.aborted || this.#run.hasLeft;
-    if (!mustStop()) await (this.#placed ??= Promise.withResolvers()).promise;
+    if (!mustStop()) await (this.#slotWait ??= Promise.withResolvers()).promise;
     return !mustStop();
   }
 
-  /** Ends the waits for a place: the run has one, or will get none. */
-  endWaitForPlace(): void {
-    this.#placed?.resolve();
-    this.#placed = null;
+  /** Ends the waits for a slot: the run has one, or will get none. */
+  endWaitForSlot(): void {
+    this.#slotWait?.resolve();
+    this.#slotWait = null;
   }
 
   /** The run has left the memory. */
   leave(): void {
     this.#wake?.();
-    this.endWaitForPlace();
+    this.endWaitForSlot();
   }
 
   attemptBegins(): void {
@@ -232,7 +233,7 @@ export class AttemptControl implements StepScope {
       this.#wake = wake;
     });
     if (this.#run.isFailing) this.#run.check();
-    this.#run.reviewPlace();
+    this.#run.reviewSlot();
     return ended;
   }
 
@@ -242,13 +243,13 @@ export class AttemptControl implements StepScope {
     // Like a first attempt, the next one does not wait behind the queued runs.
     this.#isPausing = false;
     this.#wake?.();
-    this.endWaitForPlace();
+    this.endWaitForSlot();
   }
 
   end(): void {
     this.isEnded = true;
     this.#wake?.();
-    this.endWaitForPlace();
+    this.endWaitForSlot();
   }
 
   /** Ends the attempts for `settle`. A transaction is never abandoned: it has its row locked. */
@@ -286,6 +287,6 @@ export class AttemptControl implements StepScope {
   close(): void {
     this.#cancelTimer?.();
     this.#attemptAt = null;
-    this.endWaitForPlace();
+    this.endWaitForSlot();
   }
 }

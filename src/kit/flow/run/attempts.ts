@@ -106,8 +106,8 @@ export interface AttemptOptions {
     readonly isEnded: boolean;
     readonly hasLeft: boolean;
     backOff: OpenBackOff | null;
-    tryPlace(): boolean;
-    waitForPlace(stop: AbortSignal): Promise<boolean>;
+    tryTakeSlot(): boolean;
+    waitForSlot(stop: AbortSignal): Promise<boolean>;
     attemptBegins(): void;
     pause(delayMs: number, stop: AbortSignal): Promise<void>;
   };
@@ -202,8 +202,8 @@ export async function attempt(
       await control.pause(OVERRUN_LOOK_MS, stop);
       continue;
     }
-    if (!control.tryPlace()) {
-      if (await control.waitForPlace(stop)) continue;
+    if (!control.tryTakeSlot()) {
+      if (await control.waitForSlot(stop)) continue;
       return null;
     }
     let pauseMs: number;

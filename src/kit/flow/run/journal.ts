@@ -8,7 +8,7 @@
  * - the empty part: the record, with the input and a failure, if any (`RunRecord`)
  * - `s/charge`: an entry, here with the result of the step `charge` (`JournalEntry`)
  * - `m/ID`: the message, until a wait takes it
- * - `n`: the stamp, which is the version of the journal for its copy in the database (stamp.ts)
+ * - `n`: the version stamp, by which the journal is compared with its copy (version-stamp.ts)
  *
  * A change takes effect in memory at once, and becomes a pending write. `write` turns the pending
  * writes into the operations of a commit, which JournalWriter sends. A taken message is deleted no
@@ -28,8 +28,8 @@ import {
   SIGNAL_PART,
 } from '../children/child-keys.ts';
 import { readOutcomes } from '../children/child-requests.ts';
-import { isCopied, KEPT_STAMP_MS, nextStamp, parseStamp, STAMP_PART, stampText } from '../copies/stamp.ts';
-import type { CopiedCommit, Stamp } from '../copies/stamp.ts';
+import { isCopied, KEPT_STAMP_MS, nextStamp, parseStamp, STAMP_PART, stampText } from '../copies/version-stamp.ts';
+import type { CopiedCommit, VersionStamp } from '../copies/version-stamp.ts';
 import type { RunRepair } from '../record/run-description.ts';
 import { bytesOf, haltOf, HELD, MAX_RUN_BYTES, parseEntry, textWithNext } from '../records.ts';
 import type {
@@ -100,7 +100,7 @@ export class Journal {
   /** Memory of the lists and outcomes of children. They do not count for the limit of a run. */
   childBytes = 0;
   /** Version of the journal, for the comparison with its copy. Null until a commit is copied. */
-  stamp: Stamp | null = null;
+  stamp: VersionStamp | null = null;
   /** When the journal was read, it had keys newer than its stamp. So its copy may lack them. */
   needsNewCopy = false;
   /**

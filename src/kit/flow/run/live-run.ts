@@ -47,7 +47,7 @@ import type {
   OwnedRun,
   RunAttemptOptions,
   RunOwner,
-  Shell,
+  Resident,
 } from './run-types.ts';
 import { RunWaits } from './waits/run-waits.ts';
 
@@ -67,8 +67,8 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
   readonly flow: DeclaredFlow;
   readonly id: string;
   readonly shard: Shard;
-  /** The owner's handle of this run, which exists before the journal is read: see run-shell.ts. */
-  readonly shell: Shell;
+  /** The owner's handle of this run, which exists before the journal is read. */
+  readonly resident: Resident;
   readonly journal: Journal;
   readonly replay: Replay;
   readonly repairs: RunRepairs;
@@ -99,13 +99,13 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
   /** Error with which the run has failed. Null if an earlier owner had it. */
   #error: unknown = null;
 
-  constructor(owner: RunOwner, shell: Shell, loaded: LoadedRun) {
+  constructor(owner: RunOwner, resident: Resident, loaded: LoadedRun) {
     const { journal } = loaded;
     this.#owner = owner;
     this.shard = owner.shard;
-    this.shell = shell;
-    this.flow = shell.flow;
-    this.id = shell.id;
+    this.resident = resident;
+    this.flow = resident.flow;
+    this.id = resident.id;
     this.journal = journal;
     this.mayBeRestored = loaded.mayBeRestored;
     this.#readAt = loaded.revision;
@@ -123,10 +123,10 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     this.children = new RunChildren(owner, this);
     this.#waits = new RunWaits(owner, this, this.#writer, loaded);
     this.#calls = new RunCalls(owner, this, this.#waits);
-    this.repairs = new RunRepairs(owner, this, shell.requests);
+    this.repairs = new RunRepairs(owner, this, resident.requests);
     this.#end = new RunEnd(owner, this, this.#waits, this.#writer);
     this.#attempts = new RunAttempts(owner, this, () => {
-      if (this.hasLeft) shell.setLeft();
+      if (this.hasLeft) resident.setLeft();
     });
   }
 
@@ -264,23 +264,23 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
 
   // Inputs
 
-  /** The run has got a "place": one of its flow's concurrency slots, which an attempt needs. */
-  placed(): void {
-    for (const control of this.repairs.controls.values()) control.endWaitForPlace();
+  /** The run has got one of its flow's concurrency slots, which an attempt needs. */
+  gotSlot(): void {
+    for (const control of this.repairs.controls.values()) control.endWaitForSlot();
     this.check();
   }
 
   lookForHangs(): void {
     if (this.hasLeft || !this.isAttempting) return;
     this.#attempts.lookForHangs();
-    this.reviewPlace();
+    this.reviewSlot();
   }
 
-  /** The owner hands over the shard, so the run begins nothing new. See `Shell.left`. */
+  /** The owner hands over the shard, so the run begins nothing new. See `Resident.left`. */
   stop(): void {
     this.journal.handedOver();
     void this.save();
-    for (const control of this.repairs.controls.values()) control.endWaitForPlace();
+    for (const control of this.repairs.controls.values()) control.endWaitForSlot();
     this.check();
   }
 
@@ -303,7 +303,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     for (const control of this.repairs.controls.values()) control.leave();
     this.#scheduler.stop();
     this.repairs.stop();
-    if (!this.#attempts.isRunning) this.shell.setLeft();
+    if (!this.#attempts.isRunning) this.resident.setLeft();
   }
 
   /** The function has asked for something, or has got a result. */
@@ -399,7 +399,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
   async #onQuiet(): Promise<void> {
     try {
       if (this.repairs.hasRequests && !this.isStopping) {
-        await this.shell.requests.read(this.journal, this.#readAt);
+        await this.resident.requests.read(this.journal, this.#readAt);
         this.repairs.advance();
         // The function may have moved meanwhile, and is then not quiet.
         if (!(await this.save()) || this.#scheduler.hasCheck) return;
@@ -410,19 +410,19 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
       this.#owner.wakeAt(this.#owner.context.environment.wallNow() + RETRY_MS, this);
     } finally {
       this.#scheduler.worked();
-      this.reviewPlace();
+      this.reviewSlot();
     }
   }
 
-  tryPlace(isUrgent: boolean): boolean {
-    return this.#owner.tryPlace(this, isUrgent);
+  tryTakeSlot(isUrgent: boolean): boolean {
+    return this.#owner.tryTakeSlot(this, isUrgent);
   }
 
   /**
    * Frees the run's concurrency slot while the flow only waits, and keeps it for a step or write.
    * `busy` keeps the slot, `pin` frees it, and `idle` also lets the owner evict the run.
    */
-  reviewPlace(): void {
+  reviewSlot(): void {
     if (this.hasLeft) return;
     if (this.isParentAway) return this.#owner.idle(this);
     const { activity } = this.#attempts;
@@ -438,7 +438,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
   async inCell<T>(cell: KitContext, request: Promise<T>): Promise<T> {
     if (cell === this.#owner.context) return await request;
     this.#farRequests++;
-    this.reviewPlace();
+    this.reviewSlot();
     try {
       return await request;
     } finally {
@@ -539,8 +539,8 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
 
   /** The run stays in memory like a run that waits, and continues if its function still fits. */
   async #hold(reason: string): Promise<void> {
-    if (this.shell.wakeUps.decisionRevision > this.#readAt) return this.#owner.reload(this);
-    const delayMs = this.machine.hasReturned ? HELD_MS : Math.min(MAX_HELD_MS, HELD_MS * 2 ** this.shell.holds);
+    if (this.resident.wakeUps.decisionRevision > this.#readAt) return this.#owner.reload(this);
+    const delayMs = this.machine.hasReturned ? HELD_MS : Math.min(MAX_HELD_MS, HELD_MS * 2 ** this.resident.holds);
     this.#scheduler.replayAfter(delayMs, () => this.#owner.reload(this));
     if (this.journal.hold(reason)) this.report(new KvorumError('ERR_RUN_STUCK', `the run is held: ${reason}`));
     if ((await this.saveActive()) && this.machine.phase === 'held') this.#owner.idle(this);

@@ -9,7 +9,7 @@ import { startForMessages } from '../loops/idle-loops.ts';
 import type { FinishedRun } from '../records.ts';
 import { Journal } from './journal.ts';
 import { isUnbegun } from './replay/flow-code.ts';
-import type { Backlog, MessagesRead, ReadJournal, RunOwner, Shell } from './run-types.ts';
+import type { Backlog, MessagesRead, ReadJournal, Resident, RunOwner } from './run-types.ts';
 
 export interface LoadedRun {
   readonly journal: Journal;
@@ -26,7 +26,7 @@ export interface LoadedRun {
 }
 
 /** Resolves with null if the run does not exist, or the owner has to stop. Never rejects. */
-export async function loadRun(owner: RunOwner, run: Shell): Promise<LoadedRun | null> {
+export async function loadRun(owner: RunOwner, run: Resident): Promise<LoadedRun | null> {
   const { context, stopping } = owner;
   const { flow, id, wakeUps, requests } = run;
   const key = context.keys.run(flow.name, id);
@@ -71,7 +71,7 @@ async function readJournal(client: Client, key: string, backlog: Backlog | null)
 /** Resolves with null if the run has to be read again. */
 async function lookUp(
   owner: RunOwner,
-  { flow, id }: Shell,
+  { flow, id }: Resident,
   journal: Journal,
   trustedAfter: number,
 ): Promise<Pick<LoadedRun, 'isFirst' | 'mayBeRestored' | 'recorded'> | null> {

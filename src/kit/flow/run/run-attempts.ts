@@ -11,7 +11,7 @@ import { storedError } from '../stored-error.ts';
 import { attempt } from './attempts.ts';
 import type { AttemptResult, FailedAttempt, StepOutcome } from './attempts.ts';
 import { pauseAfterLosses } from './lost-owners.ts';
-import type { DeclaredFlow, DeclaredStep, RunAttemptOptions, RunOwner, Shell } from './run-types.ts';
+import type { DeclaredFlow, DeclaredStep, RunAttemptOptions, Resident, RunOwner } from './run-types.ts';
 import type { Stall } from './stall-watch.ts';
 import { stepKey } from './step-key.ts';
 import type { KeyedRun } from './step-key.ts';
@@ -21,7 +21,7 @@ const HANG_MS = 60_000;
 
 interface AttemptedRun extends KeyedRun {
   readonly flow: DeclaredFlow;
-  readonly shell: Pick<Shell, 'wasEvicted'>;
+  readonly resident: Pick<Resident, 'wasEvicted'>;
   readonly repairs: RunRepairs;
   readonly hasLeft: boolean;
   /** An earlier owner may have begun the same step or undo. */
@@ -79,7 +79,7 @@ export class RunAttempts {
   }
 
   /**
-   * Stores which attempts hang. Without the option `concurrency`, they give up the place of their
+   * Stores which attempts hang. Without the option `concurrency`, they give up the slot of their
    * run: they may wait for a queued run in a way that the kit cannot see, as for a lock.
    */
   lookForHangs(): void {
@@ -88,7 +88,7 @@ export class RunAttempts {
       const ms = control.workMs;
       if (ms < HANG_MS || control.isHanging || control.activity !== 'working') continue;
       control.isHanging = true;
-      if (flow.concurrency === undefined) control.yieldPlace();
+      if (flow.concurrency === undefined) control.yieldSlot();
       const hangsSince = Math.floor(this.#owner.context.environment.wallNow() - ms);
       const entry = journal.entries.get(control.name) ?? { ...control.fields, at: hangsSince };
       journal.set(control.name, { ...entry, hangsSince });
@@ -123,7 +123,7 @@ export class RunAttempts {
       if (!this.isRunning) run.journal.survived();
       return control.settle === null ? earlier.outcome : await run.repairs.settled(control, earlier.outcome, key);
     }
-    const followsLoss = run.isTakenOver && !run.shell.wasEvicted;
+    const followsLoss = run.isTakenOver && !run.resident.wasEvicted;
     if (followsLoss && !(await (this.#mayRepeat ??= pauseAfterLosses(this.#owner, run, control)))) return null;
     if (run.hasLeft) return null;
     this.#running++;

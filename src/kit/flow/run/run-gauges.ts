@@ -10,7 +10,7 @@ export interface ActiveRun {
   /** Time of its last progress, in milliseconds since 1970. */
   readonly progressAt: number;
   readonly isStuck: boolean;
-  /** The run is due, and waits for a place. */
+  /** The run is due, and waits for a slot. */
   readonly isQueued?: boolean;
 }
 

@@ -64,7 +64,7 @@ export interface RunOwner {
   /** See `Restores.recover`. No run is read before. */
   recover(): Promise<number>;
   /** Calls a function that reads the journal of a run. Limits the reads and the memory. */
-  load(run: Shell, read: () => Promise<ReadJournal>): Promise<ReadJournal>;
+  load(run: Resident, read: () => Promise<ReadJournal>): Promise<ReadJournal>;
   /**
    * Writes to the cluster. Resolves with false if the shard was lost. `isEnding`: whether the run
    * will end, so that the write must succeed in a full store, too. Called for each repetition.
@@ -79,11 +79,11 @@ export interface RunOwner {
   /** See `DeclaredFlow`. */
   isLoop(flow: string): boolean;
   /** Removes the timers of a run that does not exist. Resolves with false if it exists now. */
-  removeTimers(run: Shell): Promise<boolean>;
+  removeTimers(run: Resident): Promise<boolean>;
   /** Begins a run that has continued as new. */
   restart(run: OwnedRun, backlog: Backlog | null): void;
   /** Returns the messages that the last round of a run has passed on, once. */
-  takeBacklog(run: Shell): Backlog | null;
+  takeBacklog(run: Resident): Backlog | null;
   /** Changes whenever the watch of the timers may have missed one, or may lag behind a scan. */
   readonly scans: number;
   /** The cluster has the messages to this shard that were committed before this time. */
@@ -98,13 +98,13 @@ export interface RunOwner {
   /** The function of a run that has left the memory goes on: runs it again if it only waited. */
   resume(run: OwnedRun): void;
   /**
-   * Returns whether the run has a place for an attempt. Otherwise `placed` follows: at the run's
+   * Returns whether the run has a slot for an attempt. Otherwise `gotSlot` follows: at the run's
    * turn, or before the queued runs if `isUrgent`. See run-queue.ts.
    */
-  tryPlace(run: OwnedRun, isUrgent: boolean): boolean;
-  /** Called when the run only waits. It gives up its place, and may be evicted. */
+  tryTakeSlot(run: OwnedRun, isUrgent: boolean): boolean;
+  /** Called when the run only waits. It gives up its slot, and may be evicted. */
   idle(run: OwnedRun): void;
-  /** Called when the run waits for a promise. It gives up its place, and stays in memory. */
+  /** Called when the run waits for a promise. It gives up its slot, and stays in memory. */
   pin(run: OwnedRun): void;
   /** Takes back `idle`. */
   busy(run: OwnedRun): void;
@@ -182,8 +182,8 @@ export interface Backlog extends MessagesRead, Pick<WakeUps, 'announced'> {
   readonly messages: readonly Message[];
 }
 
-/** A run in memory, with or without its journal. See run-shell.ts. */
-export interface Shell extends QueuedRun {
+/** A run in memory, with or without its journal. See resident-run.ts. */
+export interface Resident extends QueuedRun {
   readonly flow: DeclaredFlow;
   readonly id: string;
   /** Number of replays in a row after which this owner has held the run. */
@@ -199,7 +199,7 @@ export interface Shell extends QueuedRun {
 
 /** A loaded run as its owner knows it. */
 export interface OwnedRun {
-  readonly shell: Shell;
+  readonly resident: Resident;
   readonly flow: DeclaredFlow;
   readonly id: string;
   readonly journal: Journal;
@@ -210,7 +210,7 @@ export interface OwnedRun {
   readonly retryAt: number | null;
   /** Removes an idle run from the memory, unless it has to stay. Returns `retryAt`. */
   evict(): number | null;
-  /** Awaits a request to a cell. Another cell may be away, so the run gives up its place for it. */
+  /** Awaits a request to a cell. Another cell may be away, so the run gives up its slot for it. */
   inCell<T>(cell: KitContext, request: Promise<T>): Promise<T>;
   /** Removes the run from the memory. Its function gets no more results. */
   leave(): void;
@@ -256,7 +256,7 @@ export interface RunAttemptOptions extends Pick<
   /** Default true. */
   readonly isRepetition?: boolean;
   readonly progress?: RetryProgress | undefined;
-  /** Puts a failure into the journal. Null if it has no place there. */
+  /** Puts a failure into the journal. Null if the journal has no entry for it. */
   readonly storeFailure: ((failure: StepFailure) => void) | null;
 }
 

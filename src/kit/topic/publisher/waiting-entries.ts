@@ -6,8 +6,8 @@ import { json } from '../../../client/index.ts';
 import type { Client } from '../../../client/index.ts';
 import { endOf, TopicKeys } from '../../keys.ts';
 import type { StoredEvent } from '../../types.ts';
-import { placeOf } from '../event-entry.ts';
-import type { EntryPlace } from '../event-entry.ts';
+import { parseEntryKey } from '../event-entry.ts';
+import type { EntryKey } from '../event-entry.ts';
 import { commonPositions, readSubscriberPositions } from '../subscriber-positions.ts';
 import type { SubscriberPositions } from '../subscriber-positions.ts';
 import type { Retention } from '../topic.ts';
@@ -53,23 +53,23 @@ export async function oldestWaiting(
   now: number,
 ): Promise<Map<string, number | null>> {
   const keys = new TopicKeys(topic);
-  const read = async (span: { readonly start: string; readonly end: string }, limit: number): Promise<EntryPlace[]> => {
+  const read = async (span: { readonly start: string; readonly end: string }, limit: number): Promise<EntryKey[]> => {
     const { entries } = await client.keys({ ...span, limit });
-    return entries.map(({ key }) => placeOf(key.slice(keys.allEvents.length)));
+    return entries.map(({ key }) => parseEntryKey(key.slice(keys.allEvents.length)));
   };
   const page = await read({ start: keys.allEvents, end: endOf(keys.allEvents) }, PAGE);
   const oldest = new Map<string, number | null>();
   for (const [name, positions] of subscribers) {
-    let places = page;
+    let entryKeys = page;
     if (page.length === PAGE) {
-      places = [];
+      entryKeys = [];
       for (let first = 0; first < positions.length; first += MAX_READS) {
         const shards = positions.slice(first, first + MAX_READS);
         const next = shards.map((position, i) => read(spanAfter(keys, first + i, position), 1));
-        places.push(...(await Promise.all(next)).flat());
+        entryKeys.push(...(await Promise.all(next)).flat());
       }
     }
-    const [first] = places
+    const [first] = entryKeys
       .filter(({ shard, position }) => position > positions[shard]!)
       .toSorted((one, other) => one.position - other.position);
     oldest.set(name, first === undefined ? null : await publishedAt(client, keys, first, now));
@@ -81,8 +81,8 @@ export async function oldestWaiting(
  * Positions are times in microseconds, but never go back: they stay in the future after a clock was
  * ahead. The time of the event itself applies then. Null if the entry was deleted meanwhile.
  */
-async function publishedAt(client: Client, keys: TopicKeys, place: EntryPlace, now: number): Promise<number | null> {
-  const { shard, position, count } = place;
+async function publishedAt(client: Client, keys: TopicKeys, entryKey: EntryKey, now: number): Promise<number | null> {
+  const { shard, position, count } = entryKey;
   if (position / 1000 <= now) return position / 1000;
   const key = keys.event(shard, position) + (count === 1 ? '' : `+${count}`);
   const entry = await client.with(json<StoredEvent | StoredEvent[]>()).get(key);

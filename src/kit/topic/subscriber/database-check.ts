@@ -9,7 +9,7 @@ import type { Database } from '../../database/types.ts';
 import { TopicKeys } from '../../keys.ts';
 import { timeOf } from '../../tx/outbox.ts';
 import type { KitContext } from '../../types.ts';
-import { placeOf } from '../event-entry.ts';
+import { parseEntryKey } from '../event-entry.ts';
 
 /**
  * Checks that must find a position before the topic may delete its events: 2 minutes. Checks are
@@ -75,7 +75,7 @@ async function lastDeleted({ client }: KitContext, { topic, shard, committed, re
   const { entries } = await client.keys({ prefix: keys.events(shard), limit: 1 });
   // Read after the entries: it is written before they are deleted.
   const early = await client.with(json<number>()).get(keys.deletedEarly);
-  const [oldest] = entries.map(({ key }) => placeOf(key.slice(keys.allEvents.length)));
+  const [oldest] = entries.map(({ key }) => parseEntryKey(key.slice(keys.allEvents.length)));
   // Events are deleted in their order. A publisher of an earlier release deletes them at once.
   if (oldest === undefined || oldest.position - oldest.count >= committed) return committed;
   return Math.min(oldest.position - oldest.count, Math.max(released, early?.value ?? 0));

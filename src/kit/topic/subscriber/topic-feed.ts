@@ -8,7 +8,7 @@ import { followPrefix } from '../../follow-prefix.ts';
 import type { IsMissing, PrefixWatch } from '../../follow-prefix.ts';
 import { JointReader } from '../../joint-reader.ts';
 import { endOf, TopicKeys } from '../../keys.ts';
-import { eventsOf, placeOf } from '../event-entry.ts';
+import { eventsOf, parseEntryKey } from '../event-entry.ts';
 import type { RawEvent } from '../event-entry.ts';
 import type { KitContext } from '../../types.ts';
 import { ShardQueue } from './shard-queue.ts';
@@ -62,7 +62,7 @@ export class TopicFeed {
     await this.#watch.ready();
     const { allEvents } = this.#keys;
     const eventsIn = ({ key, value }: Entry<Uint8Array>): RawEvent[] =>
-      eventsOf(placeOf(key.slice(allEvents.length)), value);
+      eventsOf(parseEntryKey(key.slice(allEvents.length)), value);
     const all = await this.#reader.read(shard);
     if (all !== null) return { events: all.entries.flatMap(eventsIn), hasMore: false };
     const { signal } = this.#end;
@@ -74,9 +74,9 @@ export class TopicFeed {
   }
 
   #deliver({ key, value }: Entry<Uint8Array>): void {
-    const place = placeOf(key.slice(this.#keys.allEvents.length));
-    const queue = this.#queues.get(place.shard);
-    if (queue !== undefined) for (const raw of eventsOf(place, value)) queue.offer(raw);
+    const entryKey = parseEntryKey(key.slice(this.#keys.allEvents.length));
+    const queue = this.#queues.get(entryKey.shard);
+    if (queue !== undefined) for (const raw of eventsOf(entryKey, value)) queue.offer(raw);
   }
 
   /** One commit writes the newest events and their position. */

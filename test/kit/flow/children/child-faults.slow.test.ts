@@ -238,7 +238,7 @@ test('a cancel reaches the children of one cell while another cell is away, and 
 test('children that end while the cell of their parent is away tell it later', async () => {
   const world = await PayrollWorld.create(payAll(6), 2);
   const home = cellOfKey('june', 2);
-  // A child that waits for the cell of its parent must leave the only place to the next child.
+  // A child that waits for the cell of its parent must leave the only slot to the next child.
   world.concurrency = 1;
   await world.start();
   await world.startRun();

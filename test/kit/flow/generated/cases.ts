@@ -66,7 +66,7 @@ export interface FlowCase {
   readonly messages: readonly PlannedMessage[];
   readonly cancelHour: number | null;
   readonly isRestarted: boolean;
-  /** The flow has `concurrency: 1`, and a second run that wants its place in each hour. */
+  /** The flow has `concurrency: 1`, and a second run that wants its slot in each hour. */
   readonly hasRival: boolean;
 }
 

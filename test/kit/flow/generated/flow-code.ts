@@ -262,7 +262,7 @@ class Execution {
     if (form === 'nested') await this.#run.step(`in ${name}`, () => null);
     const { during, environment } = this.#surroundings;
     const answer = this.#delay(1 + 8 * environment.random());
-    // An attempt that has waited for the kit goes on without a place.
+    // An attempt that has waited for the kit goes on without a slot.
     await (form === 'call' ? during(this.#run.id, answer) : answer);
     this.#surroundings.works(this.#run.id);
     if (trouble === 'unanswered' && calls <= FEW_ATTEMPTS) throw new Error('no answer');

@@ -206,7 +206,7 @@ class World {
           environment: own,
           booksOf: (id, life) => this.#booksOf(id, life),
           executeChild: (id, order) => orders.execute(child, id, order),
-          during: this.#watchPlaces(),
+          during: this.#watchSlots(),
           works: (id) => void this.#checkDueTimer(id),
           got: (data, life) => this.#accounts.got(data, life),
         };
@@ -252,12 +252,12 @@ class World {
   }
 
   /** Returns `Surroundings.during` for one process. */
-  #watchPlaces(): Surroundings['during'] {
+  #watchSlots(): Surroundings['during'] {
     const steps = new Map<string, number>();
     return async (id, call) => {
       const flow = id.replace(RIVAL, '');
       const other = id === flow ? id + RIVAL : flow;
-      // Each cell has its own places.
+      // Each cell has its own slots.
       const isBeside = (steps.get(other) ?? 0) > 0 && this.#site.clientOf(other) === this.#site.clientOf(id);
       if (isBeside) this.#fault(flow, 'the run executes beside its rival');
       steps.set(id, (steps.get(id) ?? 0) + 1);

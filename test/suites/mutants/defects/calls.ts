@@ -16,7 +16,7 @@ export const calls = inArea('replica', [
   {
     name: 'savings-spent-in-a-stall',
     file: RACE,
-    about: 'After a late answer, only a full budget pays for a scout.',
+    about: 'After a late answer, only a full budget pays for a canary.',
     find: '(this.isSlow(node) ? MAX_BUDGET : 1)',
     replace: '1',
   },
@@ -45,7 +45,7 @@ export const calls = inArea('replica', [
     name: 'silent-endpoint-holds-all-turns',
     file: TURNS,
     about: 'Calls leave an endpoint that is full and silent.',
-    find: 'now - silentSince < this.#pace.lateMs',
+    find: 'now - silentSince < this.#hedging.lateMs',
     replace: 'silentSince <= now',
   },
   {

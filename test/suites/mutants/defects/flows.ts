@@ -159,10 +159,10 @@ export const flows = inArea('flows', [
       "reject(Object.assign(error, { [Symbol.for('kvorum.kit.nonRetryable')]: true }));\n    timedOut.abort(error);",
   },
   {
-    name: 'attempt-needs-no-place',
+    name: 'attempt-needs-no-slot',
     file: 'src/kit/flow/repair/attempt-control.ts',
-    about: 'A run that has given up its place waits for another one before its next attempt.',
-    find: ' && (this.#run.tryPlace(!this.#isPausing) || this.#isInner)',
+    about: 'A run that has given up its slot waits for another one before its next attempt.',
+    find: ' && (this.#run.tryTakeSlot(!this.#isPausing) || this.#isInner)',
     replace: '',
   },
   {

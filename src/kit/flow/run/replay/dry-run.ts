@@ -19,7 +19,7 @@ import { FailingSteps } from '../failing-steps.ts';
 import { Journal } from '../journal.ts';
 import { KeptAttempts } from '../kept-attempts.ts';
 import { LiveRun } from '../live-run.ts';
-import { RunShell } from '../run-shell.ts';
+import { ResidentRun } from '../resident-run.ts';
 import type { DeclaredFlow, RunOwner } from '../run-types.ts';
 import { StallWatch } from '../stall-watch.ts';
 
@@ -78,7 +78,7 @@ export class DryRuns {
       afterDeliveries: nothing,
       wakeAt: nothing,
       resume: nothing,
-      tryPlace: () => true,
+      tryTakeSlot: () => true,
       idle: nothing,
       pin: nothing,
       busy: nothing,
@@ -115,7 +115,7 @@ export class DryRuns {
       mayBeRestored: false,
       recorded: null,
     };
-    const run: LiveRun = new LiveRun(owner, new RunShell(owner, steps.flowOf(flow), exported.id, []), loaded);
+    const run: LiveRun = new LiveRun(owner, new ResidentRun(owner, steps.flowOf(flow), exported.id, []), loaded);
     run.begin(loaded);
     const isReplaying = (): boolean => {
       const { phase } = run.machine;

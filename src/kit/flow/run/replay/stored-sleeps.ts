@@ -6,8 +6,8 @@
  * branches may ask in another order than before. Durations may be random, or computed from the
  * clock. With `if (ms > 0) await run.sleep(ms)`, a replay even leaves a sleep out.
  *
- * So a sleep is known by its "place": the order of the newest result when the sleep began. The
- * replay stops there, and gives the sleep to the first waiting call that resembles it most:
+ * So a sleep is known by the newest result that the function had when the sleep began. The replay
+ * stops after that result, and gives the sleep to the first waiting call that resembles it most:
  *
  * 1. A call with the same duration or deadline.
  * 2. If the result has led straight to as many calls as there are sleeps, the call in its position.
@@ -46,18 +46,18 @@ interface StoredSleep extends SleepTime {
   readonly name: string;
   readonly entry: JournalEntry;
   /** Order of the newest result when the sleep began: its point in the history of the run. */
-  readonly place: number;
+  readonly beganAfter: number;
   /** Steps and waits that began when the sleep had ended. */
   readonly followers: readonly string[];
 }
 
 /** Largest time between two sleeps that began without an `await` between them. */
-const ROW_GAP_MS = 2;
+const MAX_GAP_MS = 2;
 
 export class StoredSleeps {
-  /** Sleeps that no call has got. Each is also in one of the next four sets, ordered by place. */
+  /** Sleeps that no call has got. Each is also in one of the next four sets, the oldest first. */
   readonly #free = new Map<string, StoredSleep>();
-  /** The replay has not come to the places of these sleeps yet. */
+  /** The replay has not come to these sleeps yet. */
   readonly #ahead = new Set<StoredSleep>();
   /** The replay has come to these sleeps, and stops for them. */
   readonly #here = new Set<StoredSleep>();
@@ -86,10 +86,10 @@ export class StoredSleeps {
       if (!isNumberedSleep(name) || entry.inStep !== undefined) return [];
       const later = (entry.order === undefined ? undefined : waits.get(entry.order)) ?? [];
       const followers = [...(entry.next ?? []), ...later.map(([wait]) => wait)];
-      return [{ ...storedTime(entry), name, entry, place: entry.after!, followers }];
+      return [{ ...storedTime(entry), name, entry, beganAfter: entry.after!, followers }];
     });
     const numberOf = ({ name }: StoredSleep): number => Number(name.slice(name.indexOf('/') + 1));
-    for (const sleep of sleeps.toSorted((a, b) => a.place - b.place || numberOf(a) - numberOf(b))) {
+    for (const sleep of sleeps.toSorted((a, b) => a.beganAfter - b.beganAfter || numberOf(a) - numberOf(b))) {
       this.#free.set(sleep.name, sleep);
       this.#index.add(sleep);
       (isUnasked(sleep.name) ? this.#ahead : this.#optional).add(sleep);
@@ -98,7 +98,7 @@ export class StoredSleeps {
 
   /** Order of the last result that the function may get before it asks for another sleep. */
   get limit(): number {
-    return (first(this.#here) ?? first(this.#ahead))?.place ?? Infinity;
+    return (first(this.#here) ?? first(this.#ahead))?.beganAfter ?? Infinity;
   }
 
   /** A sleep to which the replay has come may still get a call. */
@@ -113,7 +113,7 @@ export class StoredSleeps {
   arrive(nextOrder: number): boolean {
     const before = this.#here.size;
     for (const sleep of this.#ahead) {
-      if (sleep.place >= nextOrder) break;
+      if (sleep.beganAfter >= nextOrder) break;
       this.#ahead.delete(sleep);
       this.#here.add(sleep);
     }
@@ -138,12 +138,12 @@ export class StoredSleeps {
     if (next !== undefined && isSame(call, next)) return next.name;
     // `sleep(Math.max(0, due - Date.now()))` asks for 0 ms after `due`, and is still that sleep.
     const isOver = call.ms === 0 && call.isPrompt && this.#here.size === 1;
-    if (next?.place === call.reached && isOver && isElapsed(next.entry, now) && !this.#isLeftOut(next, now))
+    if (next?.beganAfter === call.reached && isOver && isElapsed(next.entry, now) && !this.#isLeftOut(next, now))
       return next.name;
     if (!beginsAtOnce && this.#optional.size === 0) return null;
     const fits = (sleep: StoredSleep): boolean => {
       if (!this.#optional.has(sleep)) return beginsAtOnce && this.#isUnasked(sleep.name);
-      return sleep.entry.order === undefined || (beginsAtOnce && call.reached <= sleep.place);
+      return sleep.entry.order === undefined || (beginsAtOnce && call.reached <= sleep.beganAfter);
     };
     return this.#index.find(call, fits)?.name ?? null;
   }
@@ -187,8 +187,8 @@ export class StoredSleeps {
     const sleeps = [...this.#behind, ...this.#optional];
     const fits = (call: SleepCall, sleep: StoredSleep): boolean => {
       if (this.#isNeeded(sleep)) return true;
-      if (isSame(call, sleep)) return sleep.followers.length === 0 || call.reached <= sleep.place;
-      if (call.reached > sleep.place || this.#isLeftOut(sleep, now) || this.#hasSleepAhead(call)) return false;
+      if (isSame(call, sleep)) return sleep.followers.length === 0 || call.reached <= sleep.beganAfter;
+      if (call.reached > sleep.beganAfter || this.#isLeftOut(sleep, now) || this.#hasSleepAhead(call)) return false;
       return call.deadline !== null || sleep.deadline === null;
     };
     const calls = new Set(this.#waiting);
@@ -211,11 +211,11 @@ export class StoredSleeps {
   /** Rule 2. A function that awaits no promise of its own repeats the order of its calls. */
   #matchPositions(now: number): SleepMatch[] {
     const sleeps = [...this.#here];
-    const calls = [...this.#waiting].filter(({ isPrompt, reached }) => isPrompt && reached === sleeps[0]?.place);
+    const calls = [...this.#waiting].filter(({ isPrompt, reached }) => isPrompt && reached === sleeps[0]?.beganAfter);
     if (calls.length !== sleeps.length) return [];
     const fits = (sleep: StoredSleep, i: number): boolean => {
       const [call, before] = [calls[i]!, sleeps[i - 1] ?? sleep];
-      if (sleep.place !== call.reached || Math.abs(sleep.from - before.from) > ROW_GAP_MS) return false;
+      if (sleep.beganAfter !== call.reached || Math.abs(sleep.from - before.from) > MAX_GAP_MS) return false;
       if (sleeps.length === 1) return this.#mayGuess(call, sleep, now, false);
       return (call.deadline === null) === (sleep.deadline === null) && !this.#isLeftOut(sleep, now);
     };
@@ -224,24 +224,24 @@ export class StoredSleeps {
 
   /** Rule 3: pairs sleeps and calls within groups of similar durations, and then the rest. */
   #matchSimilar(now: number): SleepMatch[] {
-    const nextPlace = first(this.#ahead)?.place ?? Infinity;
+    const nextBegin = first(this.#ahead)?.beganAfter ?? Infinity;
     // If the function has left a sleep out, a call may belong to a later sleep of another branch.
-    const isBesideLater = ({ entry }: StoredSleep): boolean => nextPlace < (entry.order ?? Infinity);
+    const isBesideLater = ({ entry }: StoredSleep): boolean => nextBegin < (entry.order ?? Infinity);
     const arrived = [...this.#behind, ...this.#here].filter((sleep) => !this.#isLeftOut(sleep, now));
     const sleeps = new Set(arrived.filter((sleep) => !(this.#mayBeLeftOut(sleep, now) && isBesideLater(sleep))));
     const calls = new Set(this.#waiting);
-    // A "rival" is another call or sleep that could be meant, which makes a match less certain.
-    const hasRival = calls.size > 1 || sleeps.size > 1 || arrived.some(isBesideLater);
+    // Another call or sleep could be meant, which makes a match less certain.
+    const isAmbiguous = calls.size > 1 || sleeps.size > 1 || arrived.some(isBesideLater);
     const matches: SleepMatch[] = [];
     const pair = (someSleeps: readonly StoredSleep[], someCalls: readonly SleepCall[]): void => {
       // If calls are too few, the function has left sleeps out.
       let surplus = someSleeps.length - someCalls.length;
       const wanted = someSleeps.filter((sleep) => !(this.#mayBeLeftOut(sleep, now) && surplus-- > 0));
-      const fits = (call: SleepCall, sleep: StoredSleep): boolean => this.#mayGuess(call, sleep, now, hasRival);
+      const fits = (call: SleepCall, sleep: StoredSleep): boolean => this.#mayGuess(call, sleep, now, isAmbiguous);
       for (const [call, sleep] of inOrder(wanted, new Set(someCalls), fits)) {
         calls.delete(call);
         sleeps.delete(sleep);
-        matches.push(this.#matchOf(call, sleep, now, hasRival));
+        matches.push(this.#matchOf(call, sleep, now, isAmbiguous));
       }
     };
     const unclaimed = [...calls].filter((call) => !this.#hasSleepAhead(call));
@@ -258,22 +258,22 @@ export class StoredSleeps {
   }
 
   /** Whether a call may get a sleep that has another duration and another deadline. */
-  #mayGuess(call: SleepCall, sleep: StoredSleep, now: number, hasRival: boolean): boolean {
+  #mayGuess(call: SleepCall, sleep: StoredSleep, now: number, isAmbiguous: boolean): boolean {
     // Safe even if wrong: a wrong call would not ask for the followers, so the run would be held.
     if (this.#isNeeded(sleep)) return true;
     if (this.#isPast(call, sleep, now) || this.#isLeftOut(sleep, now) || this.#hasSleepAhead(call)) return false;
     if (call.deadline === null && isElapsed(sleep.entry, now)) return false;
     // A guess must last as long as the call asks for, but an ended sleep cannot be extended.
-    const { guessedFrom } = this.#matchOf(call, sleep, now, hasRival);
+    const { guessedFrom } = this.#matchOf(call, sleep, now, isAmbiguous);
     return sleep.entry.order === undefined || guessedFrom === null || guessedFrom + call.ms <= now;
   }
 
   /** Builds the match, and decides whether it is a guess: see `SleepMatch.guessedFrom`. */
-  #matchOf(call: SleepCall, sleep: StoredSleep, now: number, hasRival: boolean): SleepMatch {
+  #matchOf(call: SleepCall, sleep: StoredSleep, now: number, isAmbiguous: boolean): SleepMatch {
     const match = { call, storedAs: sleep.name };
     const isOver = isElapsed(sleep.entry, now);
     const isFar = !isSimilar(call, sleep) && !(isOver && call.ms === 0);
-    const isDoubtful = call.deadline === null || ((isFar || hasRival) && !this.#isNeeded(sleep));
+    const isDoubtful = call.deadline === null || ((isFar || isAmbiguous) && !this.#isNeeded(sleep));
     if (!isDoubtful || isSame(call, sleep)) return { ...match, guessedFrom: null };
     // The function may have left the stored sleep out, and the call may be the sleep after it.
     return { ...match, guessedFrom: (isFar && isOver) || sharesDeadline(call, sleep) ? call.from : sleep.from };
@@ -298,7 +298,7 @@ export class StoredSleeps {
    * sleep, which would end at once if it got the elapsed one.
    */
   #isPast(call: SleepCall, sleep: StoredSleep, now: number): boolean {
-    return call.reached > sleep.place && this.#mayBeLeftOut(sleep, now);
+    return call.reached > sleep.beganAfter && this.#mayBeLeftOut(sleep, now);
   }
 
   /**

@@ -16,10 +16,10 @@ export class MessageReader {
   readonly #wakeUps: WakeUps;
   #read: MessagesRead;
 
-  constructor(owner: RunOwner, { journal, shell }: OwnedRun, { messagesRead }: LoadedRun) {
+  constructor(owner: RunOwner, { journal, resident }: OwnedRun, { messagesRead }: LoadedRun) {
     this.#owner = owner;
     this.#journal = journal;
-    this.#wakeUps = shell.wakeUps;
+    this.#wakeUps = resident.wakeUps;
     this.#read = messagesRead;
   }
 

@@ -91,7 +91,7 @@ export class RunWaits {
     const { flow, id, journal } = run;
     this.#owner = owner;
     this.#run = run;
-    this.timers = run.shell.wakeUps.timers;
+    this.timers = run.resident.wakeUps.timers;
     this.#timerOfNow = context.keys.timer(NOW, flow.name, id, '');
     this.#writer = writer;
     this.reader = new MessageReader(owner, run, loaded);

@@ -1,6 +1,6 @@
 /**
- * A stamp is the version of a run's journal. The cluster stores it in a key beside the journal, and
- * each row of the copy in the database has the stamp under which it was written.
+ * A version stamp orders the states of a run's journal. The cluster stores it in a key beside the
+ * journal, and each row of the copy in the database has the stamp under which it was written.
  *
  * After a crash or a restore, the owner of a run must know which store has the newer state.
  * Revisions of the cluster cannot tell, since a new cluster gives out other revisions. Stamps can:
@@ -12,7 +12,7 @@
  */
 import type { RunRecord } from '../records.ts';
 
-export interface Stamp {
+export interface VersionStamp {
   /**
    * Name of the copy, since one run id can have several. Each round (`continueAsNew`) begins a new
    * copy, and so does an owner that cannot rely on the existing copy: see catch-up.ts.
@@ -30,7 +30,7 @@ export type Parts = ReadonlyMap<string, string>;
 
 /** Commit of a journal, as its copy gets it. */
 export interface CopiedCommit {
-  readonly stamp: Stamp;
+  readonly stamp: VersionStamp;
   readonly parts: Parts;
   /**
    * One key of the previous commit, and the number of that commit's stamp. The database adds this
@@ -57,13 +57,17 @@ export function isCopied(part: string): boolean {
 }
 
 /** Whether a copy has commits that a journal with this stamp and so many entries may lack. */
-export function isAhead(copy: Stamp & { readonly entries: number }, stamp: Stamp | null, entries: number): boolean {
+export function isAhead(
+  copy: VersionStamp & { readonly entries: number },
+  stamp: VersionStamp | null,
+  entries: number,
+): boolean {
   if (copy.number !== stamp?.number) return copy.number > (stamp?.number ?? 0);
   return copy.copy === stamp.copy && copy.entries > entries;
 }
 
 /** Returns the stamp of the next commit. `first`: the record, if the commit begins a new copy. */
-export function nextStamp(last: Stamp | null, time: number, first: RunRecord | null): Stamp {
+export function nextStamp(last: VersionStamp | null, time: number, first: RunRecord | null): VersionStamp {
   const number = Math.max((last?.number ?? 0) + 1, Math.floor(time));
   return { copy: first === null ? last!.copy : NUMBERED + number.toString(36) + suffixOf(first.run), number };
 }
@@ -71,7 +75,7 @@ export function nextStamp(last: Stamp | null, time: number, first: RunRecord | n
 /**
  * Whether a release without end numbers has begun the copy. No number then proves its run's end.
  */
-export function isOfEarlierRelease({ copy }: Stamp): boolean {
+export function isOfEarlierRelease({ copy }: VersionStamp): boolean {
   return !copy.startsWith(NUMBERED);
 }
 
@@ -84,11 +88,11 @@ function suffixOf(run: string): string {
   return `-${run.slice(-6)}`;
 }
 
-export function stampText({ number, copy }: Stamp): string {
+export function stampText({ number, copy }: VersionStamp): string {
   return `${number} ${copy}`;
 }
 
-export function parseStamp(text: string): Stamp {
+export function parseStamp(text: string): VersionStamp {
   const space = text.indexOf(' ');
   return { number: Number(text.slice(0, space)), copy: text.slice(space + 1) };
 }

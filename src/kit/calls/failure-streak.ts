@@ -10,7 +10,7 @@ export interface TrackedCall {
   isOutdated: boolean;
 }
 
-export class FailureRun {
+export class FailureStreak {
   /** End of the list of calls that began after the last one that succeeded. */
   #last: TrackedCall | null = null;
 

@@ -1,6 +1,6 @@
 /**
- * Tenancy tracks which lease one caller of a lock uses, and what must be cleaned up after it, from
- * its request to the end of its grant (ADR 0047).
+ * Acquisition tracks which lease one caller of a lock uses, and what must be cleaned up after it,
+ * from its request to the end of its grant (ADR 0047).
  *
  * The cluster answers all requests of one lease for one name with the same grant, so that a retry
  * finds its lock again. If two tasks of a process lock `orders/42` with the same lease, both would
@@ -45,7 +45,7 @@ export interface HoldCalls extends GrantCalls {
   release(transport: ClientTransport, grant: Pick<Grant, 'name' | 'token'>, attempt: Attempt): Promise<unknown>;
 }
 
-export class Tenancy {
+export class Acquisition {
   readonly calls: HoldCalls;
   /** Options with which the caller asks the cluster. */
   readonly options: AcquireOptions;

@@ -1,6 +1,7 @@
 /**
- * TablePlaces knows where the tables of the kit are in PostgreSQL, and which role uses them. Both
- * are read at the start, since the function of a transaction may change its `search_path` and role.
+ * TableLocations knows where the tables of the kit are in PostgreSQL, and which role uses them.
+ * Both are read at the start, since the function of a transaction may change its `search_path` and
+ * role.
  */
 import { KvorumError } from '../../errors.ts';
 import { FENCE_TABLE, kitTables } from './tables.ts';
@@ -22,7 +23,7 @@ interface FoundRow {
   readonly schema: string | null;
 }
 
-export class TablePlaces {
+export class TableLocations {
   /** Role of the pool's sessions. `none` stands for the user who has logged in. */
   role = 'none';
   /** The option `schema`, quoted. */
@@ -42,7 +43,7 @@ export class TablePlaces {
     });
   }
 
-  /** Notes the places of the tables, and returns the missing tables. */
+  /** Notes the schemas of the tables, and returns the missing tables. */
   async find(sql: Sql, tables: readonly Table[]): Promise<readonly Table[]> {
     const missing = new Set<string>();
     for (const { name, role, schema } of await search(sql, this.#schema, tables)) {

@@ -1,23 +1,23 @@
 /**
- * RunShell is the owner's handle of a run in memory, from the moment at which the run gets a
- * concurrency slot (a "place"). It is a shell around a LiveRun that does not exist yet.
+ * ResidentRun is the owner's handle of a run in memory, from the moment at which the run gets a
+ * concurrency slot. At that moment, its LiveRun does not exist yet.
  *
  * A LiveRun needs its journal, and reading that takes time. Meanwhile a message may arrive, a timer
  * may become due, or an operator may cancel the run. The read may be too early to see these events,
  * and a run that missed one would keep waiting.
  *
- * So the shell records such events from the start, reads the journal, and then creates the LiveRun,
- * which finds them in `wakeUps` and `requests`. No other part has to handle a run without a
- * journal.
+ * So ResidentRun records such events from the start, reads the journal, and then creates the
+ * LiveRun, which finds them in `wakeUps` and `requests`. No other part has to handle a run without
+ * a journal.
  */
 import { RequestReader } from '../repair/request-reader.ts';
 import type { QueuedRun } from '../run-queue.ts';
 import { LiveRun } from './live-run.ts';
 import { loadRun } from './load-run.ts';
 import type { ActiveRun } from './run-gauges.ts';
-import type { DeclaredFlow, RunOwner, Shell, WakeUps } from './run-types.ts';
+import type { DeclaredFlow, RunOwner, Resident, WakeUps } from './run-types.ts';
 
-export class RunShell implements Shell, QueuedRun {
+export class ResidentRun implements Resident, QueuedRun {
   readonly flow: DeclaredFlow;
   readonly id: string;
   readonly holds: number;
@@ -35,7 +35,7 @@ export class RunShell implements Shell, QueuedRun {
   #isDropped = false;
 
   /**
-   * `holds`: see `Shell.holds`. It is 0 if this owner has evicted the run during a back-off, and
+   * `holds`: see `Resident.holds`. It is 0 if this owner has evicted the run during a back-off, and
    * undefined unless the run has last left the memory in that way, held or stuck.
    */
   constructor(owner: RunOwner, flow: DeclaredFlow, id: string, timers: Iterable<string>, holds?: number) {
@@ -93,8 +93,8 @@ export class RunShell implements Shell, QueuedRun {
     this.wakeUps.decisionRevision = Math.max(this.wakeUps.decisionRevision, revision);
   }
 
-  placed(): void {
-    this.live?.placed();
+  gotSlot(): void {
+    this.live?.gotSlot();
   }
 
   lookForHangs(): void {
