@@ -44,7 +44,8 @@ export interface ServiceOptions<Db = unknown> {
   readonly previousCluster?: string | readonly string[] | Client | null | undefined;
   /**
    * Options of the connection to `cluster`. `token`, `secret` and `timeout` default to the
-   * environment variables that `connect()` reads. `preferLeader` defaults to true.
+   * environment variables that `connect()` reads. `preferLeader` defaults to true, which saves each
+   * step and event two hops between nodes.
    */
   readonly connect?: ConnectOptions | undefined;
   /** Database of the service, the primary. Without it, everything works except `tx`. */
@@ -62,21 +63,45 @@ export interface ServiceOptions<Db = unknown> {
   /**
    * Largest number of unfinished runs in each cell, approximately. Default 500,000. Above it,
    * starts of `tx` wait in the database, and other starts reject with ERR_OVERLOADED.
+   *
+   * Messages to runs that wait in the database wait with them. Events, other messages and scheduled
+   * runs do not wait. In a step, the rejection does not count as an attempt.
    */
   readonly maxRuns?: number | undefined;
   /**
    * Time for which finished runs stay in the table `kit_runs` of the database. Default '30d'. With
    * 0, the service uses neither this table nor `kit_journals`, which lets open runs survive a
    * restore of the cluster.
+   *
+   * Until 30 days after its end, an older run leaves its state and times in `kit_done`, under a
+   * hash of its id. If a restore brings that run back, it ends in that state, and `execute` rejects
+   * with ERR_NOT_FOUND.
+   *
+   * With 0, the service deletes no rows either: delete those of both tables yourself.
    */
   readonly keepRuns?: Duration | undefined;
   /** Default of the option `onBug` of all flows. */
   readonly onBug?: FlowOptions['onBug'];
-  /** Called with each error that no caller waits for. Default: a process warning. */
+  /**
+   * Called with each error that no caller waits for. Default: a process warning.
+   *
+   * It also gets the first failure of a step or undo that is retried. An instance reports each name
+   * once a minute at most, and 20 names of a flow.
+   */
   readonly onError?: ((error: unknown, context: KitErrorContext) => void) | undefined;
   /**
    * Tracer of OpenTelemetry. Each attempt of a step or undo gets an active span, in the trace that
    * has started its run. Default: no spans.
+   *
+   * The spans are `start FLOW`, `step NAME`, `undo NAME`, and `repetition NAME` for an attempt that
+   * finds out the outcome before an undo. A replay makes none. An attempt has the attributes
+   * `kvorum.flow`, `kvorum.run.id`, `kvorum.attempt` and `kvorum.idempotency_key`, and after a
+   * failure `error.type`: the `code` of the error, or else its class.
+   *
+   * If `runInContext` or a step gives a start its trace, there is no span `start FLOW`. In a run
+   * without a trace, each step is a trace of its own. An event carries a trace only from
+   * `runInContext`, a step or a handler. For spans of the requests to the cluster, also set
+   * `connect: { tracer }`.
    */
   readonly tracer?: ActiveTracer | undefined;
   /** Clock, timers and random numbers, for tests. Default: the real ones. */
@@ -88,16 +113,32 @@ export interface StartOptions {
   /**
    * True: this process only gives work to the service, for example as a serverless function. It
    * takes no shards, has no lease, and may end without `close`. It declares no flows and handlers.
+   *
+   * With a database, `start` works while the cluster is down, unless the program declares settings,
+   * HTTP clients, caches or `publishes`, or runs on cells. `address` and `weight` are refused.
+   *
+   * The cluster does not know a producer. So `kvorum kit set` does not ask its schemas, and
+   * `onError` of the worker also gets the errors of its `execute`. Its runs show their start by its
+   * own clock.
    */
   readonly producer?: boolean | undefined;
   /** Address under which other services reach this instance: HOST:PORT. Default: not registered. */
   readonly address?: string | undefined;
-  /** Version of the program, for example a commit hash. Controls the order in a rolling update. */
+  /**
+   * Version of the program, for example a commit hash. Controls the order in a rolling update.
+   *
+   * A new version replaces the versions whose instances have all started before it. Events that
+   * only a replaced version handles are skipped.
+   */
   readonly version?: string | undefined;
   /** Share of the calls and shards, relative to the other instances: 1 to 1000. Default 1. */
   readonly weight?: number | undefined;
   /**
    * Port of `/healthz`, `/readyz` and `/metrics`; 0 lets the system choose. Default: not served.
+   *
+   * A database that is only busy, and has committed a transaction of the instance meanwhile, leaves
+   * the instance ready. If the database refuses three checks in a row, the instance is `critical`
+   * in the service registry until the next answer, so `httpClient` calls the others.
    */
   readonly healthPort?: number | undefined;
   /**

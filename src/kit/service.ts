@@ -84,6 +84,10 @@ export class Service<Db = unknown> implements AsyncDisposable {
    *
    * From outside, a setting is changed as JSON: `kvorum kit set orders vat 21`.
    *
+   * The value is at the key `kit/s/SERVICE/s/NAME`. If an invalid value is written there, instances
+   * use the last valid one. If no instance ran meanwhile and the history is compacted, that value
+   * is lost, and `start()` fails.
+   *
    * @example
    * const vat = orders.setting('vat', z.number(), 19);
    * vat.onChange((percentage) => console.log(`now ${percentage} %`));
@@ -196,7 +200,8 @@ export class Service<Db = unknown> implements AsyncDisposable {
 
   /**
    * Sends a message to a run, which gets it with `run.waitFor`. The message is kept until the run
-   * asks for it; if the run has not started, for a day. Rejects with ERR_RUN_FINISHED.
+   * asks for it. If the run has not started after a day, the message is dropped and reported.
+   * Rejects with ERR_RUN_FINISHED.
    *
    * @example
    * await orders.send(checkout, order.id, 'packed', { parcel: '4711' }, { once: webhook.id });
@@ -232,6 +237,9 @@ export class Service<Db = unknown> implements AsyncDisposable {
    * Like the other repairs, resolves when the owner of the run has stored the effect, or after 5 s.
    * Rejects with ERR_NOT_FOUND, ERR_RUN_FINISHED, or ERR_CAS_FAILED if the state does not allow it.
    *
+   * A second cancel succeeds without an effect, even after the end of the run. A request that waits
+   * never hits a later run of the same id, and its refusal is reported to `onError`.
+   *
    * @example
    * await orders.cancel(checkout, order.id, { reason: 'the customer has called' });
    */
@@ -239,7 +247,10 @@ export class Service<Db = unknown> implements AsyncDisposable {
     return await this.#repair('cancel', flow, id, options);
   }
 
-  /** Tries the failing steps or undos of a run at once, and replays a stuck run. */
+  /**
+   * Tries the failing steps or undos of a run at once, and replays a stuck run. Refused if an
+   * attempt has been under way for 2 s.
+   */
   async retry(flow: Flow<unknown, unknown>, id: string, options: RepairOptions = {}): Promise<RepairResult> {
     return await this.#repair('retry', flow, id, options);
   }
@@ -247,6 +258,8 @@ export class Service<Db = unknown> implements AsyncDisposable {
   /**
    * Ends the attempts of a step, and gives it a result. In a failed or cancelled run, declares its
    * undo as done. Rejects with ERR_CAS_FAILED if an attempt succeeds first.
+   *
+   * For `run.tx`, the database decides: the transaction has been committed, or never will be.
    *
    * @example
    * await orders.settle(checkout, order.id, { step: 'charge', note: 'refunded by phone' });
@@ -257,7 +270,7 @@ export class Service<Db = unknown> implements AsyncDisposable {
 
   /**
    * Starts a failed or cancelled run again, under new idempotency keys. From then on, `execute`
-   * waits for the new result.
+   * waits for the new result. A restarted child has no parent any more, except in `oneAtATime`.
    */
   async restart<Input>(
     flow: Flow<Input, unknown>,
@@ -278,7 +291,10 @@ export class Service<Db = unknown> implements AsyncDisposable {
    * On cells, only the first start with a topic needs all cells. A later start joins a cell that
    * does not answer in the background.
    *
-   * An instance without flows and handlers leaves the shards to the instances that have some.
+   * An instance without flows and handlers leaves the shards to the instances that have some, if
+   * they have declared them before their start. Such an instance is a standby. Its name begins with
+   * `standby-`, and its lease is in the shard space `SERVICE.standby`. `onError` of the worker also
+   * gets the errors of its `execute`.
    */
   start(options: StartOptions = {}): Promise<void> {
     checkOptions('start', options, START_OPTIONS);
@@ -365,6 +381,10 @@ export class Service<Db = unknown> implements AsyncDisposable {
    *
    * An event whose handler throws is parked and tried again, up to 10 times or `attempts`. Later
    * events of its key wait, all others continue. `kvorum kit parked` shows them.
+   *
+   * A service has one handler for each event. Handlers that only publish, start or send share a
+   * commit with the next events. So they may be called again if a later handler fails, and still
+   * take effect once.
    *
    * @example
    * orders.on(orderEvents.paid, async (event, tx) => {

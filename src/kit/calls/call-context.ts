@@ -15,7 +15,10 @@ export interface CallContext {
   readonly idempotencyKey?: string | undefined;
   /** W3C trace context: the value of the header `traceparent`. An invalid one is ignored. */
   readonly trace?: string | readonly string[] | undefined;
-  /** Value of the header `tracestate`, which travels with `trace`. */
+  /**
+   * Value of the header `tracestate`, which travels with `trace`, up to 512 characters. A `restart`
+   * of a run drops it.
+   */
   readonly traceState?: string | readonly string[] | undefined;
   /** Aborts the calls, for example when the instance loses the shard. */
   readonly signal?: AbortSignal | undefined;

@@ -105,6 +105,11 @@ export interface HttpClientParts {
  * (except 408, 425 and 429), otherwise ERR_HTTP_RESPONSE. Its `cause`, or the error itself, has
  * `details.status` and `details.body`.
  *
+ * If the service has no registered instance, calls wait for one: up to 3 s from the first such
+ * call, and at most half of their time limit. After that, they fail at once with ERR_NO_INSTANCE.
+ *
+ * If an instrumentation of `fetch` adds a `traceparent` of the same trace, its header is kept.
+ *
  * @example
  * const payments = orders.httpClient('payments', { timeout: '5s' });
  * const { body } = await payments.post<{ id: string }>('/charges', { order: '42', total: 900 });

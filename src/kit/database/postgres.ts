@@ -60,6 +60,12 @@ export interface PostgresOptions<O> extends DatabaseOptions {
    * Schema of the kit's tables, which `start()` creates if it is missing. Tools such as
    * `drizzle-kit push` and `prisma migrate` leave the tables alone there. Default: the tables stay
    * where the `search_path` finds them at the start, and new ones go to its first schema.
+   *
+   * If the tables are elsewhere, `start()` fails with ERR_CONFIG, and prints statements that move
+   * them: stop all instances before you run these. The command line names no schema, so set the
+   * path: `PGOPTIONS='-c search_path=kvorum' psql` for the output of `kvorum kit tables`, and
+   * `?options=-csearch_path=kvorum` in the URL for `kvorum cells move`. Your own fences still use
+   * the table `kvorum_fence` on your `search_path`.
    */
   readonly schema?: string | undefined;
 }
@@ -122,6 +128,14 @@ const backgroundShares = new WeakMap<PostgresPool, Bulkhead>();
  * must wait for the disk (`synchronous_commit`, on by default). Steps and handlers use up to four
  * fifths of the connections, and leave the others to requests. With `query_timeout`, the service
  * continues soon after a network failure that closes no connection.
+ *
+ * The kit does not see the queries that a step sends to the pool itself: limit those with the
+ * `concurrency` of the flow.
+ *
+ * A transaction may use `set local search_path` and `set local role`, for example for its tenant.
+ * The kit's statements keep the tables and the role that the pool had at `start()`. When PostgreSQL
+ * first refuses your role a table of the kit, the function runs again. From then on, each statement
+ * of the kit in such a transaction costs up to two more round trips.
  *
  * @example
  * import pg from 'pg';

@@ -51,6 +51,9 @@ const originals = new WeakMap<object, object>();
  * Returns the pool for both `postgres` and your ORM. Outside of a transaction of the kit, it works
  * like the given pool. Inside, it refuses calls, since they would not be part of the transaction.
  *
+ * `start()` rejects with ERR_INVALID_ARGUMENT if the ORM has connections of its own. The loader of
+ * a `cache` may use the ORM: it runs outside of the transaction that asks for the value.
+ *
  * @example
  * const pool = sharedPool(new pg.Pool({ connectionString }));
  * const orm = drizzle(pool, { schema });

@@ -36,7 +36,8 @@ export const ISOLATION_LEVELS = ['read committed', 'repeatable read', 'serializa
 export interface IsolationOptions {
   /**
    * Isolation level of the transaction. Default: that of the server, usually `read committed`. The
-   * kit repeats the transaction after a conflict. SQLite is always serializable.
+   * kit repeats the transaction after a conflict or deadlock, up to 20 times. The undo of `run.tx`
+   * has the same level. SQLite is always serializable.
    */
   readonly isolation?: (typeof ISOLATION_LEVELS)[number] | undefined;
 }

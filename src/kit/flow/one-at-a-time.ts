@@ -48,6 +48,12 @@ export interface OneAtATime<Input> extends Flow<readonly string[], never> {
  * error of a failed run, and the next run follows. A restarted run takes its turn behind the
  * waiting runs. An id is ignored as long as the service knows its run: see `service.run`.
  *
+ * The looping flow has one run for each key that has work. An added run can be looked up from its
+ * turn on. Until its turn, a restarted run waits for the message `oneAtATime/turn`, and can be
+ * cancelled. A cancel of the loop drops the waiting runs, and refuses new ones until you `restart`
+ * the loop. If a run is too old for `restart`, add it again under a new id: `startRun` would not
+ * wait for its turn.
+ *
  * @example
  * const payouts = oneAtATime('payouts', payout);
  * orders.flow(payouts, payouts.loop);

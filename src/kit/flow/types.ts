@@ -24,6 +24,10 @@ export interface FlowOptions<Db = unknown> {
    * Times at which the service starts a run, as a cron expression of five or six fields. The id of
    * the run contains its time, for example `report@2026-12-20T02:00Z`, and its input is that time
    * as text. If several times were missed, only the latest one gets a run.
+   *
+   * If the clocks skip 2:30, `30 2 * * *` runs at 3:00. If they repeat 2:30, it runs the first
+   * time. An interval such as `0 * * * *` skips the missing hour, and runs in both repeated hours.
+   * An expression that never fires is reported to `onError`.
    */
   readonly cron?: string | undefined;
   /** Time zone of `cron`, for example `Europe/Berlin`. Default `UTC`. */
@@ -33,7 +37,13 @@ export interface FlowOptions<Db = unknown> {
    * name such as `wait/packed/1` or `sleep/2`. The functions in `earlier` are not concerned.
    */
   readonly removed?: readonly string[] | undefined;
-  /** Version of the function, default 1. Each run stays with the version that has begun it. */
+  /**
+   * Version of the function, default 1. Each run stays with the version that has begun it.
+   *
+   * A run of `tx.start` takes the version of the instance that has made the transaction. Any other
+   * run takes the newest version of the instance that begins it. So does a run that is started with
+   * a contract, which has no version.
+   */
   readonly version?: number | undefined;
   /**
    * Functions of other versions, as long as they have open runs.
@@ -62,6 +72,8 @@ export interface SendOptions {
   /**
    * Idempotency key, for example the id of a webhook. The run gets one message of this name for
    * each key. Undefined: each call is a message of its own.
+   *
+   * The run remembers all keys of its journal, and the last 1,000 over `continueAsNew`.
    */
   readonly once?: string | undefined;
 }
@@ -81,7 +93,8 @@ export type RunArguments<Input, Options> = undefined extends Input
 export interface StepAttempt {
   /**
    * Idempotency key, the same in each attempt: `SERVICE/FLOW/ID/RUN/STEP`. RUN is new if the same
-   * id runs again. A key of more than 255 characters is shortened. `httpClient` sends it by itself.
+   * id runs again, and after each message that the run receives. A key of more than 255 characters
+   * is shortened. `httpClient` sends it by itself.
    */
   readonly key: string;
   /** Aborts when another instance may continue the run, and at the `timeout` of the step. */
@@ -102,6 +115,8 @@ export interface UndoAttempt<T = unknown> extends StepAttempt {
   /**
    * Result of the step, also if it came after the run had failed. Undefined if no attempt of the
    * step has succeeded, and none can succeed any more.
+   *
+   * If only the repetition before the undo has brought the result, the flow does not get it.
    */
   readonly result: T | undefined;
 }
@@ -113,18 +128,35 @@ export interface StepOptions<T = unknown> extends StepChanges {
    * succeeds, so it must succeed even if the step had no effect.
    */
   readonly undo?: ((attempt: UndoAttempt<T>) => unknown) | undefined;
-  /** Largest number of attempts. Default 10, and no limit with `retryFor`. */
+  /**
+   * Largest number of attempts. Default 10, and no limit with `retryFor`.
+   *
+   * The count may begin again with a new owner. A call that was never sent does not count: with an
+   * open circuit breaker, an unavailable database, or a timeout in the queue of an `httpClient` or
+   * `rateLimit`.
+   */
   readonly attempts?: number | undefined;
   /**
    * Time limit of each attempt, also of the undo. The attempt then fails with ERR_TIMEOUT, its
    * `signal` aborts, and its outcome is unknown. Default: none.
+   *
+   * The limit includes the waits of `httpClient`, `execute` and the calls of `run` inside the
+   * attempt, which throw ERR_TIMEOUT after it. For `run.tx`, use a limit of the database, such as
+   * `statement_timeout`.
    */
   readonly timeout?: Duration | undefined;
-  /** Longest back-off between two attempts, also of the undo. Default '1m'. */
+  /**
+   * Longest back-off between two attempts, also of the undo. Each back-off is random, up to a bound
+   * that doubles from 200 ms. Default '1m'.
+   */
   readonly maxPause?: Duration | undefined;
   /**
    * Time after which the step gives up: its next failure reaches the flow. The time in which no
    * instance has the run does not count. Default: only `attempts` ends the retries.
+   *
+   * A call that was never sent can be that last failure too. The time is measured on monotonic
+   * clocks, and a crash loses up to about 10 minutes of it. So the step may give up later, but
+   * never earlier.
    *
    * @example
    * await run.step('charge', charge, { timeout: '30s', maxPause: '5m', retryFor: '6h' });
@@ -158,7 +190,8 @@ export interface ChildUndoAttempt<T = unknown> extends StepAttempt {
 export interface ChildOptions<T = unknown> extends StepChanges {
   /**
    * Reverses a child that has succeeded, if the parent fails. It is repeated until it succeeds. A
-   * child that fails or is cancelled does not get it, so its own steps need undos too.
+   * child that fails or is cancelled does not get it, even if it was in its last step, so its own
+   * steps need undos too. The undos of a parent begin when all its children have ended.
    */
   readonly undo?: ((attempt: ChildUndoAttempt<T>) => unknown) | undefined;
 }
@@ -198,7 +231,8 @@ export interface Run<Input = unknown, Db = unknown> {
    *
    * If the function throws, it is repeated with back-off, but not after a `NonRetryableError`. The
    * last error reaches the flow, which can catch it. `Retry-After` in an answer to `httpClient`
-   * prolongs the pause.
+   * prolongs the pause, up to a day. If a step fails that the flow does not await, the run fails
+   * too.
    *
    * @example
    * await run.step('charge', () => payments.post('/charges', order), {
@@ -226,6 +260,11 @@ export interface Run<Input = unknown, Db = unknown> {
    * needs no process meanwhile. If the parent fails or is cancelled, the child is cancelled. Throws
    * ERR_CAS_FAILED if the id belongs to another run.
    *
+   * If the parent returns or continues as new, its open children run to their end first, and a
+   * failed child that it does not await fails the parent. So to give up on a child that has lost a
+   * race, throw. A child that is cancelled alone throws `CancelledError` in its parent. A step or
+   * undo cannot start children, and a run uses each id once.
+   *
    * @example
    * const parcel = await run.child(shipping, `${run.id}/shipping`, order);
    */
@@ -244,6 +283,9 @@ export interface Run<Input = unknown, Db = unknown> {
    * Like `child`, for up to 20,000 children, which count as one step. Returns when all have ended,
    * with their outcomes in the order of the list, as `Promise.allSettled` does. The input and the
    * result of each child may have 4 KiB.
+   *
+   * A larger input makes the call throw before any child starts. A child with a larger result
+   * fails, and is undone. For more children, use `continueAsNew`, or children with children.
    *
    * @example
    * const list = wages.map((wage) => ({ id: `${run.id}/${wage.employee}`, input: wage }));
@@ -289,16 +331,20 @@ export interface Run<Input = unknown, Db = unknown> {
   ): Promise<{ readonly data: SchemaOutput<S> } | null>;
   waitFor(message: string, options?: WaitOptions): Promise<{ readonly data: unknown } | null>;
   /**
-   * Waits for a time that may be months. The run needs no process meanwhile. A negative duration is
-   * 0. A number counts from `now()` if the flow has called that since its last `await`. A sleep
-   * with a name keeps its stored deadline, also if the duration changes. Despite its type, the
-   * promise resolves with null.
+   * Waits for a time that may be months. The run needs no process meanwhile. A negative duration
+   * ends at once. A number counts from `now()` if the flow has called that since its last `await`.
+   * A sleep with a name keeps its stored deadline, also if the duration changes. Despite its type,
+   * the promise resolves with null.
    */
   sleep(duration: Duration, options?: SleepOptions): Promise<void>;
   /**
    * Returns the time of the cluster in milliseconds since 1970, the same in each replay: the end of
    * the last step, wait or child that the function has got, or else the begin of the function.
    * Inside of a step or undo, it returns the present time. In `kvorum/testing`, it is virtual.
+   *
+   * The time stands still between two results, even while the run is held. The function of a queued
+   * run may begin long after the start of the run. `now` is no step: you may add it to a flow that
+   * has open runs.
    *
    * @example
    * await run.sleep(Date.parse(order.deliveryDate) - run.now(), { name: 'delivery date' });
@@ -307,6 +353,9 @@ export interface Run<Input = unknown, Db = unknown> {
   /**
    * Ends this run, and starts a new one of the same id with `state` as input and an empty journal.
    * Messages that were not returned stay. The steps so far cannot be undone any more.
+   *
+   * It throws to end the function. If you catch that error, a later step or wait is executed, and
+   * reported to `onError`.
    */
   continueAsNew(state: Input): never;
 }

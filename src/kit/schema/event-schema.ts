@@ -8,7 +8,18 @@ import type { JsonSchema } from './schema-tree.ts';
 
 export type { JsonSchema };
 
-/** Schema of an event: a Standard Schema (zod, valibot, arktype) or plain JSON Schema. */
+/**
+ * Schema of an event: a Standard Schema (zod, valibot, arktype) or plain JSON Schema.
+ *
+ * The check of changes needs JSON Schema, which Zod has from 4.2, and ArkType from 2.1.28. Wrap
+ * schemas of Valibot with `toStandardJsonSchema()` of `@valibot/to-json-schema`. Any other Standard
+ * Schema works too, but `start()` warns that its changes are not checked. Of a field that JSON
+ * Schema cannot express, such as a date, only the presence is checked. The order within `enum`,
+ * `type`, `required`, `anyOf`, `oneOf` and `allOf` does not matter.
+ *
+ * Plain JSON Schema must be draft 6 or later. `start()` names each wrong value and each `$ref`
+ * without a target, and ignores unknown keywords. Further fields of an event reach the handler.
+ */
 export type EventSchema = StandardSchema | JsonSchema;
 
 /** Data that a publisher passes. */

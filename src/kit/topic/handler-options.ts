@@ -8,6 +8,10 @@ export interface HandlerOptions {
   /**
    * Largest number of attempts. After the last one, the event is dead: its key waits for
    * `kvorum kit replay` or `drop`. Default 10.
+   *
+   * A call that was never sent does not count: its event is tried again at most a minute after the
+   * outage. `Retry-After` in an answer to `httpClient` prolongs the pause. An event that has ended
+   * its process three times gets up to three more attempts.
    */
   readonly attempts?: number | undefined;
   /**

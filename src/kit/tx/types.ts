@@ -36,7 +36,10 @@ export interface Transaction<Db = unknown> extends Sql {
   publish<Input>(event: EventType<Input, unknown>, data: NoInfer<Input>): void;
   /** Starts a run of a flow after the commit, unless a run with this id exists. */
   start<Input>(flow: StartableFlow<Input>, id: string, input: NoInfer<Input>): void;
-  /** Sends a message to a run after the commit. */
+  /**
+   * Sends a message to a run after the commit. If the run has finished, `onError` gets
+   * ERR_RUN_FINISHED.
+   */
   send(flow: StartableFlow<unknown>, id: string, message: string, data?: unknown): void;
   /**
    * Removes a key, or all keys, from a cache of the service after the commit. This process does so

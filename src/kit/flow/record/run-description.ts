@@ -11,10 +11,21 @@ import type { StoredError } from '../stored-error.ts';
  */
 export type RunState = 'running' | 'waiting' | 'held' | 'stuck' | 'undoing' | 'finished' | 'failed' | 'cancelled';
 
-/** An error with its name, message, further fields and causes. */
+/**
+ * An error with its name, message, further fields and causes.
+ *
+ * Up to three causes are stored. Above 4,000 characters, only short fields remain, such as `code`
+ * and `status`.
+ */
 export type RunError = StoredError;
 
-/** State, input, steps and outcome of a run, from `service.run`. */
+/**
+ * State, input, steps and outcome of a run, from `service.run`.
+ *
+ * Times are milliseconds since 1970. After `continueAsNew`, input and steps are those of the last
+ * round. An open run lists a step from its first attempt on, and its `attempts` after 5 s of
+ * failures. A run of `tx.start` is unknown until its start has reached the cluster.
+ */
 export interface RunDescription<Output = unknown> {
   readonly flow: string;
   readonly id: string;
@@ -56,7 +67,11 @@ export interface RunDescription<Output = unknown> {
   readonly requestedRepairs?: readonly RunRepair['action'][];
 }
 
-/** Messages that a run has accepted, and has not read before its end. */
+/**
+ * Messages that a run has accepted, and has not read before its end.
+ *
+ * A message that arrives while the end of the run is being stored is only reported to `onError`.
+ */
 export interface UnreadMessages {
   readonly count: number;
   /** As many as the record has room for. `isDataShortened`: see `isInputShortened`. */

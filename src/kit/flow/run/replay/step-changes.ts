@@ -9,7 +9,7 @@ export interface StepChanges {
   readonly was?: string | undefined;
   /**
    * The call is new. Runs that are past it execute it now (`run`), or leave it out and get the
-   * result undefined (`skip`).
+   * result undefined (`skip`), up to 10 s later.
    */
   readonly added?: 'run' | 'skip' | undefined;
 }
