@@ -124,13 +124,18 @@ export type { Span, SpanContext, TraceContext, Tracer } from './base/tracing.ts'
 export interface NodeOptions extends Options {
   /**
    * Run the node, including its HTTP API, in a worker thread. Then an application that blocks its
-   * event loop for longer than the election time-out neither deposes a leader nor loses a lease; it
-   * only receives its results later.
+   * event loop for longer than the election time-out deposes no leader. The leases of its clients
+   * are still renewed from its own event loop. Each call takes about 0.05 ms longer.
    *
    * The synchronous methods (`cluster()`, `head()`, `readiness()`) return the last state that the
    * thread has sent. It is at most 100 ms older than the moment at which this thread had time to
    * receive it. `registry` cannot be set; the node's own registry has `metrics()` and
-   * `contentType`. Default false.
+   * `contentType`.
+   *
+   * `head()` is never older than the last answer. `name`, `id`, `clusterId`, `address`, `url` and
+   * `limits` stay as they were at the start. `tracer` cannot be set, and `secret` and `http.token`
+   * cannot be functions. `failed` also resolves if the thread dies, and calls then reject with
+   * ERR_CLOSED. Default false.
    */
   readonly isolate?: boolean | undefined;
 }
@@ -168,6 +173,17 @@ export interface EmbeddedNode extends KvorumNode {
  *
  * As a library, it handles no signals, never exits the process, and writes nothing unless given a
  * `logger`.
+ *
+ * With `role: 'agent'`, members serve the calls:
+ * - `cluster()` and `members.list()` show the answer of the serving member, less than 3 s old, with
+ *   `health` by the agent's own gossip. Without a member they show what gossip knows.
+ * - The agent sends reads, renewals, releases and writes with `once` to a second member if the
+ *   first is silent. Another write rejects with ERR_UNAVAILABLE if its member goes away, and with
+ *   ERR_TIMEOUT if it hangs, both with outcome `unknown`. Without any member, calls reject with
+ *   ERR_NO_LEADER.
+ * - The agent stays connected to at most five members. If it reaches none, it finds others through
+ *   any peer; with `dataDir` even after a restart. It dials other agents only to check their
+ *   health, and closes unused connections after about a minute.
  *
  * Rejects with the reason of `signal`, or with a KvorumError: ERR_CONFIG (an option is invalid),
  * ERR_ADDRESS_IN_USE, ERR_DATA_DIR_IN_USE, ERR_DATA_DIR_FOREIGN, ERR_DATA_VERSION, ERR_CORRUPT,

@@ -85,7 +85,7 @@ export const ENTRY_POINTS: readonly EntryPoint[] = [
       topic('Simulated clusters', 'simulator.md', /testing\/sim-/u),
       topic('Simulated processes', 'simulator.md', /\/processes\//u),
       topic('Crash tests and replays', 'kit.md', /(?:crash-everywhere|check-replay)\.ts/u),
-      topic('Checking histories', 'checker.md', /\/checker\//u),
+      topic('Checking histories', 'simulator.md', /\/checker\//u),
     ],
   },
   {

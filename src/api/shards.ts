@@ -72,7 +72,8 @@ export interface ShardOwner {
   readonly pinned: boolean;
   /**
    * State-machine time until which the shard stays unassigned because its owners were lost
-   * repeatedly; null otherwise.
+   * repeatedly; null otherwise. The wait grows from 10 s to 1 min. If many shards lose their
+   * owners, the instances are at fault, and the wait is 1 s.
    */
   readonly waitUntil: number | null;
 }

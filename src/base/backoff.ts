@@ -5,7 +5,11 @@
  */
 import type { ClientEnvironment } from './environment.ts';
 
-/** Exponential back-off between the attempts of a call. Each delay is random, up to its bound. */
+/**
+ * Exponential back-off between the attempts of a call. Each delay is random, up to its bound. A
+ * node's `Retry-After` takes precedence, except for renewals and releases, since a lease could
+ * expire meanwhile.
+ */
 export interface BackoffOptions {
   /** Bound of the first delay. Milliseconds, default 50. */
   readonly baseMs?: number | undefined;

@@ -5,7 +5,17 @@
 
 export type Attributes = Record<string, string | number | boolean>;
 
-/** Part of the `Tracer` of `@opentelemetry/api` that Kvorum uses. */
+/**
+ * Part of the `Tracer` of `@opentelemetry/api` that Kvorum uses.
+ *
+ * The span of a call at a node has these events:
+ * - `kvorum.forwarded`: the write was sent to the leader, which has a span "kvorum commit" for it.
+ * - `kvorum.appended`: the write is in the leader's log, and waits for the disks.
+ * - `kvorum.committed`: the write is on the disks of a majority.
+ * - `kvorum.read_confirmed`: the leader has confirmed that the state may be read.
+ *
+ * Calls of the node's own process have no span, and agents pass no trace on.
+ */
 export interface Tracer {
   startSpan(name: string, options?: { kind?: number; attributes?: Attributes }, context?: TraceContext): Span;
 }

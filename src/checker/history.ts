@@ -3,7 +3,11 @@
  * external recordings share.
  */
 
-/** One operation of one client. Times are in any monotonic unit, the same for all clients. */
+/**
+ * One operation of one client. Times are in any monotonic unit, the same for all clients. Equal
+ * times count as overlapping, except within one client, so use a fine clock or a counter. Write
+ * null for no input or output.
+ */
 export interface HistoryOperation {
   /**
    * The client. It has one open operation at a time, apart from earlier ones that never returned.

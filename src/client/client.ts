@@ -229,7 +229,7 @@ export class Client<V = string, I = V> implements AsyncDisposable {
    * Deletes all keys with a prefix, or in [start, end), in one revision. An empty prefix selects
    * every key. Reserved keys, which begin with `_kvorum/`, are deleted only if the range lies
    * within them. Resolves with the number of deleted keys. Rejects with ERR_BAD_KEY if `prefix` and
-   * `start` are missing.
+   * `start` are missing. An empty `end` is refused too, so that an empty variable deletes nothing.
    */
   async deleteRange(
     range: { readonly prefix: Key } | { readonly start: Key; readonly end?: Key },
@@ -287,7 +287,8 @@ export class Client<V = string, I = V> implements AsyncDisposable {
   /**
    * Runs a transaction atomically, in one revision: `then` if all conditions in `if` hold,
    * otherwise `else`. Resolves with one response for each operation, typed by the operations.
-   * Rejects with ERR_INVALID_ARGUMENT for more than 128 operations or a key that is written twice.
+   * Rejects with ERR_INVALID_ARGUMENT for more than 128 operations, a key that is written twice, or
+   * an unknown field, such as a misspelled `if`.
    *
    * @example
    * const { succeeded, responses } = await client.txn({
@@ -371,6 +372,10 @@ export class Client<V = string, I = V> implements AsyncDisposable {
    * Acquires the locks of up to 128 names, or none of them. Callers never deadlock, in whatever
    * order they list the names. `wait` and `timeout` count for the whole call. Rejects as for one
    * name.
+   *
+   * The client takes the names in sorted order, and holds the earlier locks while it waits for a
+   * later one. It releases them before it rejects, and rejects with ERR_LOCK_LOST if one of them is
+   * lost meanwhile.
    */
   lock(names: readonly string[], options?: LockOptions): Promise<LockSet>;
   /**
@@ -431,7 +436,8 @@ export class Client<V = string, I = V> implements AsyncDisposable {
 
   /**
    * Acquires one of the `permits` permits of a semaphore. Resolves and rejects as `lock` does.
-   * While the name is in use with another number of permits, it counts as held.
+   * While the name is in use with another number of permits, it counts as held: the caller has no
+   * position in the queue, and asks again at least every 2 s until `wait` is over.
    */
   semaphore(name: string, permits: number, options: SemaphoreOptions = {}): Promise<Lock> {
     return withLockRuntime(({ acquireLock }) => acquireLock(this.#context, name, options, permits));
@@ -497,7 +503,8 @@ export class Client<V = string, I = V> implements AsyncDisposable {
    *
    * Before that, it aborts the signals of the functions of `withLock` and `withElection`, and waits
    * for them for up to `closeTimeout`. They can still make calls, but acquire nothing. If a
-   * function has not ended by then, its lock is not released, and expires.
+   * function has not ended by then, its lock is not released, and expires. So a function must not
+   * await `close` itself: close after `withLock`.
    */
   close(): Promise<void> {
     return this.#context.close();

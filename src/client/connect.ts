@@ -24,6 +24,15 @@ import { checkNames } from './calls/unknown-options.ts';
  * ERR_INVALID_ARGUMENT. If a call to a DNS name fails, each address of the name becomes an
  * endpoint; in a browser, and with the option `fetch`, the name stays the only one.
  *
+ * Up to 32 addresses of a name become endpoints. Requests keep the name, so certificates need no
+ * address. Calls to an address use `node:http` with its global agent, and ignore the settings of
+ * the global `fetch`, such as a dispatcher. So do calls to the name while its name server is
+ * silent.
+ *
+ * Over HTTP, each call in flight has a connection. A client begins with 16 at a node, and adds more
+ * as the node answers, up to 256. Further calls wait for their turn, except renewals and waits for
+ * locks. A call whose `timeout` or `signal` ends that wait was not sent.
+ *
  * In Node.js an endpoint may also be `kvorum://HOST:PEERPORT`, with an access token as `token`, or
  * the `secret` of the cluster. Such a client sends all calls over one encrypted connection to the
  * peer port. If many calls run at once, this connection is several times faster than HTTP. Its code
@@ -32,8 +41,8 @@ import { checkNames } from './calls/unknown-options.ts';
  * Without `endpoints`, the client reads the environment variables of the command line:
  * KVORUM_ENDPOINTS, KVORUM_HTTP_TOKEN, KVORUM_SECRET and KVORUM_TIMEOUT. KVORUM_HTTP_TOKEN_FILE and
  * KVORUM_SECRET_FILE name files with the two secrets, and KVORUM_CA_FILE a file with authorities.
- * The client reads these files again when they change. Throws ERR_CONFIG if KVORUM_ENDPOINTS is
- * missing or a file cannot be read.
+ * The client reads these files again when they change. An option overrides its variable. Throws
+ * ERR_CONFIG if KVORUM_ENDPOINTS is missing or a file cannot be read.
  *
  * @example
  * import { connect } from 'kvorum/client';

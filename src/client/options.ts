@@ -48,12 +48,15 @@ export interface ConnectOptions {
    * list every 5 s while there are calls, and again after a failure.
    *
    * Members are called at the addresses that they advertise (`--http-advertise`, `--advertise`),
-   * once they have proved there that they belong to this cluster. Default false.
+   * once they have proved there that they belong to this cluster. A client with only `https://`
+   * endpoints leaves out members that advertise `http://`, which would expose its token. Default
+   * false.
    */
   readonly discover?: boolean | undefined;
   /**
-   * Description of this client, shown with its leases and locks: any JSON up to 4 KiB, or null
-   * for none. Default: `{ host, pid }` of the process, if the runtime tells them.
+   * Description of this client, shown with its leases and locks: any JSON up to 4 KiB, or null for
+   * none. Default: `{ host, pid }` of the process, if the runtime tells them, which browsers and
+   * Deno without `--allow-sys` do not. A call with `once: { key }` has no default.
    */
   readonly owner?: unknown;
   /** Delays between the attempts of a call. */
@@ -159,8 +162,9 @@ export interface PutOptions extends WriteOptions {
   readonly lease?: string | { readonly id: string } | undefined;
   /**
    * Deletes the key after this time unless it is put again: 1 s to 24 h. The client does not renew
-   * it. The key may live up to an eighth longer. A later put without `ttl` makes the key permanent.
-   * Default: permanent.
+   * it. The key may live up to an eighth longer, because the puts of a client share a few leases,
+   * and a change of the leader starts the time anew. A put with `once: { key }` takes a lease of
+   * its own. A later put without `ttl` makes the key permanent. Default: permanent.
    */
   readonly ttl?: Duration | undefined;
   /** Media type of the value. Default: `contentType` of the codec. */

@@ -84,7 +84,9 @@ export type FaultName =
 
 /** Options of `lab.run`. It needs a `model`, a `check`, or both. */
 export interface LabRunOptions {
-  /** Behaviour that the recorded operations must show, such as `counter` (docs/checker.md). */
+  /**
+   * Behaviour that the recorded operations must show, such as `counter`.
+   */
   readonly model?: ModelName | Model | undefined;
   /** Value of each key of the model at the start. */
   readonly init?: unknown;
@@ -172,7 +174,8 @@ export interface FaultLab extends AsyncDisposable {
   readonly directory: string;
   /**
    * Starts instances of a program, which must listen on `PORT`. Rejects ERR_CONFIG if an instance
-   * ends before it is ready, and ERR_TIMEOUT if it does not become ready; both show its output.
+   * ends before it is ready, and ERR_TIMEOUT if it does not become ready; both show its output. An
+   * instance that exits later is started again, as by a supervisor, and the summary says so.
    */
   service(command: readonly string[], options?: LabServiceOptions): Promise<LabService>;
   /**

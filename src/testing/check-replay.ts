@@ -22,7 +22,8 @@ const LIMIT_MS = 3 * 3_600_000;
  * runs that would be held or stuck, or whose sleep has another duration.
  *
  * `main` runs on a simulated cluster, as with `startProcess`. No step, undo or schedule is
- * executed; the code between the steps is.
+ * executed; the code between the steps is. The database is empty, and a step with `added: 'run'`
+ * returns undefined.
  *
  * @example
  * assert.deepEqual(await checkReplay(startOrders, 'runs.json'), []);

@@ -1,6 +1,6 @@
 /**
- * `node test/checker/check.ts`: tells whether a recorded history is linearizable. docs/checker.md
- * describes how to record one.
+ * `node test/checker/check.ts`: tells whether a recorded history is linearizable.
+ * docs/internals/checker.md describes how to record one.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { readPage } from './pages.ts';
 
 const README = readPage('README.md').replaceAll(/\s+/gu, ' ');
-const FIGURE = /\[([\d.,]+) (times|ms|MiB)[^\]]*\]\(docs\/benchmarks\.md#([\w-]+)\)/gu;
+const FIGURE = /\[([\d.,]+) (times|ms|s|MiB)\b[^\]]*\]\(docs\/benchmarks\.md#([\w-]+)\)/gu;
 
 /** Returns the row of docs/benchmarks.md that has this anchor. */
 function rowOf(anchor: string): string {
@@ -11,16 +11,28 @@ function rowOf(anchor: string): string {
   return rows.find((row) => row.startsWith('|') && row.includes(`<a id="${anchor}">`)) ?? '';
 }
 
-test('each measured figure of the README is that of the row to which it links', () => {
+/** Returns the value of a figure, with times in milliseconds. */
+const valueOf = (number: string, unit?: string): number =>
+  Number(number.replaceAll(',', '')) * (unit === 's' ? 1000 : 1);
+
+/** Returns the values of a row that fit the unit: its bold ratio, or its cells. */
+function valuesIn(row: string, unit: string): number[] {
+  const units = unit === 'MiB' ? unit : 'ms|s';
+  const cell = unit === 'times' ? /\*\*([\d.]+)\*\*/gu : new RegExp(`\\| ([\\d.,]+) (${units})\\b`, 'gu');
+  return Array.from(row.matchAll(cell), ([, number = '', unitOfCell]) => valueOf(number, unitOfCell));
+}
+
+test('each measured figure of the README is that of the row to which it links, rounded', () => {
   const figures = [...README.matchAll(FIGURE)];
   expect(figures.length).toBeGreaterThan(0);
-  for (const [, number, unit, anchor] of figures) {
-    // A factor is the bold ratio of its row, and another figure is a cell without its range.
-    const row = rowOf(anchor!).replaceAll(/ \([\d.,]+ to [\d.,]+\)/gu, '');
-    expect(row).toContain(unit === 'times' ? `**${number}**` : `| ${number} ${unit} |`);
+  for (const [link, number = '', unit = '', anchor = ''] of figures) {
+    // 60 has one significant digit, so it stands for 58 but not for 52.
+    const digits = number.replaceAll(/\D/gu, '').replaceAll(/^0+|0+$/gu, '').length;
+    const rounded = valuesIn(rowOf(anchor), unit).map((value) => value.toPrecision(digits));
+    expect(rounded, link).toContain(valueOf(number, unit).toPrecision(digits));
   }
 });
 
 test('the README has no factor without a link to its row', () => {
-  expect(README.replaceAll(FIGURE, '').match(/\d\.\d+ times/gu)).toBeNull();
+  expect(README.replaceAll(FIGURE, '').match(/\d times/gu)).toBeNull();
 });

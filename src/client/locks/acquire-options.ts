@@ -18,6 +18,11 @@ export interface AcquireOptions extends CallOptions {
    * the position in the queue between them. A lease of your own (`lease`) does not, because it
    * could then acquire a lock that nobody waits for any more.
    *
+   * If a node restarts or a proxy cuts the request, the client asks again for the time that is
+   * left. A restart keeps the position. A cut request loses it, unless a lease keeps it as
+   * described. If no node answers around the end of the wait, the call fails with the error of the
+   * nodes, at most `timeout` later.
+   *
    * A wait of more than a minute also survives an outage of the cluster. If the outage lasts longer
    * than `ttl`, the client loses its position and joins the queue again.
    */
@@ -28,6 +33,10 @@ export interface AcquireOptions extends CallOptions {
    *
    * Callers that share a lease exclude each other as processes do. While one of them holds a name
    * or waits for it, the others use leases of their own, which end with the shared one.
+   *
+   * A bare id tells the client that the process has restarted: it gets the lock of that lease
+   * again, with the same token. So pass the `Lease` object where you have it, and never let two
+   * running processes lock one name with one id.
    *
    * After an abort, or an error with outcome `unknown`, the lease may hold the lock: acquire again
    * with the same lease, or revoke the lease. If this process renews the lease, the client releases

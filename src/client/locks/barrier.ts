@@ -25,6 +25,10 @@ export class Barrier {
   /**
    * Waits until all parties have entered. Resolves with a token, which is the same for all of them.
    * Waits without a limit by default. Rejects with ERR_LOCK_HELD when `wait` is over.
+   *
+   * Nodes remember the token only in memory. If the answer is lost, and the retry reaches a node
+   * that has restarted since, the call rejects with outcome `unknown`. With a wait of up to a
+   * minute, or a `lease` of yours, the party enters again instead.
    */
   async enter({ wait = Infinity, ...options }: AcquireOptions = {}): Promise<{ readonly token: number }> {
     const { name, parties } = this;

@@ -88,7 +88,8 @@ export function claimFence(db: SqliteDatabase | PostgresDatabase, holder: TokenH
  * Call it as the first statement of every transaction, on the connection of the transaction, also
  * when the transaction is repeated. On SQLite, start the transaction with `begin immediate`.
  *
- * Throws ERR_LOCK_LOST or ERR_SHARD_LOST if this is not the newest claim: roll back.
+ * Throws ERR_LOCK_LOST or ERR_SHARD_LOST if this is not the newest claim: roll back. If the
+ * database has lost the claim in a failover, `details.claimed` is null or an older token.
  *
  * @example
  * await connection.query('begin');

@@ -29,6 +29,10 @@ export interface Hold extends AsyncDisposable {
    * Aborts when the lock may be lost, or was released; always before the cluster can grant the lock
    * to another client. Also aborts when its client or lease is closed. Its `reason` is the error
    * that `guard` throws.
+   *
+   * The TTL counts from when the last acknowledged renewal was sent. Sleep of the machine counts
+   * too, and aborts the signal within 2 s of waking. A wall clock that is set forward looks like
+   * sleep. A lost lock stays lost, even if the cluster has kept its lease.
    */
   readonly signal: AbortSignal;
   /**

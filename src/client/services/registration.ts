@@ -26,7 +26,10 @@ import { Withdrawals } from './withdrawals.ts';
 
 /** Options of `services.register`. */
 export interface RegisterOptions extends Omit<CallOptions, 'once'> {
-  /** Address for callers: HOST:PORT, or a URL. Up to 512 bytes. */
+  /**
+   * Address for callers: HOST:PORT, or a URL. Up to 512 bytes. A loopback or wildcard address
+   * causes a warning if the members of the cluster have other addresses.
+   */
   readonly address: string;
   /**
    * Id of the instance. A later registration of the same id replaces this one. So a restarted

@@ -44,6 +44,10 @@ export interface ServiceWatchOptions {
  * Service registry. An instance registers under a lease, so it disappears when its process dies.
  * Clients of a service list or watch its instances, or let a picker choose one.
  *
+ * An instance is the key `_kvorum/services/NAME/INSTANCE` with a JSON value, so a `list` or `watch`
+ * of all keys shows it. Closing the client deregisters its instances at once, before it waits for
+ * shards.
+ *
  * @example
  * const me = await client.services.register('payments', {
  *   address: '10.0.0.7:8080',

@@ -33,7 +33,10 @@ import { Withdrawal } from './withdrawal.ts';
  */
 export interface ShardInstance extends AsyncDisposable {
   readonly name: string;
-  /** Id of the lease. Changes when the instance joins again, after a loss or a withdrawal. */
+  /**
+   * Id of the lease. Changes when the instance joins again, after a loss or a withdrawal. A
+   * withdrawal ends the locks on this lease, as `close` does.
+   */
   readonly lease: string;
   /**
    * Whether the lease is alive, by the clock of this instance. False from its loss until the

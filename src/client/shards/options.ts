@@ -26,6 +26,12 @@ import type { EndOfShard, ReportError, Shard } from './shard.ts';
  * first instance to notice a common outage takes the sleeping instances for healthy, and withdraws.
  * After errors of these functions, only a trial shows that an instance has recovered, so the three
  * shards of the trial move even while all instances fail. Its back-off is then at most 30 s.
+ * Otherwise it begins at 10 s, and doubles up to 5 min. An instance on trial has the version `on
+ * trial`.
+ *
+ * If no other instance is left, a withdrawn instance returns at once. Failing and withdrawn
+ * instances register in the service `SPACE.failing`, which the command line, the console and the
+ * metrics read. An instance that uses the HTTP API itself does not, and counts as healthy.
  */
 export type ShardCheck = (
   | { readonly run: (signal: AbortSignal) => Promise<unknown> }
@@ -42,7 +48,11 @@ interface JoinSettings extends Omit<CallOptions, 'once'> {
    * Default: random.
    */
   readonly instance?: string | undefined;
-  /** Application version, for example a commit hash. Controls the order in a rolling update. */
+  /**
+   * Application version, for example a commit hash. While versions are mixed, balancing waits for a
+   * minute, and freed shards go to the version that joined last. So in a rolling update or a
+   * rollback, most shards move only once.
+   */
   readonly version?: string | undefined;
   /** Share of the shards, relative to the other instances: 1 to 1,000. Default 1. */
   readonly weight?: number | undefined;

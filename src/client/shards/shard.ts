@@ -27,7 +27,8 @@ export interface Shard {
   release(): void;
   /**
    * Adds to the load of the shard, which the web console shows in units per second. Each call of
-   * `ShardInstance.run` counts as one unit by itself. Default: 1.
+   * `ShardInstance.run` counts as one unit by itself. The instance reports its load with each
+   * renewal of its lease. Default: 1.
    */
   countWork(units?: number): void;
 }

@@ -133,7 +133,7 @@ function installWithPnpm(tarball: string): void {
   const tools = makeProject('tools');
   run('npm', ['install', '--no-audit', '--no-fund', 'pnpm'], tools);
   const project = makeProject('pnpm-project');
-  // As in the README.
+  // As in docs/your-service.md.
   const allowed = ['--allow-build=classic-level', '--allow-build=msgpackr-extract'];
   run(join(tools, 'node_modules', '.bin', 'pnpm'), ['add', tarball, ...allowed], project);
   writePrograms(project);
