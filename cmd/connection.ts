@@ -18,7 +18,8 @@ const DEFAULT_ENDPOINTS = 'http://127.0.0.1:7101,http://127.0.0.1:7102,http://12
 export const CLIENT_OPTIONS = {
   endpoints: option({
     flags: '--endpoints <urls>',
-    description: 'nodes to ask, in this order, comma-separated',
+    description:
+      'nodes to ask, in this order, comma-separated; HOST alone means port 7101, but a URL has the port of its scheme',
     parse: endpoints,
     fallback: endpoints(DEFAULT_ENDPOINTS, { base: '.' }),
     shown: 'the local cluster, ports 7101 to 7103',
@@ -27,7 +28,7 @@ export const CLIENT_OPTIONS = {
   }),
   timeout: option({
     flags: '--timeout <duration>',
-    description: 'how long to wait for an answer, at most 60s',
+    description: 'how long to wait for the answer of one node, at most 60s',
     parse: duration(1, MAX_TIMEOUT_MS),
     fallback: 4000,
     shown: '4s',
@@ -42,7 +43,7 @@ export const CLIENT_OPTIONS = {
   }),
   caFile: option({
     flags: '--ca-file <file>',
-    description: 'certificates (PEM) of the further authorities to trust for https:// endpoints',
+    description: 'certificates (PEM) of further CAs to trust for https:// endpoints',
     parse: filePath,
     fallback: undefined,
     derive: authoritiesOfNode,
@@ -71,7 +72,8 @@ export const KEY_ENCODING_OPTION = {
 export const ONCE_OPTION = {
   once: option({
     flags: '--once <key>',
-    description: 'idempotency key: within an hour, all requests with the same key take effect only once',
+    description:
+      'idempotency key of 1 to 255 ASCII characters: within an hour, all requests with it take effect only once',
     parse: onceKey,
     fallback: undefined,
     callOnly: true,

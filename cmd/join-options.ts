@@ -11,7 +11,7 @@ export const JOIN_OPTIONS = {
   join: option({
     flags: '--join <host:port,...>',
     description:
-      'peer addresses of members of one cluster, one is enough; a new node that --initial-cluster names joins only if this cluster is formed; later, addresses at which to look for members that have moved',
+      'peer addresses of members of one cluster: one is enough, and a DNS name stands for each of its addresses; a new node that --initial-cluster names joins only if this cluster is formed; later, addresses at which to look for members that have moved',
     parse: addresses,
     fallback: undefined,
     group: JOINING,
@@ -51,7 +51,7 @@ export const JOIN_OPTIONS = {
     description: 'address under which other nodes reach the peer port, if it differs from --listen',
     parse: reachableAddress,
     fallback: undefined,
-    shown: '--listen',
+    shown: 'its own in --initial-cluster, else --listen',
     group: JOINING,
   }),
 } satisfies Options;

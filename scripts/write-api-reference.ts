@@ -1,12 +1,14 @@
-/** Writes the reference of the TypeScript API into docs/api/: `npm run docs:api`. */
+/** Writes the generated reference into docs/api/: `npm run docs:api`. */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 
+import { metricsPageOfNewNode } from './api-reference/metrics-page.ts';
 import { makeReference } from './api-reference/reference.ts';
 
 const folder = join(import.meta.dirname, '../docs/api');
 const { pages, undocumented } = makeReference();
 mkdirSync(folder, { recursive: true });
 for (const [name, content] of pages) writeFileSync(join(folder, name), content);
+writeFileSync(join(folder, 'metrics.md'), await metricsPageOfNewNode());
 for (const place of undocumented) console.error(`${place} is exported, and has no doc comment`);
 if (undocumented.length > 0) process.exitCode = 1;

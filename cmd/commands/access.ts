@@ -148,7 +148,9 @@ const apply: CommandDeclaration<typeof APPLY_OPTIONS> = {
 const showPolicy: CommandDeclaration<typeof CLIENT_OPTIONS> = {
   name: 'show',
   summary: 'show the access policy, and what it refuses',
-  description: 'Show the access policy, and the calls that it does not allow, as all members have counted them.',
+  description:
+    'Show the access policy, and the calls that it does not allow, as all members have counted them.\n' +
+    'While the secret is changed, also show the last uses of tokens that the old secret has signed.',
   args: [],
   options: CLIENT_OPTIONS,
   examples: [['kvorum access show', '']],
@@ -229,7 +231,8 @@ const revoke: CommandDeclaration<typeof CLIENT_OPTIONS> = {
 const check: CommandDeclaration<typeof CLIENT_OPTIONS> = {
   name: 'check',
   summary: 'show whether a principal may do something',
-  description: 'Show whether the policy allows something to a principal, also while refusals are only counted.',
+  description:
+    'Show whether the policy allows something to a principal, even while refusals are only counted. Exit code 1 if not.',
   args: [
     ['<NAME>', 'principal'],
     ['<PERMISSION>', 'read, write, or a role', PERMISSIONS],

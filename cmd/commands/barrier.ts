@@ -40,7 +40,7 @@ export const barrier: CommandDeclaration<typeof OPTIONS> = {
   name: 'barrier',
   summary: 'wait until a number of processes have arrived',
   description:
-    'Wait until the given number of processes has entered the barrier. Then all of them continue, and it closes again.\n' +
+    'Wait until the given number of processes has entered the barrier. Then all of them continue, and it closes again. A process that gives up no longer counts.\n' +
     'Exit code 4 if they do not arrive within --wait.',
   args: [['<NAME>', 'any text; the same for all processes']],
   options: OPTIONS,

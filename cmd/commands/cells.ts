@@ -73,6 +73,14 @@ const status: CommandDeclaration<typeof OPTIONS> = {
     ['kvorum cells status', 'the cells of KVORUM_CELLS'],
     ['kvorum cells status -o json', 'for programs'],
   ],
+  notes:
+    'The health of a cell is one of these, and the first line decides the exit code:\n' +
+    '  down       no endpoint of the cell answers\n' +
+    '  no leader  no endpoint of the cell knows a leader\n' +
+    '  refused    clients refuse these endpoints, or the cell refuses the token\n' +
+    '  missing    the list lacks a cell of the set\n' +
+    '  degraded   an endpoint does not answer, or a member is not alive\n' +
+    '  ok         none of the above',
   endsAtOnce: true,
   run: async ({ args, values }) => {
     const list = cellsOf(args, values);

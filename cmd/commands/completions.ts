@@ -12,7 +12,8 @@ const OPTIONS = {} satisfies Options;
 export const completions = (sections: () => readonly CommandSection[]): CommandDeclaration<typeof OPTIONS> => ({
   name: 'completions',
   summary: 'print a completion script for your shell',
-  description: 'Print a script for bash, zsh or fish that completes commands, options and their values.',
+  description:
+    'Print a script for bash, zsh or fish that completes commands, options and their values. Make it again after an update.',
   args: [['<SHELL>', 'bash, zsh or fish', SHELLS]],
   options: OPTIONS,
   examples: [

@@ -51,6 +51,12 @@ const get: CommandDeclaration<typeof SEARCH_OPTIONS> = {
     ['kvorum dht get greeting --trace', 'with the steps of the search'],
     ['kvorum dht get greeting --paths 4 -o json', 'despite lying peers; with signer and expiry'],
   ],
+  notes:
+    '--trace shows the requests in the order in which they ended:\n' +
+    '  PATH, PEER, KEY           the disjoint path, the node that was asked, and the beginning of its position\n' +
+    '  DISTANCE                  highest bit in which this position differs from the key\n' +
+    '  ASKED, OUTCOME, MS        the request, its result, and the time that it took\n' +
+    '  CONTACTS, FRESH, RECORDS  peers in the answer, how many of them were new, and records',
   run: async ({ args: [key = ''], values }) => {
     const found = (await search(values, { method: 'GET', path: `/v1/dht/values/${await encoded(key)}` })) as JsonRecord;
     const { write, writeJson } = await import('../output/output.ts');

@@ -25,21 +25,21 @@ const OPTIONS = {
   }),
   dataDir: option({
     flags: '--data-dir <dir>',
-    description: 'data directory',
+    description: 'data directory, which no other user should be able to read',
     parse: filePath,
     fallback: undefined,
     group: FILES,
   }),
   secretFile: option({
     flags: '--secret-file <file>',
-    description: 'file with the cluster secret',
+    description: 'file with the cluster secret, which no other user should be able to read',
     parse: filePath,
     fallback: undefined,
     group: FILES,
   }),
   tlsKey: option({
     flags: '--tls-key <file>',
-    description: 'private key of the certificate',
+    description: 'private key of the certificate, which no other user should be able to read',
     parse: filePath,
     fallback: undefined,
     group: FILES,
@@ -66,6 +66,16 @@ export const doctor: CommandDeclaration<typeof OPTIONS> = {
     ['kvorum doctor --deep', 'finds damage on the disks'],
     ['kvorum doctor -o json', 'for programs'],
   ],
+  notes:
+    'Some checks find more than their names suggest:\n' +
+    '  http      tokens that cross the network in clear text\n' +
+    '  voters    voters that are not linked to more than half of the others, as behind a NAT\n' +
+    '  replicas  a damaged log; a member that awaits its repair, has no donor, or has repaired itself twice in a day\n' +
+    '  hosts     a sick member\n' +
+    '  shards    an instance of a shard space that cannot work\n' +
+    '  answers   the reason why a check was not made, such as a missing role monitor\n' +
+    'If all endpoints are https://, the token goes to no member that advertises http://.\n' +
+    '-o json prints the findings of GET /v1/findings; with --cells, each has the field cell.',
   run: async ({ values, given }) => {
     const { dataDir, secretFile, tlsKey, httpTokenFile, deep } = values;
     const secretFiles = [secretFile, tlsKey, httpTokenFile].filter((file) => file !== undefined);

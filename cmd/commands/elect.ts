@@ -50,7 +50,7 @@ const OPTIONS = {
   }),
   observe: option({
     flags: '--observe',
-    description: 'show the leader, and every change, until Ctrl-C',
+    description: 'show the leader, and its changes until Ctrl-C; of several quick changes, perhaps only the last',
     parse: flag,
     fallback: false,
     callOnly: true,
@@ -76,6 +76,10 @@ export const elect: CommandDeclaration<typeof OPTIONS> = {
     ['kvorum elect relay --inspect', 'the leader'],
     ['kvorum elect relay --observe -o json', 'one line per change'],
   ],
+  notes:
+    'If no node answers at the start, the exit code is 5. Once it has led, it campaigns through an outage of ' +
+    'the cluster.\n' +
+    'Signals, and the way in which the command is stopped, are those of `kvorum lock`.',
   takesCommand: true,
   endsAtOnce: true,
   run: async ({ args: [name = ''], values, given, command }) => {

@@ -36,7 +36,7 @@ const OPEN_OPTIONS = {
   failed: filterOption('--failed', 'the runs with a step or undo that fails, and stuck runs', flag),
   state: filterOption(
     '--state <state>',
-    'the runs in this state',
+    'the runs in this state: running, waiting, held, stuck or undoing',
     oneOf('running', 'waiting', 'held', 'stuck', 'undoing'),
   ),
   since: filterOption('--since <duration>', 'the runs that have started within this time', duration(1, YEAR_MS)),
@@ -48,11 +48,16 @@ const RESTART_OPTIONS = {
   input: callOption('--input <json>', 'input of the new run, in place of the stored one', json),
   ...OPEN_OPTIONS,
   failed: filterOption('--failed', 'the failed runs', flag),
-  state: filterOption('--state <state>', 'the runs in this state', oneOf('failed', 'cancelled')),
+  state: filterOption('--state <state>', 'the runs in this state: failed or cancelled', oneOf('failed', 'cancelled')),
   since: filterOption('--since <duration>', 'the runs that have ended within this time', duration(1, YEAR_MS)),
 } satisfies Options;
 
 type RepairValues = Values<typeof OPEN_OPTIONS> | Values<typeof RESTART_OPTIONS>;
+
+const NOTES =
+  'The command waits up to --timeout for the owner of the run. After that, the request stays stored, and the exit\n' +
+  'code is 0; -o json then has "isApplied": false. In place of FLOW and ID, options select several runs: the command\n' +
+  'lists them, and asks. If one of them refuses, the others go on, and the refusal decides the exit code.';
 
 const CANCEL_OPTIONS = {
   reason: callOption('--reason <text>', 'why, for the record of the run', text),
@@ -70,6 +75,7 @@ export const cancel: CommandDeclaration<typeof CANCEL_OPTIONS> = {
     ["kvorum kit cancel orders checkout 42 --reason 'customer has called'", ''],
     ['kvorum kit cancel orders --flow checkout --state held', ''],
   ],
+  notes: NOTES,
   run: ({ args, values, given }) => repair(args, values, given, { action: 'cancel', reason: values.reason }),
 };
 
@@ -86,6 +92,7 @@ export const retry: CommandDeclaration<typeof OPEN_OPTIONS> = {
     ['kvorum kit retry orders checkout 42', ''],
     ['kvorum kit retry orders --failed --yes', ''],
   ],
+  notes: NOTES,
   run: ({ args, values, given }) => repair(args, values, given, { action: 'retry' }),
 };
 
@@ -110,6 +117,7 @@ export const settle: CommandDeclaration<typeof SETTLE_OPTIONS> = {
     ["kvorum kit settle orders checkout 42 --step charge --note 'refunded by phone'", ''],
     [`kvorum kit settle orders checkout 43 --step ship --result '{"parcel":"4711"}' --note 'by courier'`, ''],
   ],
+  notes: `${NOTES}\nA selection that would settle steps as well as undos is refused.`,
   run: async ({ args, values, given }) => {
     const { step, note, result } = values;
     if (step === undefined || note === undefined) throw new UsageError('give --step and --note: both are required');
@@ -130,6 +138,7 @@ export const restart: CommandDeclaration<typeof RESTART_OPTIONS> = {
     ['kvorum kit restart orders checkout 42', ''],
     ['kvorum kit restart orders --flow checkout --failed --since 1h', ''],
   ],
+  notes: NOTES,
   run: async ({ args, values, given }) => {
     const { input, failed, state } = values;
     if (args.length === 1 && input !== undefined) throw new UsageError('--input needs FLOW and ID');

@@ -38,6 +38,12 @@ export const reset: CommandDeclaration<typeof OPTIONS> = {
     ['kvorum kit reset orders', ''],
     ['kvorum kit reset orders --only topic --yes', ''],
   ],
+  notes:
+    'Of a service, it deletes the runs, results, settings, parked events, subscriptions and shard space, but ' +
+    'not its topics.\n' +
+    'Of a topic, it deletes the schemas, events, subscriptions and parked events.\n' +
+    'It prints the SQL that deletes the rows of the kit. Unless you run that, a service sends its outbox again, and\n' +
+    '`once` keys keep their results. Any other id that you use again is a new run with new idempotency keys.',
   run: async ({ args: [name = ''], values, given }) => {
     const { planCellReset } = await import('../kit-reset-plan.ts');
     const { databaseStatements, showPlan, showRemains } = await import('../output/reset-output.ts');

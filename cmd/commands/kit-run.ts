@@ -22,6 +22,8 @@ export const lookUpRun: CommandDeclaration<typeof KIT_OPTIONS> = {
     ['kvorum kit run orders checkout 42', ''],
     ['kvorum kit run orders checkout 42 -o json', ''],
   ],
+  notes:
+    'Of an error with long fields, the text shows only type, code, status, statusCode and outcome. -o json has all.',
   run: async ({ args: [service = '', flow = '', id = ''], values, given }) => {
     const { readRun } = await import('../../src/kit/tools.ts');
     const { showRun } = await import('../output/run-output.ts');

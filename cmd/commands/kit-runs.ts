@@ -20,14 +20,15 @@ const RUNS_OPTIONS = {
   }),
   state: option({
     flags: '--state <state>',
-    description: 'show only the runs in this state; the last three states are those of ended runs',
+    description:
+      'show only the runs in this state: running, waiting, held, stuck, undoing; finished, failed, cancelled',
     parse: oneOf('running', 'waiting', 'held', 'stuck', 'undoing', 'finished', 'failed', 'cancelled'),
     fallback: undefined,
     callOnly: true,
   }),
   limit: option({
     flags: '--limit <n>',
-    description: 'maximum number of runs to show',
+    description: 'maximum number of runs to show, up to 1000 (default: 100)',
     parse: integer(1, 1000),
     fallback: 100,
     callOnly: true,
@@ -59,6 +60,10 @@ export const runs: CommandDeclaration<typeof RUNS_OPTIONS> = {
     ['kvorum kit runs orders --state failed', ''],
     ['kvorum kit runs orders --versions', ''],
   ],
+  notes:
+    'FOR is the time since the last step has ended, or since the wait has begun. DUE is the end of the wait.\n' +
+    'The cluster has about 100,000 ended runs at most. Older ones are in the table kit_runs.\n' +
+    'With -o json, hasMore tells whether there are more runs than --limit.',
   run: async ({ args: [service = ''], values, given }) => {
     if (values.versions) {
       if (values.state !== undefined) throw new UsageError('--versions counts all unfinished runs: leave out --state');

@@ -30,7 +30,8 @@ export const startFlow: CommandDeclaration<typeof START_OPTIONS> = {
   summary: 'start a run of a flow',
   description:
     'Start a run, unless a run with this id is open or has a stored result. Does not wait for its end.\n' +
-    'Exit code 3 if the service has no such flow.',
+    'Exit code 3 if the service has no such flow.\n' +
+    'With -o json, isNew tells whether this call has started the run. maxRuns does not limit it.',
   args: ARGS,
   options: START_OPTIONS,
   examples: [[`kvorum kit start orders checkout 42 --input '{"total":900}'`, '']],
@@ -68,7 +69,8 @@ export const sendToRun: CommandDeclaration<typeof SEND_OPTIONS> = {
   summary: 'send a message to a run',
   description:
     'Send a message, which the run gets with run.waitFor. If the run has not started, it is kept for a day.\n' +
-    'Exit code 3 if the service has no such flow, 4 if the run has ended.',
+    'Exit code 3 if the service has no such flow, 4 if the run has ended.\n' +
+    'With -o json, isEarly tells whether the run has not started.',
   args: [...ARGS, ['<MESSAGE>', 'name of the message']],
   options: SEND_OPTIONS,
   examples: [[`kvorum kit send orders checkout 42 packed --data '{"parcel":"4711"}' --once parcel-4711`, '']],

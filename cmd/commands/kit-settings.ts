@@ -60,6 +60,11 @@ export const set: CommandDeclaration<typeof SET_OPTIONS> = {
     [`kvorum kit set orders breaker.payments '"open"'`, 'text needs its double quotes'],
     ['kvorum kit set orders rules --file rules.json', ''],
   ],
+  notes:
+    'Each running instance that reads the setting checks the value with its own schema, whatever its version ' +
+    'or service.\n' +
+    'For one that does not answer within 3 s, its stored JSON Schema decides, with a warning.\n' +
+    'Services whose keys you may not read are not asked. A file may have comments.',
   run: async ({ args: [service = '', name = '', json], values, given }) => {
     if (json !== undefined && values.file !== undefined) throw new UsageError('give JSON or --file, not both');
     const value = await parseValue(await readValue(json, values.file), json, values.file);

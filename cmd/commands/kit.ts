@@ -80,7 +80,8 @@ const transfer: CommandDeclaration<typeof KIT_OPTIONS> = {
 const subscribers: CommandDeclaration<typeof KIT_OPTIONS> = {
   name: 'subscribers',
   summary: 'show the subscribers of topics',
-  description: 'Show the services that subscribe to a topic, or to any, and how many events each has not processed.',
+  description:
+    'Show the services that subscribe to a topic, or to any, and how many events each has not processed (up to 5 s ago).',
   args: [['[TOPIC]', 'name of a topic']],
   options: KIT_OPTIONS,
   examples: [
@@ -270,7 +271,21 @@ export const kit: CommandGroup = {
   name: 'kit',
   summary: 'topics, parked events, runs and settings of services',
   description:
-    'Shows the topics and runs of services that use kvorum/kit, and handles events and runs that cannot continue.',
+    'Shows the topics and runs of services that use kvorum/kit, and handles events and runs that cannot continue.\n' +
+    'An unknown service or topic is exit code 3, and the message names the known ones. A stopped service ' +
+    'stays known.\n' +
+    '\n' +
+    'With --cells or KVORUM_CELLS, the commands work on a set of cells. If KVORUM_ENDPOINTS is set too, ' +
+    'choose by a flag.\n' +
+    '  topics, subscribers, parked, runs   list all cells; if one is down: the others, and exit code 5\n' +
+    '  commands for one run or key         need only the cell of that run or key\n' +
+    '  settings, set                       need only cell 0\n' +
+    '  all others                          need all cells; if one is down: exit code 5 before any change\n' +
+    'Only the lists take the --endpoints of one cell. No transaction spans cells: if a cell fails during a ' +
+    'change, the\n' +
+    'error names the cells that are done, and you repeat the command. A service that still uses one cell ' +
+    'alone is found\n' +
+    'there, and its commands also take --endpoints, except for transfer and reset.',
   commands: [
     topics,
     transfer,

@@ -75,7 +75,12 @@ export const local: CommandDeclaration<typeof OPTIONS> = {
     ['kvorum local --nodes 5 --data-dir /tmp/five --http-port 7301 --peer-port 7401', ''],
     ['kvorum local --cells 2 --data-dir /tmp/cells', 'six nodes; prints KVORUM_CELLS'],
   ],
-  notes: 'If a node exits, its last log lines are shown, and the other nodes go on. Kill one to try it.',
+  notes:
+    'If a node exits, its last log lines are shown, and the other nodes go on. Kill one to try it.\n' +
+    'DIR/local has a data directory and a log file (JSON lines) for each node, and the cluster secret.\n' +
+    'The first start fixes the number of nodes and cells, and the peer ports. The nodes stop if this process ' +
+    'is killed.\n' +
+    'With -o json, one line has "event":"ready", dataDir, cells, and the name, url, address and pid of each node.',
   run: async ({ values, given }) => {
     const path = await import('node:path');
     const { runLocal } = await import('../process/supervisor.ts');

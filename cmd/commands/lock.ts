@@ -58,7 +58,7 @@ const OPTIONS = {
   }),
   break: option({
     flags: '--break',
-    description: 'take NAME from all its holders by force',
+    description: 'take NAME, a lock or an election, from its holders by force; they notice at their next renewal',
     parse: flag,
     fallback: false,
     callOnly: true,

@@ -62,7 +62,9 @@ export const ls: CommandDeclaration<typeof OPTIONS> = {
     ['kvorum ls config/ --keys-only', 'keys with a prefix'],
     ['kvorum ls --all -o json', 'everything, as one JSON document'],
   ],
-  notes: 'Control characters are escaped, and binary values are shown as their size. Programs should use -o json.',
+  notes:
+    'Control characters are escaped, and binary values are shown as their size. Programs should use -o json.\n' +
+    'A key that is not text is shown as base64url:…, and read with --key-encoding base64url.',
   run: async ({ args: [prefix = ''], values }) => {
     if (values.all && values.cursor !== undefined) throw new UsageError('give --all or --cursor, not both');
     if (values.revision !== undefined && values.cursor !== undefined) {

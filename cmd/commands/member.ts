@@ -268,6 +268,7 @@ export const member: CommandGroup = {
   summary: 'members of the cluster: list, add, promote, demote, replace, remove, lead',
   description:
     'Members of the cluster. A change needs a majority, does not interrupt reads and writes, and may be repeated.\n' +
+    'Exit code 4: the change is not possible now, and nothing has changed.\n' +
     'A new node usually adds itself: see `kvorum help start`, --join.',
   commands: [list, add, promote, demote, replace, remove, lead],
 };

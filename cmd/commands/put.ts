@@ -61,7 +61,7 @@ const OPTIONS = {
   }),
   ttl: option({
     flags: '--ttl <duration>',
-    description: 'delete the key after this time unless it is put again: 1s to 24h',
+    description: 'delete the key after this time unless it is put again, 1s to 24h; a later put without --ttl keeps it',
     parse: duration(MIN_TTL_MS, MAX_TTL_MS),
     fallback: undefined,
     callOnly: true,

@@ -98,6 +98,9 @@ const register: CommandDeclaration<typeof REGISTER_OPTIONS> = {
     ['kvorum service register payments --address 10.0.0.7:8080 --check-http /healthz -- ./payments', ''],
     ['kvorum service register payments --address 10.0.0.7:8080 --instance shop-1', 'until Ctrl-C'],
   ],
+  notes:
+    'SIGINT and SIGQUIT drain the instance as SIGTERM does. But Ctrl-C on a terminal reaches the command at once,\n' +
+    "and so does systemd's signal without KillMode=mixed. Other signals are passed on, as by `kvorum lock`.",
   takesCommand: true,
   endsAtOnce: true,
   run: async ({ args: [name = ''], values, command }) => {

@@ -29,7 +29,7 @@ const save: CommandDeclaration<typeof SAVE_OPTIONS> = {
   name: 'save',
   summary: 'save the state of the cluster in a file',
   description:
-    'Save the state of the cluster in FILE: keys, locks, counters, shard spaces and settings. The cluster goes on working.\n' +
+    'Save the state of the cluster in FILE: keys, locks, counters, shard spaces and settings. A follower is asked first, and goes on working.\n' +
     'The command writes FILE.part, which gets its final name when it is complete, checked and on disk.\n' +
     'It then counts as a backup. With -, only you know when it is stored: run `kvorum snapshot confirm` then.\n' +
     'The snapshot has all values in clear text, but no secret.',

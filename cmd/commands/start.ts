@@ -58,20 +58,23 @@ const httpAddress: Parse<HostPort | 'off'> = (value, context) => {
   }
 };
 
+const HTTP = 'HTTP API:';
+const PROCESS = 'Logging and process:';
+const STORE = 'Store (the same on every node):';
 const LIMITS = 'Limits:';
 const TIMING = 'Timing (the same on every node):';
 
 const OPTIONS = {
   name: option({
     flags: '--name <name>',
-    description: 'name of the node, unique in its cluster',
+    description: 'name of the node, unique in its cluster: up to 63 letters, digits, "-", "_" or "."',
     parse: nodeName,
     fallback: 'n1',
     shown: 'n1',
   }),
   dataDir: option({
     flags: '--data-dir <dir>',
-    description: 'where the node keeps its data',
+    description: 'directory of the data and the identity of the node; another --name does not make it another member',
     parse: filePath,
     fallback: undefined,
     shown: '.kvorum/<name>',
@@ -89,6 +92,7 @@ const OPTIONS = {
     parse: httpAddress,
     fallback: { host: '127.0.0.1', port: 7101 } as const,
     shown: '127.0.0.1:7101',
+    group: HTTP,
   }),
   auditLog: option({
     flags: '--audit-log <file>',
@@ -106,29 +110,33 @@ const OPTIONS = {
   }),
   https: option({
     flags: '--https <host:port>',
-    description: 'address at which the HTTP API is also served with TLS',
+    description: 'address at which the HTTP API is also served with TLS; with --http off, only there',
     parse: hostPort({ minPort: 0 }),
     fallback: undefined,
     shown: 'none',
+    group: HTTP,
   }),
   tlsCert: option({
     flags: '--tls-cert <file>',
     description: 'certificate for --https (PEM), with those of its issuers; read again every 10 s',
     parse: filePath,
     fallback: undefined,
+    group: HTTP,
   }),
   tlsKey: option({
     flags: '--tls-key <file>',
     description: 'private key of the certificate (PEM)',
     parse: filePath,
     fallback: undefined,
+    group: HTTP,
   }),
   tlsClientCa: option({
     flags: '--tls-client-ca <file>',
-    description: 'authorities (PEM) whose certificate each client of --https needs; its common name is the principal',
+    description: 'CAs (PEM) whose certificate each client of --https needs; its common name is the principal',
     parse: filePath,
     fallback: undefined,
     shown: 'no certificate is required',
+    group: HTTP,
   }),
   httpAdvertise: option({
     flags: '--http-advertise <url>',
@@ -136,25 +144,28 @@ const OPTIONS = {
     parse: reachableUrl,
     fallback: undefined,
     shown: '--http, unless that is a loopback address',
+    group: HTTP,
   }),
   initialCluster: option({
     flags: '--initial-cluster <members>',
     description:
-      'name=host:port of each initial member; with --join, all others join them; later, addresses at which to look for members that have moved',
+      'name=host:port of each initial member, the same on all; with --join, all others join them; later, addresses at which to look for members that have moved',
     parse: members,
     fallback: undefined,
     shown: 'a cluster of one',
   }),
   metadata: option({
     flags: '--metadata <name=value,...>',
-    description: 'properties of the node, shown in the list of members',
+    description: 'labels that the list of members shows, such as zone=b,rack=7: up to 512 bytes in all',
     parse: metadata,
     fallback: undefined,
     shown: 'nothing',
   }),
   secretFile: option({
     flags: '--secret-file <file>',
-    description: 'file with the secret that the members share (16 bytes or more); the secret may be in KVORUM_SECRET',
+    description:
+      'file with the secret that the members share (16 bytes or more), or with a list while it is changed; the ' +
+      'secret may be in KVORUM_SECRET',
     parse: filePath,
     fallback: undefined,
   }),
@@ -167,17 +178,20 @@ const OPTIONS = {
   }),
   httpTokenFile: option({
     flags: '--http-token-file <file>',
-    description: 'file with the bearer token that HTTP requests must carry; the token may be in KVORUM_HTTP_TOKEN',
+    description:
+      'file with the bearer token that HTTP requests must carry, or with several; the token may be in KVORUM_HTTP_TOKEN',
     parse: filePath,
     fallback: undefined,
     shown: 'no token is required',
+    group: HTTP,
   }),
   corsOrigin: option({
     flags: '--cors-origin <origin>',
-    description: 'web origin that may call the HTTP API',
+    description: 'origin whose web pages may call the HTTP API; *: any',
     parse: text,
     fallback: undefined,
     shown: 'none',
+    group: HTTP,
   }),
   httpHost: option({
     flags: '--http-host <name,...>',
@@ -185,6 +199,7 @@ const OPTIONS = {
     parse: hostNames,
     fallback: undefined,
     shown: 'its host name and localhost',
+    group: HTTP,
   }),
   console: option({
     flags: '--console <on|off>',
@@ -192,6 +207,7 @@ const OPTIONS = {
     parse: oneOf('on', 'off'),
     fallback: undefined,
     shown: 'on',
+    group: HTTP,
   }),
   cells: option({
     flags: '--cells <endpoints>',
@@ -199,6 +215,7 @@ const OPTIONS = {
     parse: cellList,
     fallback: undefined,
     shown: 'none',
+    group: HTTP,
   }),
   watchProgress: option({
     flags: '--watch-progress <duration>',
@@ -206,6 +223,7 @@ const OPTIONS = {
     parse: duration(100, 86_400_000),
     fallback: undefined,
     shown: '5s',
+    group: HTTP,
   }),
   drainTimeout: option({
     flags: '--drain-timeout <duration>',
@@ -213,12 +231,14 @@ const OPTIONS = {
     parse: duration(0, 600_000),
     fallback: 2000,
     shown: '2s',
+    group: PROCESS,
   }),
   stopOnStdinEnd: option({
     flags: '--stop-on-stdin-end',
     description: 'stop when standard input ends, so that the node does not outlive its parent process',
     parse: flag,
     fallback: false,
+    group: PROCESS,
   }),
   logLevel: option({
     flags: '--log-level <level>',
@@ -226,6 +246,7 @@ const OPTIONS = {
     parse: oneOf('debug', 'info', 'warn', 'error', 'silent'),
     fallback: 'info' as const,
     shown: 'info',
+    group: PROCESS,
   }),
   logFormat: option({
     flags: '--log-format <format>',
@@ -233,6 +254,7 @@ const OPTIONS = {
     parse: oneOf('text', 'json'),
     fallback: undefined,
     shown: 'text on a terminal, else json',
+    group: PROCESS,
   }),
   output: option({
     flags: '-o, --output <format>',
@@ -240,19 +262,20 @@ const OPTIONS = {
     parse: oneOf('text', 'json'),
     fallback: 'text' as const,
     shown: 'text',
+    group: PROCESS,
   }),
   ...CONFIG_OPTION,
   ...JOIN_OPTIONS,
   ...BACKUP_OPTIONS,
   memoryBudget: limit(
     '--memory-budget <size>',
-    'memory that the node stays within',
+    'memory that the node stays within, at least 256MiB',
     'from the limits of the container and the heap',
     256 * 1024 ** 2,
     1024 ** 4,
   ),
-  maxKeyBytes: limit('--max-key-bytes <size>', 'largest key', '4KiB', 1, 65_536),
-  maxValueBytes: limit('--max-value-bytes <size>', 'largest value', '1536KiB', 1, 8 * 1024 ** 2),
+  maxKeyBytes: limit('--max-key-bytes <size>', 'largest key, up to 64KiB', '4KiB', 1, 65_536),
+  maxValueBytes: limit('--max-value-bytes <size>', 'largest value, up to 8MiB', '1536KiB', 1, 8 * 1024 ** 2),
   maxUncommittedBytes: limit(
     '--max-uncommitted-bytes <size>',
     'writes that are proposed but not committed',
@@ -276,39 +299,39 @@ const OPTIONS = {
   ),
   quota: option({
     flags: '--quota <size>',
-    description: 'quota for keys, values and history; the same for all members, 0 for no limit',
+    description: 'quota for keys, values and history; 0 for no limit',
     parse: bytes(0, Number.MAX_SAFE_INTEGER),
     fallback: undefined,
     shown: '2GiB',
-    group: LIMITS,
+    group: STORE,
   }),
   keepHistory: option({
     flags: '--keep-history <duration>',
-    description: 'how long old versions are kept; the same for all members, 0 for no limit by time',
+    description: 'how long old versions are kept; 0 for no limit by time',
     parse: duration(0, 365 * 86_400_000),
     fallback: undefined,
     shown: '24h',
-    group: LIMITS,
+    group: STORE,
   }),
   keepRevisions: option({
     flags: '--keep-revisions <n>',
-    description: 'number of revisions for which old versions are kept; the same for all members',
+    description: 'number of revisions for which old versions are kept',
     parse: integer(0, Number.MAX_SAFE_INTEGER),
     fallback: undefined,
     shown: '100000',
-    group: LIMITS,
+    group: STORE,
   }),
   keepVersions: option({
     flags: '--keep-versions <n>',
-    description: 'number of old versions that are kept; the same for all members',
+    description: 'number of old versions that are kept',
     parse: integer(0, Number.MAX_SAFE_INTEGER),
     fallback: undefined,
     shown: '500000',
-    group: LIMITS,
+    group: STORE,
   }),
   maxPending: option({
     flags: '--max-pending <n>',
-    description: 'writes and reads in progress',
+    description: 'writes and reads that wait for their answer',
     parse: integer(1, 1_000_000),
     fallback: undefined,
     shown: '16384',
@@ -319,12 +342,19 @@ const OPTIONS = {
     description: 'concurrent HTTP requests; further ones wait',
     parse: integer(1, 1_000_000),
     fallback: undefined,
+    shown: '4096',
     group: LIMITS,
   }),
-  heartbeat: timing('--heartbeat <duration>', 'interval between heartbeats of the leader', '100ms', 1, 60_000),
+  heartbeat: timing(
+    '--heartbeat <duration>',
+    'interval between heartbeats of the leader, at least the round trip between members',
+    '100ms',
+    1,
+    60_000,
+  ),
   electionTimeout: timing(
     '--election-timeout <duration>',
-    'time without a heartbeat until an election',
+    'time without a heartbeat until an election, at least twice the heartbeat',
     '1s',
     10,
     600_000,
@@ -384,7 +414,12 @@ While they run, a fourth machine joins, and a fifth replaces n2:
 
 Every option is also an environment variable, and a key of the config file in camel case:
   {"name": "n1", "dataDir": "/var/lib/kvorum", "electionTimeout": "2s"}
-Flags take precedence over the environment, and the environment over the file. The log names each overridden value.`,
+Flags take precedence over the environment, and the environment over the file. The log names each overridden value.
+
+When the node has a leader and has caught up, it prints one line on standard output. With -o json, that line has
+"event":"ready", name, id, clusterId, url, address and pid. A node never waits for the reader of its log: after 1 MiB
+without a reader, lines are dropped and counted. Without a terminal, it ignores SIGHUP. A second signal within a
+second is ignored too, because a Ctrl-C often arrives twice.`,
   run: async (invocation) => {
     const [argument] = invocation.args;
     if (argument !== undefined) throw new UsageError(`unexpected argument "${argument}"`);

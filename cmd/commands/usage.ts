@@ -27,7 +27,7 @@ const KEYS_OPTIONS = {
   }),
   limit: option({
     flags: '--limit <n>',
-    description: 'maximum number of folders and keys to show',
+    description: `maximum number of folders and keys to show (default: ${DEFAULT_USAGE_ROWS})`,
     parse: integer(1, MAX_PAGE),
     fallback: DEFAULT_USAGE_ROWS,
     callOnly: true,

@@ -72,7 +72,9 @@ export const watch: CommandDeclaration<typeof OPTIONS> = {
   ],
   notes:
     'Lines are REVISION, put or delete, KEY, VALUE, with tabs between them. If the history that it needs\n' +
-    'was compacted, the watch ends with ERR_COMPACTED and exit code 1, unless --resync is given.',
+    'was compacted, the watch ends with ERR_COMPACTED and exit code 1, unless --resync is given.\n' +
+    'With -o json, a line has revision and events. Each event is an entry of the HTTP API with its type.\n' +
+    '--resync then prints all present entries (JSON: "resync":true and entries): any other key was deleted.',
   endsAtOnce: true,
   run: async ({ args: [key], values }) => {
     if (key !== undefined && values.prefix !== undefined) throw new UsageError('give a KEY or --prefix, not both');

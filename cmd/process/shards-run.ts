@@ -120,7 +120,17 @@ export const run: CommandDeclaration<typeof OPTIONS> = {
   ],
   notes:
     'When the worker exits, other instances get its shards at once. SIGTERM and Ctrl-C first drain all\n' +
-    'shards, then end the worker; a second one kills it.',
+    'shards, then end the worker; a second one kills it.\n' +
+    'The worker has a process group of its own, and gets no secret of the cluster. Processes that it has started get\n' +
+    'the same signals, and are killed when it exits. It is stopped if it closes its standard input or output, ' +
+    'or does not read.\n' +
+    '\n' +
+    'If the health check keeps failing, the instance withdraws. The worker runs on, but KVORUM_LEASE is no ' +
+    'longer valid.\n' +
+    'With --restart, the back-off is 1 s to 30 s. If the worker fails twice in a row, each time within a minute, the\n' +
+    'instance withdraws too. If the space has other instances, the next worker is then on trial with three ' +
+    'shards. When\n' +
+    'it has run for 10 s and its check passes, they drain, and it starts again with a new lease for its whole share.',
   takesCommand: true,
   endsAtOnce: true,
   run: async ({ args: [space], values, command }) => {

@@ -4,15 +4,34 @@ const COLUMNS = 100;
 /** A page of the manual, as comments name it. */
 const PAGE = /\bdocs\/([\w/-]+\.md)(#[\w-]+)?/gu;
 
+/** A whole page. `source` names the texts from which it is made. Empty blocks are left out. */
+export function generatedPage(source: string, blocks: readonly string[]): string {
+  const notice = `<!-- Made by \`npm run docs:api\` from ${source}. Edit these, not this page. -->`;
+  return `${[notice, ...blocks].filter(Boolean).join('\n\n')}\n`;
+}
+
+export function anchorOf(heading: string): string {
+  return heading
+    .toLowerCase()
+    .replaceAll(/[^\p{L}\p{N}\s_-]/gu, '')
+    .replaceAll(' ', '-');
+}
+
+/** Link to a heading of the same page that no other heading repeats. */
+export function linkTo(heading: string): string {
+  return `[${heading}](#${anchorOf(heading)})`;
+}
+
+export function capitalized(text: string): string {
+  return text.charAt(0).toUpperCase() + text.slice(1);
+}
+
 /** Gives each heading of a page its anchor as GitHub does: a repeated anchor gets a number. */
 export class Anchors {
   readonly #taken = new Set<string>();
 
   next(heading: string): string {
-    const anchor = heading
-      .toLowerCase()
-      .replaceAll(/[^\p{L}\p{N}\s_-]/gu, '')
-      .replaceAll(' ', '-');
+    const anchor = anchorOf(heading);
     let unique = anchor;
     for (let count = 1; this.#taken.has(unique); count++) unique = `${anchor}-${count}`;
     this.#taken.add(unique);
@@ -20,8 +39,8 @@ export class Anchors {
   }
 }
 
-export function codeBlock(code: string): string {
-  return `\`\`\`ts\n${code}\n\`\`\``;
+export function codeBlock(code: string, language = 'ts'): string {
+  return `\`\`\`${language}\n${code}\n\`\`\``;
 }
 
 /** Code within a line, in which the names that `targetOf` knows are links. */
@@ -53,6 +72,12 @@ export function prose(text: string): string {
   });
 }
 
+/** Text that is written for a terminal or a program, with its flags and variables as code. */
+export function helpProse(text: string): string {
+  const name = /`[^`]*`|((?<![\w-])(?:--[a-z][a-z-]*|-o json|KVORUM_[A-Z_]+|_kvorum\/))/gu;
+  return prose(text.replaceAll(name, (found, bare?: string) => (bare === undefined ? found : `\`${bare}\``)));
+}
+
 export function wrap(text: string, indent = ''): string {
   const lines: string[] = [];
   // No line may begin with a word that would make it the item of a list.
@@ -72,4 +97,11 @@ export function table(header: readonly string[], rows: readonly (readonly string
       .replaceAll('|', '\\|');
   const line = (cells: readonly string[]): string => `| ${cells.map(cell).join(' | ')} |`;
   return [line(header), `|${'---|'.repeat(header.length)}`, ...rows.map(line)].join('\n');
+}
+
+/** A table without the columns that are empty in all rows, and no table without rows. */
+export function compactTable(header: readonly string[], rows: readonly (readonly string[])[]): string {
+  if (rows.length === 0) return '';
+  const filled = (cells: readonly string[]): string[] => cells.filter((_, at) => rows.some((row) => row[at] !== ''));
+  return table(filled(header), rows.map(filled));
 }

@@ -1,11 +1,16 @@
-/** Makes the pages of docs/api/ from the declarations and doc comments of the entry points. */
+/**
+ * Makes the pages of docs/api/ that need no running node, and among them those of the entry points,
+ * from their declarations and doc comments.
+ */
+import { cliPage, configurationPage } from './command-pages.ts';
 import type { DocComment } from './doc-comment.ts';
 import { ENTRY_POINTS, type EntryPoint, type Topic } from './entry-points.ts';
+import { errorsPage } from './errors-page.ts';
+import { httpPage } from './http-page.ts';
 import { describe, referencesOf, type Item, type Signature, type Snippet } from './items.ts';
-import { Anchors, codeBlock, linkedCode, prose, table, wrap } from './markdown.ts';
+import { Anchors, codeBlock, generatedPage, linkedCode, prose, table, wrap } from './markdown.ts';
 import { Source, type Declaration } from './sources.ts';
 
-const NOTICE = '<!-- Made by `npm run docs:api` from the doc comments in src/. Edit these, not this page. -->';
 const UNEXPORTED = 'Types without an export';
 /** Steps from an exported name to the last unexported type that gets a description. */
 const MAX_DEPTH = 2;
@@ -46,7 +51,14 @@ export function makeReference(): Reference {
   const outlines = ENTRY_POINTS.map((entryPoint) => outlineOf(entryPoint, exported));
   const pages = outlines.map((outline) => [outline.entryPoint.page, new Page(outline, outlines).render()] as const);
   return {
-    pages: new Map([['README.md', overview(outlines)], ...pages]),
+    pages: new Map([
+      ['README.md', overview(outlines)],
+      ...pages,
+      ['cli.md', cliPage()],
+      ['configuration.md', configurationPage()],
+      ['errors.md', errorsPage()],
+      ['http.md', httpPage()],
+    ]),
     undocumented: [...exported].filter(({ parts }) => parts.every(({ doc }) => doc.text === '')).map(placeOf),
   };
 }
@@ -142,7 +154,9 @@ function overview(outlines: readonly Outline[]): string {
       'signatures, fields and examples. Your editor shows the same texts.',
     table(['import from', 'for a program that'], entryPoints),
     'A `?` marks an optional field or parameter. The tables of fields leave out `readonly`. Calls fail\n' +
-      'with a `KvorumError`, whose codes are in [errors](../errors.md).',
+      'with a `KvorumError`, which has one of the [error codes](errors.md).',
+    'Beside these pages are those of the [commands](cli.md), the [options of a node](configuration.md),\n' +
+      'the [HTTP routes](http.md) and the [metrics](metrics.md).',
     ...outlines.flatMap(({ entryPoint, sections }) => [
       `## ${entryPoint.specifier}`,
       contents(sections, entryPoint.page),
@@ -161,7 +175,7 @@ function contents(sections: readonly Section[], page: string): string {
 }
 
 function document(blocks: readonly string[]): string {
-  return `${[NOTICE, ...blocks].filter(Boolean).join('\n\n')}\n`;
+  return generatedPage('the doc comments in src/', blocks);
 }
 
 function docBlocks({ text, examples }: DocComment): string[] {

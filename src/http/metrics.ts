@@ -159,12 +159,22 @@ export class HttpMetrics {
       });
     };
     const time = 'Time in seconds since 1970';
-    gauge('kvorum_credential_not_after_seconds', `${time} at which a credential expires`, (end) => end.notAfterMs);
+    gauge(
+      'kvorum_credential_not_after_seconds',
+      `${time} at which a credential expires, by kind: certificate or authority (the name is the subject), ` +
+        'token or client_certificate (the name is the principal)',
+      (end) => end.notAfterMs,
+    );
     gauge('kvorum_credential_warn_after_seconds', `${time} from which a credential must be renewed`, warnAfterMs);
-    gauge('kvorum_credential_idle_seconds', 'Time since a caller has used a credential', (end) => end.idleMs);
+    gauge(
+      'kvorum_credential_idle_seconds',
+      'Time since a caller has used a token or client certificate at this node',
+      (end) => end.idleMs,
+    );
     metrics.gauge(
       'kvorum_http_open_to_anonymous',
-      '1 if the enforced policy lets callers without a token write all keys, or remove members',
+      '1 if the node has no HTTP token, and the enforced policy lets callers without a token write all keys or ' +
+        'remove members',
       () => Number(isOpenToAnonymous()),
     );
   }
@@ -175,8 +185,12 @@ export class HttpMetrics {
     const shed = this.#shed;
     const gauge = (suffix: string, help: string, read: (levels: Levels) => number): void =>
       metrics.gauge(`kvorum_http_${suffix}`, help, () => read(levels()));
-    gauge('inflight_requests', 'Requests being answered', (now) => now.inflightRequests);
-    gauge('queued_requests', 'Requests that wait because a limit is reached', (now) => now.queuedRequests);
+    gauge(
+      'inflight_requests',
+      'Requests being answered, with the calls that wait for a lock',
+      (now) => now.inflightRequests,
+    );
+    gauge('queued_requests', 'Requests and streams that wait because a limit is reached', (now) => now.queuedRequests);
     gauge('inflight_body_bytes', 'Bytes of request bodies in memory', (now) => now.inflightBodyBytes);
     gauge('connections', 'Open connections', (now) => now.connections);
     gauge('streams', 'Open streams of events', (now) => now.streams);
@@ -189,7 +203,7 @@ export class HttpMetrics {
     );
     metrics.gauges(
       'kvorum_tls_not_after_seconds',
-      'Time at which the TLS certificate expires, in seconds since 1970',
+      'Time at which the TLS certificate expires, in seconds since 1970; absent without TLS',
       ['listener'],
       (report) => {
         const { tls } = levels();
@@ -199,7 +213,7 @@ export class HttpMetrics {
     );
     metrics.gauges(
       'kvorum_tls_replacement_refused',
-      '1 if the certificate was replaced by one that cannot be used, so the former one stays',
+      '1 if the certificate was replaced by one that cannot be used, so the former one stays; absent without TLS',
       ['listener'],
       (report) => {
         const { tls } = levels();
@@ -208,18 +222,24 @@ export class HttpMetrics {
     );
     metrics.gauges(
       'kvorum_http_beyond_loopback',
-      '1 if other machines can connect to this listener',
+      '1 if other machines can connect to this listener, by protocol: http, https',
       ['protocol'],
       (report) => {
         for (const [protocol, isOpen] of levels().listeners) report({ protocol }, isOpen ? 1 : 0);
       },
     );
-    metrics.totals('kvorum_http_shed_total', 'Requests and connections refused, by reason', ['reason'], (report) => {
-      for (const [reason, count] of Object.entries(shed)) report({ reason }, count);
-    });
+    metrics.totals(
+      'kvorum_http_shed_total',
+      'Requests refused and connections closed at a limit, by reason: requests, streams, watches, waiters, ' +
+        'event_loop, body_bytes, connections, closing',
+      ['reason'],
+      (report) => {
+        for (const [reason, count] of Object.entries(shed)) report({ reason }, count);
+      },
+    );
     metrics.totals(
       'kvorum_http_requests_total',
-      'Requests answered, by route and status (499: the client hung up first)',
+      'Requests answered. Status 499: the client hung up first. Route (none): no such route, or not HTTP',
       ['method', 'route', 'status'],
       (report) => {
         for (const { labels, series } of routes) {
@@ -240,6 +260,7 @@ function durationHistogram(name: string, routes: readonly RouteMetrics[]): objec
     name,
     help,
     type: 'histogram',
+    labelNames: ['method', 'route', 'status'],
     aggregator: 'sum',
     reset() {
       for (const { series } of routes) series.length = 0;

@@ -14,7 +14,12 @@ export function processMetrics(registry: Registry): string {
   const metrics = [
     ['process_cpu_seconds_total', 'counter', 'CPU time of the process.', (user + system) / 1e6],
     ['process_resident_memory_bytes', 'gauge', 'Resident memory of the process.', process.memoryUsage.rss()],
-    ['process_start_time_seconds', 'gauge', 'Start of the process, since 1970.', performance.timeOrigin / 1000],
+    [
+      'process_start_time_seconds',
+      'gauge',
+      'Start of the process, in seconds since 1970.',
+      performance.timeOrigin / 1000,
+    ],
   ] as const;
   const isOpenMetrics = registry.contentType.includes('openmetrics');
   const missing = metrics.filter(([name]) => registry.getSingleMetric(name) === undefined);

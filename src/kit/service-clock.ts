@@ -78,7 +78,7 @@ export class ServiceClock {
   registerGauge({ registry }: KitMetrics): void {
     new LiveMetrics(registry).gauge(
       'kvorum_kit_clock_offset_seconds',
-      'Lead of the clock of this machine over the time that the service uses; 0 within 10 s',
+      'Time by which the clock of this machine is ahead of the time that the service uses; 0 within 10 s',
       () => Math.round((this.#own.wallNow() - this.now()) / 1000) || 0,
     );
   }

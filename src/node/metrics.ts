@@ -87,7 +87,7 @@ export function registerMetrics(registry: Registry, sources: MetricsSources): vo
   );
   metrics.gauges(
     'kvorum_replica_stalled',
-    '1 while this member cannot follow its cluster, by reason.',
+    '1 while this member cannot follow its cluster, by reason: disk, snapshot, damaged, diverged.',
     ['group', 'reason'],
     (report) => {
       for (const reason of Object.keys(STALL_REASONS))
@@ -96,34 +96,45 @@ export function registerMetrics(registry: Registry, sources: MetricsSources): vo
   );
   metrics.gauges(
     'kvorum_replica_sick',
-    '1 while another voter would lead much better than this member, by cause.',
+    '1 while another voter would lead much better than this member, by cause: disk, processor, network.',
     ['group', 'cause'],
     (report) => {
       const sickness = sources.hosts.sicknessOf(status().id);
       for (const cause of Object.keys(SICKNESSES)) report({ group, cause }, cause === sickness ? 1 : 0);
     },
   );
-  gauge('kvorum_last_backup_seconds', 'Time of the last backup that its writer has confirmed, 0 for none.', () =>
-    Math.round(lastBackup.timeMs / 1000),
+  gauge(
+    'kvorum_last_backup_seconds',
+    'Time of the last confirmed backup, in seconds since 1970; 0 for none, or if a wrong clock has put it in ' +
+      'the future.',
+    () => Math.round(lastBackup.timeMs / 1000),
   );
   const { backup } = sources;
   if (backup !== null) {
-    const help = 'Interval of scheduled backups, 0 if the cluster needs none.';
+    const help = 'Interval of scheduled backups; 0 with --backup-to off, and absent without --backup-to.';
     metrics.gauge('kvorum_backup_interval_seconds', help, () => (backup === false ? 0 : backup.everyMs / 1000));
   }
   const kv = () => replica.machine.kv;
   const coordinator = () => replica.machine.coordinator;
   gauge('kvorum_kv_bytes', 'Bytes of keys, values and history that count towards the quota.', () => kv().bytes);
-  gauge('kvorum_kv_live_bytes', 'The part of these bytes that is not history.', () => kv().liveBytes);
+  gauge('kvorum_kv_live_bytes', 'Bytes of keys and values without history.', () => kv().liveBytes);
   gauge('kvorum_kv_old_versions', 'Old versions of keys that are kept.', () => kv().supersededVersions);
   gauge('kvorum_kv_quota_bytes', 'Quota of the store, 0 for none.', () => kv().settings.quotaBytes);
   gauge('kvorum_kv_compacted_revision', 'The oldest revision that can be read.', () => kv().compactedRevision);
-  gauge('kvorum_leases', 'Leases there are.', () => coordinator().leaseCount);
-  gauge('kvorum_lock_waits', 'Callers that wait on this node to be let in.', () => services.lockWaits);
+  gauge('kvorum_leases', 'Leases that have not expired.', () => coordinator().leaseCount);
+  gauge(
+    'kvorum_lock_waits',
+    'Callers that wait on this node for a lock, an election or a barrier.',
+    () => services.lockWaits,
+  );
   gauge('kvorum_watches', 'Watches open on this node.', () => services.watches.count);
   gauge('kvorum_once_keys', 'Idempotency keys remembered.', () => coordinator().once.keyCount);
   gauge('kvorum_once_sessions', 'Sessions with remembered writes.', () => coordinator().once.sessionCount);
-  gauge('kvorum_once_bytes', 'Bytes of remembered results.', () => coordinator().once.bytes);
+  gauge(
+    'kvorum_once_bytes',
+    'Bytes of the results that are remembered for idempotency keys and sessions.',
+    () => coordinator().once.bytes,
+  );
   gauge('kvorum_clients', 'Clients connected to the peer port.', () => remote.size);
   gauge(
     'kvorum_secrets',
@@ -132,7 +143,7 @@ export function registerMetrics(registry: Registry, sources: MetricsSources): vo
   );
   metrics.gauges(
     'kvorum_secret_fingerprint',
-    'Short number made from each secret. The secret at position 1 signs new tokens.',
+    'Short number made from each secret, to compare the nodes. The secret at position 1 signs new tokens.',
     ['position'],
     (report) => {
       for (const [at, secret] of sources.secrets().entries()) {
@@ -140,10 +151,14 @@ export function registerMetrics(registry: Registry, sources: MetricsSources): vo
       }
     },
   );
-  gauge('kvorum_client_streams', 'Watches and observations of these clients.', () => remote.streams);
+  gauge('kvorum_client_streams', 'Watches and observations of the clients on the peer port.', () => remote.streams);
   const { budget } = replica;
   gauge('kvorum_budget_capacity_bytes', 'Part of the memory budget that callers can occupy.', () => budget.capacity);
-  gauge('kvorum_budget_used_bytes', 'Bytes of that part in use.', () => budget.usedBytes);
+  gauge(
+    'kvorum_budget_used_bytes',
+    'Bytes of the memory budget that callers occupy. At the capacity, large answers wait.',
+    () => budget.usedBytes,
+  );
   gauge('kvorum_log_bytes', 'Bytes of log entries kept.', () => store.group(replica.group).log.bytes);
   gauge(
     'kvorum_overlay_bytes',
@@ -155,21 +170,29 @@ export function registerMetrics(registry: Registry, sources: MetricsSources): vo
 
   metrics.total(
     'kvorum_replica_repairs_total',
-    'Repairs of the state in the life of this member.',
+    'Repairs of the state in the life of this member; a restart keeps the count.',
     () => replica.trust.repairs,
   );
   metrics.total(
     'kvorum_raft_handovers_total',
-    'Transfers of the lead because this member was sick.',
+    'Times that this member was sick, and handed its leadership to a better voter.',
     () => sources.hosts.handovers,
   );
-  metrics.total('kvorum_store_batches_total', 'Batches written to the store.', () => store.stats().batches);
+  metrics.total(
+    'kvorum_store_batches_total',
+    'Batches written to the log and to LevelDB.',
+    () => store.stats().batches,
+  );
   metrics.total(
     'kvorum_store_synced_batches_total',
     'Batches written with an fsync.',
     () => store.stats().syncedBatches,
   );
-  metrics.total('kvorum_store_written_bytes_total', 'Bytes written to the store.', () => store.stats().bytesWritten);
+  metrics.total(
+    'kvorum_store_written_bytes_total',
+    'Bytes written to the log and to LevelDB.',
+    () => store.stats().bytesWritten,
+  );
   metrics.gauge(
     'kvorum_store_last_sync_seconds',
     'Duration of the last synced batch.',
@@ -177,7 +200,7 @@ export function registerMetrics(registry: Registry, sources: MetricsSources): vo
   );
   metrics.gauge(
     'kvorum_store_usual_sync_seconds',
-    'Median duration of a synced batch in the last two minutes, 0 if there were hardly any.',
+    'Median duration of a synced batch in the last two minutes; 0 if fewer than three seconds had one.',
     () => sources.inspector.stats.usualSyncMs / 1000,
   );
   metrics.gauge(
@@ -187,16 +210,17 @@ export function registerMetrics(registry: Registry, sources: MetricsSources): vo
   );
   metrics.total(
     'kvorum_peer_malformed_total',
-    'Links closed for bytes that are not our protocol.',
+    "Connections closed because their bytes were not Kvorum's protocol.",
     () => transport.stats().malformed,
   );
-  metrics.totals('kvorum_peer_refused_total', 'Peers refused at admission, by code.', ['code'], (report) => {
+  metrics.totals('kvorum_peer_refused_total', 'Handshakes refused, by error code.', ['code'], (report) => {
     const counts = { ...NO_REFUSALS, ...transport.stats().refused };
     for (const [code, count] of Object.entries(counts)) report({ code }, count);
   });
   metrics.totals(
     'kvorum_callers_limited_total',
-    'Requests and connections above the limits of their principal, by reason.',
+    'Requests and connections above the limits of their principal, by reason: rate, requests, connections, ' +
+      'streams. After 1,000 names the principal is (others); full access is (none).',
     ['principal', 'reason'],
     (report) => {
       for (const { principal, reason, count } of services.access.limits?.limited ?? []) {

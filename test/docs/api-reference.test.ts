@@ -23,7 +23,9 @@ test('every exported name has a doc comment', () => {
 });
 
 test('the pages in docs/api are those that the sources give', () => {
-  expect(globSync('*', { cwd: path.join(ROOT, 'docs/api') }).sort(), RENEW).toEqual([...pages.keys()].sort());
+  // The page of the metrics needs a node: see metrics.cluster.test.ts.
+  const names = [...pages.keys(), 'metrics.md'];
+  expect(globSync('*', { cwd: path.join(ROOT, 'docs/api') }).sort(), RENEW).toEqual(names.sort());
   const outdated = [...pages].filter(([name, content]) => readPage(`docs/api/${name}`) !== content);
   expect(
     outdated.map(([name]) => name),

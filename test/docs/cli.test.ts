@@ -4,7 +4,6 @@ import { expect, test } from 'vitest';
 import { CONFIG_OPTION, type AnyCommand } from '../../cmd/command.ts';
 import { COMMANDS } from '../../cmd/commands.ts';
 import { start } from '../../cmd/commands/start.ts';
-import { CLIENT_OPTIONS } from '../../cmd/connection.ts';
 import type { Options } from '../../cmd/options.ts';
 import { codeIn, PAGES, readPage } from './pages.ts';
 
@@ -23,31 +22,22 @@ const commands = new Map<string, AnyCommand>(
 
 const GENERAL_FLAGS = ['--help', '--version', ...flagsOf(CONFIG_OPTION)];
 
-const [overview = '', ...sections] = readPage('docs/cli.md').split(/^## /mu);
-
-/** Rows of the overview and sections that show `kvorum NAME`. */
-function textAbout(name: string): string {
-  return [...overview.split('\n'), ...sections].filter((part) => part.includes(`kvorum ${name}`)).join('\n');
-}
-
-test('docs/cli.md names every command, and its options beside it', () => {
-  // docs/configuration.md lists the options of `start`, and those that all clients share.
-  const shared = flagsOf(CLIENT_OPTIONS);
-  const missing: string[] = [];
-  for (const [words, command] of commands) {
-    const [name = '', subcommand = name] = words.split(' ');
-    const text = textAbout(name);
-    if (!new RegExp(`(?:\`|kvorum (?:${name} )?)${subcommand}\\b`, 'u').test(text)) missing.push(words);
-    if (command === start) continue;
-    const listed = new Set([...shared, ...flagsIn(text)]);
-    for (const flag of flagsOf(command.options)) if (!listed.has(flag)) missing.push(`${words} ${flag}`);
-  }
+test('docs/api/cli.md has a section for every command, with its options', () => {
+  const sections = readPage('docs/api/cli.md').split(/^#+ /mu);
+  const shared = sections.find((section) => section.startsWith('Connection options\n'))!;
+  const missing = [...commands].flatMap(([words, command]) => {
+    const own = sections.find((section) => section.startsWith(`kvorum ${words}\n`));
+    if (own === undefined) return [words];
+    const text = command === start ? readPage('docs/api/configuration.md') : own;
+    const listed = flagsIn(text.includes('#connection-options') ? text + shared : text);
+    return flagsOf(command.options).flatMap((flag) => (listed.includes(flag) ? [] : `${words} ${flag}`));
+  });
   expect(missing).toEqual([]);
 });
 
-test('docs/cli.md names only options that exist', () => {
+test.each(['docs/cli.md', 'docs/configuration.md'])('%s names only options that exist', (page) => {
   const declared = new Set([...GENERAL_FLAGS, ...[...commands.values()].flatMap(({ options }) => flagsOf(options))]);
-  expect(flagsIn(readPage('docs/cli.md')).filter((flag) => !declared.has(flag))).toEqual([]);
+  expect(flagsIn(readPage(page)).filter((flag) => !declared.has(flag))).toEqual([]);
 });
 
 /** Arguments of each call of `kvorum` in code, up to the next program or the end of the line. */

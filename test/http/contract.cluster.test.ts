@@ -1,8 +1,8 @@
-/** Checks that the routes, the OpenAPI document, docs/http-api.md and docs/errors.md agree. */
+/** Checks that the routes, the OpenAPI document and the pages of the manual agree. */
 import { readFileSync } from 'node:fs';
 
 import { Compile } from 'typebox/compile';
-import { describe, expect, test } from 'vitest';
+import { expect, test } from 'vitest';
 
 import { ERRORS, KvorumError } from '../../src/errors.ts';
 import type { ErrorCode } from '../../src/errors.ts';
@@ -17,7 +17,8 @@ import { serve } from './wire.ts';
 
 const read = (name: string): string => readFileSync(new URL(`../../docs/${name}`, import.meta.url), 'utf8');
 const guide = read('http-api.md');
-const errorGuide = read('errors.md');
+const reference = read('api/http.md');
+const errorGuide = read('api/errors.md');
 const document = openApiOf(ROUTES, API_VERSION);
 
 const calls = ROUTES.map(({ method, path }) => `${method} ${path}`).sort();
@@ -26,18 +27,6 @@ const calls = ROUTES.map(({ method, path }) => `${method} ${path}`).sort();
 function rows(markdown: string, pattern: RegExp): string[][] {
   return [...markdown.matchAll(pattern)].map((match) => match.slice(1));
 }
-
-/** Tables of a section whose heading contains the word. */
-function tablesOf(section: string, word: string): string {
-  const tables = section.matchAll(/^\|.*\|\n(?:\|.*\|\n?)*/gmu);
-  return [...tables]
-    .map(([table]) => table)
-    .filter((table) => table.startsWith(`| ${word} |`))
-    .join('');
-}
-
-const fieldTable = (section: string): string => tablesOf(section, 'field');
-const optionTable = (section: string): string => tablesOf(section, 'option') + tablesOf(section, 'metric');
 
 test('every route is in the application', async () => {
   const app = buildApp(new FakeNode());
@@ -59,36 +48,19 @@ test('every route is in the OpenAPI document, and nothing else', () => {
   expect(new Set(ids).size).toBe(ids.length);
 });
 
-test('every route is in the table of docs/http-api.md, and nothing else', () => {
-  const table = rows(guide, /^\| `([A-Z]+)` \| `(\/[^`]*)` \|/gmu).map(([method, path]) => `${method} ${path}`);
-  expect(table.sort()).toEqual(calls);
+test('every route has a section in docs/api/http.md, and nothing else', () => {
+  expect(reference.match(/(?<=^### )[A-Z]+ \/.*/gmu)?.sort()).toEqual(calls);
 });
 
-describe.each(ROUTES.filter(({ method }) => method !== 'HEAD'))('$method $path', (route) => {
-  const section = guide.split(/^(?=##)/mu).find((part) => part.startsWith(`### \`${route.method} ${route.path}\``));
-
-  test('has a section with every option', () => {
-    expect(section).toBeDefined();
-    const own = Object.keys(route.query).filter((name) => name !== 'timeout');
-    for (const name of own) expect(section).toContain(`\`${name}\``);
-  });
-
-  test('has a section with every field of its body, and no other', () => {
-    const schema = route.body?.schema;
-    if (schema === undefined) return;
-    const { properties } = SCHEMAS[schema] as unknown as { properties: Record<string, unknown> };
-    for (const name of Object.keys(properties)) expect(section).toMatch(new RegExp(`[\`"]${name}[\`"]`, 'u'));
-    const told = rows(fieldTable(section!), /^\| ((?:`\w+`(?:, )?)+) \|/gmu).flatMap(([cell]) => cell!.match(/\w+/gu)!);
-    expect(told.filter((name) => !Object.hasOwn(properties, name))).toEqual([]);
-  });
-
-  test('has no option in that section that it does not take', () => {
-    const told = rows(optionTable(section!), /^\| ((?:`\w+`(?:, )?)+) \|/gmu).flatMap(([cell]) =>
-      cell!.match(/\w+/gu)!,
-    );
-    const metrics = told.filter((name) => name.startsWith('kvorum_'));
-    expect(told.filter((name) => !metrics.includes(name) && !Object.hasOwn(route.query, name))).toEqual([]);
-  });
+test.each(ROUTES)('the section of $method $path has its options, and the fields of its body', (route) => {
+  const sections = reference.split(/^#+ /mu);
+  const sectionOf = (heading = ''): string => sections.find((part) => part.startsWith(`${heading}\n`)) ?? '';
+  const schema = route.body?.schema;
+  const { properties = {} } = (schema === undefined ? {} : SCHEMAS[schema]) as { properties?: object };
+  const text = sectionOf(`${route.method} ${route.path}`) + sectionOf(schema);
+  const listed = text.match(/(?<=^\| `)\w+/gmu) ?? [];
+  const own = [...Object.keys(route.query), ...Object.keys(properties)].filter((name) => name !== 'timeout');
+  expect(listed).toEqual(expect.arrayContaining(own));
 });
 
 test('the conventions of docs/http-api.md hold for every call', () => {
@@ -100,8 +72,8 @@ test('the conventions of docs/http-api.md hold for every call', () => {
   }
 });
 
-test('every error code is in docs/errors.md with its status, and nothing else', () => {
-  const table = rows(errorGuide, /^\| `(ERR_[A-Z_]+)` *\| (\d+) *\| [^|]{10,} \| [^|]{10,} \|$/gmu);
+test('every error code is in docs/api/errors.md with its status, and nothing else', () => {
+  const table = rows(errorGuide, /^\| `(ERR_[A-Z_]+)` *\| (\d+)[^|]*\| [^|]{10,} \| [^|]{10,} \|$/gmu);
   expect(table.map((cells) => cells.join(' ')).sort()).toEqual(
     Object.entries(ERRORS)
       .map(([code, { status }]) => `${code} ${status}`)
@@ -110,7 +82,7 @@ test('every error code is in docs/errors.md with its status, and nothing else', 
 });
 
 test('every code that is spoken of exists', () => {
-  for (const text of [guide, errorGuide, JSON.stringify(document)]) {
+  for (const text of [guide, read('errors.md'), errorGuide, JSON.stringify(document)]) {
     for (const [code] of text.matchAll(/ERR_[A-Z_]+/gu)) expect(Object.keys(ERRORS)).toContain(code);
   }
 });

@@ -13,7 +13,7 @@ const read = (file: string): string => readFileSync(join(ROOT, file), 'utf8');
 
 /** Another test compares this table with a running node. */
 const documented = new Set(
-  read('docs/metrics.md')
+  read('docs/api/metrics.md')
     .match(/^\| `kvorum_\w+/gm)
     ?.map((row) => row.slice(3)),
 );

@@ -51,7 +51,8 @@ export const CELL_ROUTES: readonly Route[] = [
     summary: 'State of all cells',
     description:
       'This node asks the addresses of its option `cells`, without a token. Works without a quorum. ' +
-      'The list is empty if the cluster is no cell.',
+      'The list is empty if the cluster is no cell. ' +
+      'The answers of the cells are kept for 2 s.',
     answers: { 200: jsonAnswer('CellList', 'The cells, by index') },
     handle: listCells,
   },
@@ -62,7 +63,9 @@ export const CELL_ROUTES: readonly Route[] = [
     path: '/cellz',
     tag: 'operations',
     summary: 'Which cell does this node belong to?',
-    description: 'The nodes of other cells ask this for `GET /v1/cells`. Works without a quorum.',
+    description:
+      'The nodes of other cells ask this for `GET /v1/cells`. Works without a quorum. ' +
+      'Needs no token. 404 if the cluster is no cell.',
     query: {},
     answers: { 200: jsonAnswer('CellProbe', 'Place and readiness of this node') },
     errors: ['ERR_NOT_FOUND'],

@@ -88,7 +88,8 @@ export const CONSOLE_ROUTES: readonly Route[] = [
     operationId: 'root',
     path: '/',
     summary: 'Web console',
-    description: 'For browsers. Requests that do not accept HTML are redirected to `/docs`.',
+    description:
+      'For browsers. Requests that do not accept HTML are redirected to `/docs`, and so are all with --console off.',
     answers: {
       200: { description: 'HTML page', content: [{ type: 'text/html' }] },
       302: { description: 'See /docs', content: [{ type: 'text/plain' }], headers: { Location: '/docs' } },

@@ -117,7 +117,8 @@ export const FEED_ROUTES: readonly Route[] = [
     query: QUERY,
     headers: {
       'Last-Event-ID':
-        'id of the last event that came, of any node: unchanged states are not sent again, and events continue',
+        'id of the last event that came, of any node: unchanged states are not sent again, and events continue. ' +
+        'The events of the last two seconds are repeated: skip each known key',
     },
     answers: {
       200: {

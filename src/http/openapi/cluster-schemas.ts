@@ -20,8 +20,15 @@ export const Member = Type.Object({
     description:
       'As this node sees it. suspect: has not answered recently; unreachable: has left, or was declared dead',
   }),
-  matchIndex: nullable(Type.Integer()),
-  appliedIndex: nullable(Type.Integer()),
+  matchIndex: nullable(
+    Type.Integer({ description: 'Last position in its log; known on the leader, and of the node itself' }),
+  ),
+  appliedIndex: nullable(
+    Type.Integer({
+      description:
+        'Last applied position. Other members report it, like startedMs and roundTripMs, only while somebody reads /v1/stats',
+    }),
+  ),
   metadata: nullable(
     Type.Record(Type.String(), Type.String(), { description: 'Properties that its operator has set; null for none' }),
   ),
@@ -53,7 +60,7 @@ export const Member = Type.Object({
   ),
   sickness: Type.Optional(
     Type.Enum(['disk', 'processor', 'network'], {
-      description: 'Why another voter would lead much better; absent for a healthy member',
+      description: 'Why another voter would lead much better; absent for a healthy member, and known only to voters',
     }),
   ),
 });

@@ -6,7 +6,7 @@ import type { StatsColumn } from '../../api/inspect.ts';
 import { count, id, leasePrincipal, nullable } from './schema-fields.ts';
 
 const COLUMNS: Readonly<Record<StatsColumn, string>> = {
-  writes: 'Writes per second that this member received, however they arrived',
+  writes: 'Writes per second that this member received, however they arrived, without renewals of leases',
   writeP50Ms: 'Median latency; null without such a call',
   writeP99Ms: '99th percentile',
   reads: 'Reads per second',
@@ -87,7 +87,9 @@ const DiskCheckReport = Type.Object({
   bytes: Type.Integer({ description: 'Bytes read so far' }),
   totalBytes: Type.Integer({ description: 'Bytes of all files; it can grow' }),
   records: Type.Integer({ description: 'Records read so far' }),
-  damage: Type.Array(Type.String(), { description: 'Damage so far: the file, the offset and the reason' }),
+  damage: Type.Array(Type.String(), {
+    description: 'Damage so far: the file, the offset and the reason. The check ends after 20',
+  }),
   done: Type.Boolean({ description: 'This is the last report' }),
 });
 
@@ -98,7 +100,9 @@ const FindingList = Type.Object({
       level: Type.Enum(['ok', 'warn', 'fail']),
       message: Type.String(),
       help: nullable(Type.String({ description: 'What to do; null for ok' })),
-      alert: Type.Optional(Type.String({ description: 'Shipped alert that fires if this lasts' })),
+      alert: Type.Optional(
+        Type.String({ description: 'Shipped alert that fires if this lasts. A problem without one is advice' }),
+      ),
     }),
   ),
 });
@@ -117,7 +121,10 @@ const CellList = Type.Object({
   cells: Type.Array(
     Type.Object({
       index: count('Index of the cell, from 0'),
-      state: Type.Enum(['healthy', 'degraded', 'down', 'unknown']),
+      state: Type.Enum(['healthy', 'degraded', 'down', 'unknown'], {
+        description:
+          'Whether all, some or none of its nodes are ready; unknown: the option cells has no HTTP address of it',
+      }),
       nodes: nullable(count('Configured addresses; null if no node of the cell has answered')),
       ready: count('Nodes that are ready'),
       url: nullable(Type.String({ description: 'Address of a node that has answered' })),
@@ -141,8 +148,17 @@ const ClusterEvent = Type.Object({
   kind: Type.Enum(['leader', 'member', 'service', 'lock']),
   subject: Type.String({ description: 'Name of the leader, member or lock, or SERVICE/INSTANCE' }),
   detail: Type.Object(
-    { change: Type.String({ description: 'For example elected, joined, registered or granted' }) },
-    { additionalProperties: true, description: 'Further fields depend on the change' },
+    {
+      change: Type.String({
+        description:
+          'Of a leader: elected (term; tookMs: time without a leader), lost (term: no leader for a second). Of a ' +
+          'member: joined (role), promoted, demoted, removed, stopped, unreachable (by: the node that declared it ' +
+          'dead), reachable. Of a service, each with service and instance: registered and updated (version, ' +
+          'status), status (status, note, before), deregistered. Of an exclusive lock: granted (type: lock or ' +
+          'election; token, lease, owner)',
+      }),
+    },
+    { additionalProperties: true, description: 'Further fields depend on the change, and stand in parentheses below' },
   ),
 });
 
@@ -193,7 +209,7 @@ const LockTotals = Type.Object(
   {
     names: count('Names in use'),
     held: count('Names with a holder'),
-    contended: count('Names with waiters'),
+    contended: count('Names with waiters, without elections'),
     waiting: count('Waiters of all names'),
     kinds: Type.Object(
       {
@@ -224,7 +240,13 @@ const FeedEvent = Type.Union(
       truncated: Type.Optional(Type.Literal(true, { description: 'The value has more than 64 KiB, and was left out' })),
     }),
   ],
-  { description: 'Depends on the topic: cluster, stats, events, services, locks, key' },
+  {
+    description:
+      'Depends on the topic: cluster, stats, events, services, locks, key. Stats come every second, and have ' +
+      'seconds, minutes and status only at first and when another member begins to report. Events begin with ' +
+      'the last 100. Services and locks come at most once a second; locks are the 20 names with the longest ' +
+      'queues',
+  },
 );
 
 const LockSummaryList = Type.Object({

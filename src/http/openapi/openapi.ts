@@ -108,9 +108,16 @@ export function openApiOf(routes: readonly Route[], version: string): OpenApiDoc
       { name: 'cluster', description: 'Members and leadership.' },
       {
         name: 'dht',
-        description: 'Distributed hash table. It needs neither a leader nor a quorum, so its results are hints.',
+        description:
+          'Distributed hash table. It needs neither a leader nor a quorum, so its results are hints. ' +
+          'After timeout, a search answers with its results so far. If it has found nothing, the problem reports it as `search`.',
       },
-      { name: 'operations', description: 'Probes, metrics and documents.' },
+      {
+        name: 'operations',
+        description:
+          'Access policy, backups, probes, metrics and documents. The calls of the policy and of snapshots need the role ' +
+          '`admin`, except for `/v1/access/me`. An agent answers 404 to them, and to the checks of health and files.',
+      },
     ],
     paths,
     components: {
@@ -171,6 +178,12 @@ const PATH_PARAMETERS: Readonly<Record<string, Omit<Parameter, 'name' | 'in' | '
     description: 'Name of an instance, written as other names are',
     schema: { type: 'string', minLength: 1, maxLength: MAX_NAME_BYTES },
   },
+  'dht key': {
+    description: 'Key in the DHT, written as a name is',
+    schema: { type: 'string', minLength: 1, maxLength: MAX_NAME_BYTES },
+  },
+  'dht id': { description: 'Id of a node', schema: { type: 'string', pattern: '^[0-9]{1,20}$' } },
+  'operations id': { description: 'Id of an access token', schema: { type: 'string', minLength: 1 } },
   'cluster id': {
     description: 'Id or name of a member',
     schema: { type: 'string', minLength: 1, maxLength: MAX_NAME_BYTES },
@@ -199,7 +212,7 @@ function queryParameters(route: Route): Parameter[] {
 /** Describes the option that app.ts takes from the target of a route with a name. */
 function nameEncoding({ path }: Route): Parameter[] {
   if (!/\{(?:name|space)\}|^\/v1\/dht\/.*\{key\}/u.test(path)) return [];
-  const description = 'tilde: names in the path have ~1 for "/" and ~0 for "~". For proxies that decode %2F';
+  const description = 'tilde: names in the path have `~1` for `/` and `~0` for `~`. For proxies that decode %2F';
   return [
     { name: 'nameEncoding', in: 'query', required: false, description, schema: { type: 'string', enum: ['tilde'] } },
   ];

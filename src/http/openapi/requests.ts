@@ -60,7 +60,10 @@ export const ADD_MEMBER = {
     'voter',
     'learner',
   ]),
-  replaces: textField('Id or name of the member that it replaces', { minBytes: 1, maxBytes: MAX_MEMBER_BYTES }),
+  replaces: textField(
+    'Id or name of the member that it replaces once it has caught up. A member of the same name is removed at once',
+    { minBytes: 1, maxBytes: MAX_MEMBER_BYTES },
+  ),
 };
 
 export const REPLACE_MEMBER = { by: memberName('Id or name of the member that replaces it') };
@@ -103,7 +106,10 @@ export const SYNC_SHARDS = {
     MAX_SHARDS,
   ),
   leaving: flagField('The instance leaves: its other shards drain, and it gets no new ones'),
-  loads: numbersField('Units of work per second by shard, for dashboards. Absent: as last reported', MAX_SHARDS),
+  loads: numbersField(
+    'Units of work per second by shard, for dashboards. Shards that are left out have no load. Absent: as last reported',
+    MAX_SHARDS,
+  ),
 };
 
 export const MOVE_SHARD = {

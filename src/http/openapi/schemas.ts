@@ -362,7 +362,9 @@ const shardToken = Type.Integer({
   minimum: 1,
   description: 'Fencing token: larger than every earlier one of the shard',
 });
-const spaceVersion = count('Number of the last change to the space. Only grows');
+const spaceVersion = count(
+  'Number of the last change to the space. Only grows, with gaps: about the microseconds since 1970',
+);
 
 const stateTime = count('State-machine time. Milliseconds since the epoch');
 const clockMs = Type.Optional(
@@ -452,7 +454,10 @@ const ShardHistory = Type.Object({
       token: shardToken,
       endMs: count('End of the ownership, milliseconds since the epoch'),
       end: Type.Enum(['left', 'moved', 'balanced', 'released', 'timeout', 'expired'], {
-        description: 'Reason of the end',
+        description:
+          'balanced: another instance had fewer shards than its share; moved: an operator moved the shard; left: ' +
+          'the instance left the space; released: it gave up the shard by itself, for example after errors; ' +
+          'timeout: it did not release the shard within its drain timeout; expired: its lease expired',
       }),
     }),
     { description: 'Newest first, without the present owner' },

@@ -37,7 +37,11 @@ const ServiceInstance = Type.Object({
   note: nullable(Type.String({ description: 'Reason for the status' })),
   node: nullable(Type.String({ description: 'Id of the node or agent in whose process it runs' })),
   since: Type.Optional(
-    Type.Number({ description: 'Time of the registration, ms since 1970; absent if it is not known' }),
+    Type.Number({
+      description:
+        'Time of the registration, ms since 1970; absent if it is not known, as after a registration with both a ' +
+        'lease and an Idempotency-Key',
+    }),
   ),
   lease: nullable(lease),
   createRevision: revision('Revision of its registration'),

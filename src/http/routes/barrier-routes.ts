@@ -38,7 +38,8 @@ export const BARRIER_ROUTES: readonly Route[] = [
     summary: 'Enter a barrier',
     description:
       'Waits until the given number of parties has entered. Then all of them continue with one token, and the barrier ' +
-      'closes again. Without wait, only the last party can enter.',
+      'closes again. Without wait, only the last party can enter. ' +
+      'If wait passes first, the problem has the number that had entered.',
     body: jsonBody('EnterRequest', 'Number of parties'),
     answers: { 200: writtenAnswer('LockAnswer', 'All parties have entered') },
     errors: ACQUIRE_ERRORS,

@@ -63,7 +63,8 @@ export const CLUSTER_ROUTES: readonly Route[] = [
     tag: 'cluster',
     summary: 'Transfer leadership',
     description:
-      'To the named member, or to the nearest fit voter. Writes continue as soon as the new leader is elected.',
+      'To the named member, or to the nearest fit voter. Writes continue as soon as the new leader is elected. ' +
+      'A leader that you have named stays, even if another voter is faster.',
     query: QUERY,
     body: { type: 'application/json', schema: 'TransferRequest', description: 'May be {}' },
     answers: { 200: { description: 'Done', content: [{ type: 'application/json', schema: 'TransferAnswer' }] } },
@@ -81,7 +82,8 @@ export const CLUSTER_ROUTES: readonly Route[] = [
     summary: 'Finish an upgrade',
     description:
       'Raises the feature level of the cluster to the highest that all members support. From then on no member can go back to an older version. ' +
-      'It is not an error if the upgrade is finished already.',
+      'It is not an error if the upgrade is finished already. ' +
+      'ERR_FEATURE_LEVEL names each member that is older or cannot be reached.',
     query: TIMEOUT_QUERY,
     answers: { 200: jsonAnswer('UpgradeAnswer', 'The upgrade is finished') },
     errors: ['ERR_FEATURE_LEVEL', 'ERR_MEMBERSHIP_BUSY', ...JSON_BODY_ERRORS],

@@ -98,7 +98,9 @@ export const COUNTER_ROUTES: readonly Route[] = [
     path: '/v1/counters/{name}/add',
     tag: 'counters',
     summary: 'Add to a counter',
-    description: 'Returns the sum. A retry counts twice unless it is sent with the same Idempotency-Key.',
+    description:
+      'Returns the sum. A retry counts twice unless it is sent with the same Idempotency-Key. ' +
+      'A sum beyond ±(2^53 - 1) is refused.',
     body: jsonBody('AddRequest', 'May be {}, which adds 1'),
     answers: { 200: writtenAnswer('Counter', 'The counter after the addition') },
     errors: ['ERR_QUOTA', ...JSON_BODY_ERRORS, ...ONCE_ERRORS],

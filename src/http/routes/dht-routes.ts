@@ -157,7 +157,9 @@ export const DHT_ROUTES: readonly Route[] = [
     path: '/v1/dht/values/{key}',
     summary: 'Put a value into the DHT',
     description:
-      'The node that gets the request signs the value, and the 20 nodes closest to the key store it. It replaces the present value; of two concurrent puts one wins. Repeating a put is harmless.',
+      'The node that gets the request signs the value, and the 20 nodes closest to the key store it. It replaces the present value; of two concurrent puts one wins. Repeating a put is harmless. ' +
+      'Storing takes up to two seconds more than timeout. ERR_QUOTA: no node has room for more values of this ' +
+      'signer. ERR_TIMEOUT: no node has confirmed the value.',
     query: PUT_QUERY,
     body: {
       type: 'application/octet-stream',
@@ -182,7 +184,9 @@ export const DHT_ROUTES: readonly Route[] = [
     method: 'GET',
     path: '/v1/dht/providers/{name}',
     summary: 'Find the providers of a group or service',
-    description: 'group/1: nodes that have a replica. service/NAME: nodes that host instances of a service.',
+    description:
+      'group/1: nodes that have a replica. service/NAME: nodes that host instances of a service. ' +
+      'The value of each is JSON: its own description, or the list of its instances.',
     answers: { 200: jsonAnswer('DhtProviders', 'The providers, each with its signed record') },
     handle: getProviders,
   },

@@ -90,7 +90,8 @@ export const INSPECT_ROUTES: readonly Route[] = [
     summary: 'Find the revision of a time',
     description:
       "The revision that was current at a time of the cluster's clock, rounded down to a second. A node remembers the " +
-      'times since its start, for at least a day.',
+      'times since its start, for at least a day. ' +
+      'A jump of the clock makes it forget them. If revision is null, ask another member.',
     query: REVISION_QUERY,
     answers: { 200: jsonAnswer('RevisionAnswer', 'The revision') },
     handle: getRevision,
@@ -132,7 +133,7 @@ export const INSPECT_ROUTES: readonly Route[] = [
     tag: 'cluster',
     summary: 'Recent events',
     description:
-      'Changes of leaders, members, services and locks, as this node has seen them since its start. Each node keeps the last 1,000. ' +
+      'Changes of leaders, members, services and locks, as this node has seen them since its start. Each node keeps the last 200 about leaders and about members, and the last 300 about services and about locks. ' +
       'Without after the newest ones. Ids are about the same on all nodes, so after also continues at another node.',
     query: EVENTS_QUERY,
     answers: { 200: jsonAnswer('EventList', 'The events, the oldest first') },

@@ -49,7 +49,10 @@ const prev = flag('Return the previous entry, null for none');
 const GET_QUERY = {
   consistency: CONSISTENCY,
   revision,
-  versions: flag('List the kept versions of the key instead of reading its value'),
+  versions: flag(
+    'List the kept versions of the key, even of a deleted one, instead of reading its value. To read a ' +
+      'version, pass the larger of its modRevision and compactedRevision as revision',
+  ),
   limit: integer('With versions: maximum number of versions', 1, MAX_PAGE, { default: DEFAULT_PAGE }),
   keyEncoding,
   timeout: TIMEOUT,
@@ -57,13 +60,21 @@ const GET_QUERY = {
 const PUT_QUERY = {
   prev,
   lease: text('Id of a lease: the key is deleted when it ends'),
-  ttl: duration('The key is deleted after this time unless it is put again: 1s to 24h', MIN_TTL_MS, MAX_TTL_MS),
+  ttl: duration(
+    'The key is deleted after this time, or up to an eighth later, unless it is put again: 1s to 24h. A later ' +
+      'put without ttl keeps it for good. The puts of a caller share a few leases, but with an Idempotency-Key ' +
+      'each put needs a lease of its own. Not together with lease or Kvorum-Session',
+    MIN_TTL_MS,
+    MAX_TTL_MS,
+  ),
   keyEncoding,
   timeout: TIMEOUT,
 };
 const DELETE_QUERY = { prev, keyEncoding, timeout: TIMEOUT };
 const DELETE_RANGE_QUERY = {
-  prefix: text('Delete all keys with this prefix'),
+  prefix: text(
+    'Delete all keys with this prefix. An empty prefix is refused, so that an empty variable deletes nothing',
+  ),
   all: flag('Delete all keys, except for reserved ones; instead of prefix'),
   keyEncoding,
   timeout: TIMEOUT,
@@ -75,10 +86,15 @@ const LIST_QUERY = {
   limit: integer('Maximum number of entries per page; a page with large values has fewer', 1, MAX_PAGE, {
     default: DEFAULT_PAGE,
   }),
-  cursor: text('nextCursor of the previous page; the list stays at the revision of its first page'),
-  keysOnly: flag('Leave out values and content types'),
+  cursor: text(
+    'nextCursor of the previous page; the list stays at the revision of its first page. Not together with revision',
+  ),
+  keysOnly: flag('Leave out values and content types, and give the size of each value'),
   countOnly: flag('Leave out all entries'),
-  delimiter: text('Group keys that have this text behind the prefix in folders'),
+  delimiter: text(
+    'Group keys that have this text behind the prefix in folders, which limit and cursor count too. Not ' +
+      'together with revision',
+  ),
   revision,
   consistency: CONSISTENCY,
   keyEncoding,
@@ -372,7 +388,9 @@ const getRow: Route = {
   tag: 'keys',
   summary: 'Read a value',
   description:
-    'The value, byte for byte, under the Content-Type of its put. Linearizable unless asked otherwise; any node answers.',
+    'The value, byte for byte, under the Content-Type of its put. Linearizable unless asked otherwise; any node answers. ' +
+    '`Range` is ignored. The answer has `X-Content-Type-Options: nosniff` and `Content-Security-Policy: ' +
+    'sandbox`, so that a browser never runs stored content.',
   query: GET_QUERY,
   headers: READ_HEADERS,
   answers: {
@@ -415,7 +433,9 @@ export const KV_ROUTES: readonly Route[] = [
     summary: 'Write a value',
     description:
       'The body is the value, byte for byte. Its Content-Type is stored with the value, and returned with it. ' +
-      'An empty body is an empty value.',
+      'An empty body is an empty value. ' +
+      'The type may have 256 characters, and is application/octet-stream by default. A Content-Encoding would ' +
+      'be lost, so it gets 415; a Content-Range gets 400.',
     query: PUT_QUERY,
     headers: WRITE_HEADERS,
     body: { type: '*/*', description: 'The value', maxBytes: ({ maxValueBytes }) => maxValueBytes },
@@ -465,7 +485,8 @@ export const KV_ROUTES: readonly Route[] = [
     summary: 'List keys',
     description:
       'Entries in the order of their keys, as unsigned bytes. A cursor goes on at the revision of the first page. ' +
-      'With delimiter, keys behind it are only counted, by folder, and each page shows the present state.',
+      'With delimiter, keys behind it are only counted, by folder, and each page shows the present state. ' +
+      'Counts come from the index, so a folder of a million keys opens as fast as a small one.',
     query: LIST_QUERY,
     answers: { 200: { description: 'A page', content: [{ type: JSON_TYPE, schema: 'ListAnswer' }] } },
     errors: ['ERR_BAD_KEY', 'ERR_FUTURE_REVISION', 'ERR_COMPACTED', 'ERR_TOO_LARGE'],

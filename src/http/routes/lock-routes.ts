@@ -152,7 +152,9 @@ export const LOCK_ROUTES: readonly Route[] = [
     summary: 'Acquire a lock',
     description:
       'First come, first served. With permits it is a semaphore, with mode a read/write lock. The token is larger than ' +
-      'that of every earlier holder: pass it to the resource that the lock protects. A client that disconnects leaves the queue.',
+      'that of every earlier holder: pass it to the resource that the lock protects. A client that disconnects leaves the queue. ' +
+      'If the lock was granted at that moment, it is released, unless the request has a lease, a session or an ' +
+      'idempotency key: a retry then gets the grant. A lease that holds the lock already gets the same token.',
     body: jsonBody('AcquireRequest', 'May be {}'),
     answers: { 200: writtenAnswer('LockAnswer', 'Held') },
     errors: ACQUIRE_ERRORS,
@@ -205,7 +207,9 @@ export const LOCK_ROUTES: readonly Route[] = [
     path: '/v1/locks',
     tag: 'locks',
     summary: 'List locks',
-    description: 'Names in use, in order. With summary, a page stays small however long the queues are.',
+    description:
+      'Names in use, in order. With summary, a page stays small however long the queues are. ' +
+      'Under an access policy, totals is null without the role monitor.',
     query: LIST_QUERY,
     answers: { 200: jsonAnswer('LockList', 'A page') },
     handle: listLocks,
@@ -219,7 +223,8 @@ export const LOCK_ROUTES: readonly Route[] = [
     summary: 'Break a lock',
     description:
       'For operators: takes the lock from all its holders, or from the one with this token. Then its lock delay ' +
-      'begins. The queue stays as it is.',
+      'begins. The queue stays as it is. ' +
+      'The option token needs feature level 4.',
     query: BREAK_QUERY,
     answers: { 200: writtenAnswer('BreakAnswer', 'Broken. broken is the number of holders that have lost it') },
     handle: breakLock,

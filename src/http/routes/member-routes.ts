@@ -128,7 +128,8 @@ export const MEMBER_ROUTES: readonly Route[] = [
     tag: 'cluster',
     summary: 'List the members',
     description:
-      'Voters and learners of the configuration, and agents known by gossip, each with its health as this node sees it. Works without a quorum.',
+      'Voters and learners of the configuration, and agents known by gossip, each with its health as this node sees it. Works without a quorum. ' +
+      'An agent that has left is not listed, and one that was declared dead is listed for 30 s.',
     answers: { 200: jsonAnswer('MemberList', 'The members') },
     handle: listMembers,
   },
@@ -161,7 +162,8 @@ export const MEMBER_ROUTES: readonly Route[] = [
     summary: 'Add a member',
     description:
       'The member begins as a learner, which receives the log and has no vote. The leader promotes it once it has caught up, unless role is learner. ' +
-      'It is not an error if it is a member already. A node that is started with --join adds itself.',
+      'It is not an error if it is a member already. A node that is started with --join adds itself. ' +
+      'The node need not run yet. A removed peer id is refused for ever; an emptied data directory gets a new one.',
     body: jsonBody('AddMemberRequest', 'Name, identity and address'),
     answers: { 201: jsonAnswer('MemberAnswer', 'The member was added') },
     errors: [
@@ -242,7 +244,8 @@ export const MEMBER_ROUTES: readonly Route[] = [
     path: '/v1/cluster/tokens',
     summary: 'Create a join token',
     description:
-      'Until the token expires, nodes can join with it instead of the cluster secret. It is stored nowhere, so it cannot be revoked.',
+      'Until the token expires, nodes can join with it instead of the cluster secret. It is stored nowhere, so it cannot be revoked. ' +
+      'A token for the role agent gives only the agent key. A cluster without a secret answers ERR_FORBIDDEN.',
     body: jsonBody('JoinTokenRequest', 'May be {}'),
     answers: { 201: jsonAnswer('JoinToken', 'The token') },
     errors: ['ERR_FORBIDDEN', ...JSON_BODY_ERRORS],

@@ -167,7 +167,11 @@ function checkRoute(probe: Probe, answer: (context: RequestContext, only: string
     method: 'GET',
     path: `/${probe}/{check}`,
     summary: `One check of /${probe}`,
-    description: `For probes that were written for etcd: ${Object.keys(ETCD_CHECKS[probe]).join(', ')}.`,
+    description:
+      `For probes that were written for etcd: ${Object.keys(ETCD_CHECKS[probe]).join(', ')}. ` +
+      'A node that has failed or is closing passes no check. Another name gets 404. ' +
+      'At /readyz, data_corruption fails while the state awaits its repair, serializable_read until the node has ' +
+      'joined, and linearizable_read while it knows no leader, lags or is stalled. A learner passes non_learner.',
     query: PROBE_QUERY,
     answers: {
       200: { description: 'Passed', content: [{ type: 'text/plain' }] },
@@ -188,7 +192,8 @@ export const OPERATION_ROUTES: readonly Route[] = [
     summary: 'Take a snapshot',
     description:
       'The whole state of the cluster as one file, for `kvorum snapshot restore`. Any member can send it, and goes on working meanwhile. ' +
-      'The file ends with a checksum: check it with `kvorum snapshot verify`. It has all values in clear text.',
+      'The file ends with a checksum: check it with `kvorum snapshot verify`. It has all values in clear text. ' +
+      'It has every write that was acknowledged before the request. timeout limits only the time until the file begins.',
     query: TIMEOUT_QUERY,
     answers: { 200: { description: 'The snapshot file', content: [{ type: SNAPSHOT_TYPE }] } },
     errors: ['ERR_NOT_FOUND'],
@@ -220,7 +225,7 @@ export const OPERATION_ROUTES: readonly Route[] = [
     tag: 'operations',
     summary: 'Health of the cluster',
     description:
-      'The checks of `kvorum doctor` and of the shipped alerts, for all members that this one reaches. Works without a quorum.',
+      'The checks of `kvorum doctor` and of the shipped alerts, for all members that this one reaches within a second. Needs the role `monitor`, and no quorum.',
     answers: { 200: jsonAnswer('FindingList', 'The results of the checks') },
     errors: ['ERR_NOT_FOUND'],
     handle: listFindings,
@@ -233,7 +238,8 @@ export const OPERATION_ROUTES: readonly Route[] = [
     summary: 'Check the files of this node',
     description:
       'Reads all files of this node at low speed, and verifies the checksums. The node goes on working. ' +
-      'The answer has one JSON object a line, about one a second; the last one has `done`. Hang up to end the check.',
+      'The answer has one JSON object a line, about one a second; the last one has `done`. Hang up to end the check. ' +
+      'A node does one check at a time. Damage of the state begins its repair.',
     query: TIMEOUT_QUERY,
     answers: {
       200: {
@@ -268,7 +274,10 @@ export const OPERATION_ROUTES: readonly Route[] = [
     method: 'GET',
     path: '/readyz',
     summary: 'Is this node ready for requests?',
-    description: 'Ready: knows a leader, is caught up, and is not closing.',
+    description:
+      'Ready: the node has joined its cluster, knows a leader, has caught up, is neither stalled nor closing, ' +
+      'and does not await the repair of its state. A damaged member without a donor is ready, and says so in ' +
+      'the check same-state.',
     query: PROBE_QUERY,
     answers: {
       200: { description: 'Ready', content: [{ type: 'text/plain' }] },

@@ -301,7 +301,10 @@ export const SERVICE_ROUTES: readonly Route[] = [
     path: '/v1/services/{name}',
     tag: 'services',
     summary: 'List the instances of a service',
-    description: 'With address, health and weight. A name that is not registered has no instances.',
+    description:
+      'With address, health and weight. A name that is not registered has no instances. ' +
+      'More than 10,000 instances get ERR_TOO_LARGE. If its revision is compacted meanwhile, a list of ' +
+      'instances or services is read again, and fails with ERR_COMPACTED after five times.',
     query: SERVICE_QUERY,
     answers: { 200: jsonAnswer('ServiceView', 'The service') },
     errors: ['ERR_TOO_LARGE', 'ERR_COMPACTED'],
@@ -338,7 +341,8 @@ export const SERVICE_ROUTES: readonly Route[] = [
       'The instance is registered until its lease ends, so renew the lease. It replaces an instance with the same id. ' +
       'Without lease, a new lease is granted. A retry with the same Idempotency-Key gets the same lease, and never ' +
       'overwrites later changes. If the instance was deregistered since, a retry registers it again as long as that ' +
-      'lease lives: use a new key for a new registration.',
+      'lease lives: use a new key for a new registration. ' +
+      'If another process has registered the id meanwhile, a retry gets ERR_REGISTRATION_LOST.',
     body: jsonBody('RegisterRequest', 'The instance'),
     answers: { 201: writtenAnswer('RegisterAnswer', 'Registered') },
     errors: [
@@ -358,7 +362,9 @@ export const SERVICE_ROUTES: readonly Route[] = [
     path: '/v1/services/{name}/{instance}/report',
     tag: 'services',
     summary: 'Report the health of an instance',
-    description: 'Written only if it is a change. Repeating it is harmless, without an Idempotency-Key.',
+    description:
+      'Written only if it is a change. It does not renew the lease. Repeating it is harmless, without an ' +
+      'Idempotency-Key. Two processes that register one id with the same lease are not told apart.',
     body: jsonBody('ReportRequest', 'Health of the instance'),
     answers: { 200: jsonAnswer('ReportAnswer', 'Reported') },
     errors: ['ERR_NOT_FOUND', 'ERR_REGISTRATION_LOST', 'ERR_CAS_FAILED', 'ERR_QUOTA', ...JSON_BODY_ERRORS],
@@ -371,8 +377,7 @@ export const SERVICE_ROUTES: readonly Route[] = [
     path: '/v1/services/{name}/{instance}',
     tag: 'services',
     summary: 'Deregister an instance',
-    description:
-      'Also if another process registered it. Its lease is not revoked. Deregistering it again has no effect.',
+    description: 'It may belong to another process. Its lease is not revoked. Deregistering it again has no effect.',
     answers: { 200: writtenAnswer('DeregisterAnswer', 'Not registered any more') },
     handle: deregisterInstance,
   },

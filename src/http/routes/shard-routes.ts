@@ -35,13 +35,13 @@ const PUT_QUERY = {
   create: flag('false: ERR_NOT_FOUND if there is no such space. Default: the space is created'),
   timeout: TIMEOUT,
 };
-const OWNER_QUERY = { key: text('The key. Must be there'), timeout: TIMEOUT };
+const OWNER_QUERY = { key: text('The key; required'), timeout: TIMEOUT };
 const HISTORY_QUERY = {
-  shard: integer('Number of the shard. Must be there', 0, MAX_SHARDS - 1),
+  shard: integer('Number of the shard; required', 0, MAX_SHARDS - 1),
   timeout: TIMEOUT,
 };
 const LEAVE_QUERY = {
-  lease: text('Lease of the instance. Needed only if several instances have this name'),
+  lease: text('Lease of the instance. Needed if several instances have this name, and with an Idempotency-Key'),
   abandon: flag(
     'End the lease at once. Only for an instance that is known to be dead, because the next owners start at once',
   ),
@@ -324,7 +324,9 @@ export const SHARD_ROUTES: readonly Route[] = [
     path: '/v1/shards/{space}/history',
     tag: 'shards',
     summary: 'List earlier owners of a shard',
-    description: 'As this node has seen them since its start. Works without a quorum.',
+    description:
+      'As this node has seen them since its start. It keeps the last 20,000 of all shards together. Works ' +
+      'without a quorum.',
     query: HISTORY_QUERY,
     answers: { 200: jsonAnswer('ShardHistory', 'Up to 100 earlier owners') },
     errors: ['ERR_NOT_FOUND'],
@@ -339,7 +341,8 @@ export const SHARD_ROUTES: readonly Route[] = [
     summary: 'Join a shard space',
     description:
       'Adds an instance, and creates the space if it does not exist. The lease identifies the instance from then on, ' +
-      'and lives as long as the instance syncs.',
+      'and lives as long as the instance syncs. ' +
+      'A process that starts again under the same name is a new instance.',
     body: jsonBody('ShardJoinRequest', 'May be {}'),
     answers: { 201: writtenAnswer('ShardJoinAnswer', 'The instance has joined') },
     errors: ['ERR_SHARD_LIMIT', 'ERR_QUOTA', ...JSON_BODY_ERRORS, ...CHANGE_ERRORS],

@@ -43,7 +43,8 @@ export const TXN_ROUTES: readonly Route[] = [
     summary: 'Run a transaction',
     description:
       'Applies the operations of then if all conditions of if hold, otherwise the operations of else, all in one ' +
-      'revision. At most 128 conditions, and 128 operations per branch.',
+      'revision. At most 128 conditions, and 128 operations per branch. ' +
+      'No key may be written twice. If a lease has expired, nothing is written.',
     body: { ...jsonBody('TxnRequest', 'Conditions and operations'), maxBytes: maxTxnBytes },
     answers: { 200: writtenAnswer('TxnAnswer', 'Results of the branch that was applied') },
     errors: [

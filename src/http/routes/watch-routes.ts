@@ -233,7 +233,8 @@ export const WATCH_ROUTES: readonly Route[] = [
       'Server-sent events: every change once, in the order of revisions. The id of an event is a position from which any ' +
       'node can continue (Last-Event-ID). A progress event reports the position when the stream begins, and later when ' +
       'it has moved without changes to send. A comment comes every 10 s. If the stream fails, an error event reports ' +
-      'the problem.',
+      'the problem. ' +
+      'The entry of a deletion has an empty value, and version and createRevision 0.',
     query: QUERY,
     headers: { 'Last-Event-ID': 'id of the last event that came: continue after it; overrides from' },
     answers: {

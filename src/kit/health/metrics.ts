@@ -7,7 +7,7 @@ import { Counter, Gauge, Registry } from 'prom-client';
 export class KitMetrics {
   readonly registry = new Registry();
 
-  readonly runs = counter(this.registry, 'runs_total', 'Finished runs, by result: completed, failed', [
+  readonly runs = counter(this.registry, 'runs_total', 'Finished runs, by result: completed, failed, cancelled', [
     'flow',
     'result',
   ]);
@@ -28,7 +28,8 @@ export class KitMetrics {
   readonly lostCommits = counter(
     this.registry,
     'lost_commits_total',
-    'Rows of the outbox and positions of shards that the database has lost, by result: repaired, unrepaired',
+    'Published rows of the outbox and positions of shards that the database has lost, by result: repaired, ' +
+      'unrepaired (reported to onError)',
     ['result'],
   );
 

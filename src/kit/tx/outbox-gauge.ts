@@ -54,7 +54,9 @@ export class OutboxGauge {
     const measure = (): Promise<number | null> => this.#measure();
     const gauge = new Gauge({
       name: 'kvorum_kit_outbox_lag_seconds',
-      help: 'Age of the oldest event, start or message that waits in the outbox of the database',
+      help:
+        'Age of the oldest event, start or message that waits in the outbox of the database; absent while the ' +
+        'database cannot be read',
       registers: [],
       async collect() {
         const age = await measure();

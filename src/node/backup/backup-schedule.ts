@@ -70,7 +70,10 @@ export class BackupSchedule {
     metrics.gauge('kvorum_backup_running', '1 while this member works on a scheduled backup.', () =>
       Number(this.#attempt?.abort.signal.aborted === false),
     );
-    const help = '1 if the last scheduled backup of this member has failed, by reason.';
+    const help =
+      '1 if the last scheduled backup of this member has failed, by reason: credentials, refused, full, ' +
+      'unreachable, damaged, snapshot, cleanup (older files were not deleted), empty (the cluster has no keys, ' +
+      'and the destination has backups of another cluster).';
     metrics.gauges('kvorum_backup_failed', help, ['reason'], (report) => {
       if (this.#failure !== null) report({ reason: this.#failure }, 1);
     });

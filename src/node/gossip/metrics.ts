@@ -24,7 +24,8 @@ export function registerGossipMetrics(
   const metrics = new LiveMetrics(registry);
   metrics.gauges(
     'kvorum_gossip_members',
-    'Members known, this node among them, by state and role.',
+    'Members that gossip knows, with this node and recently removed ones, by state (alive, suspect, dead, ' +
+      'left) and role (voter, learner, agent).',
     ['state', 'role'],
     (report) => {
       const counts = new Map<string, number>();
@@ -38,37 +39,42 @@ export function registerGossipMetrics(
       }
     },
   );
-  metrics.gauge('kvorum_gossip_health_score', 'Local health, 0 is best: how slow this node itself is.', () => {
+  metrics.gauge('kvorum_gossip_health_score', 'How slow this node itself is, from 0 (best) to 7.', () => {
     return gossip.stats().health;
   });
   metrics.gauge('kvorum_gossip_incarnation', 'Incarnation of this node.', () => gossip.incarnation);
-  metrics.gauge('kvorum_gossip_queue', 'Statements that wait to be passed on.', () => gossip.stats().queued);
-  metrics.gauge('kvorum_links_on_demand', 'Links that were made because something was to be sent.', () => links.size);
+  metrics.gauge('kvorum_gossip_queue', 'Updates that wait to be passed on.', () => gossip.stats().queued);
+  metrics.gauge('kvorum_links_on_demand', 'Connections opened only because a message was waiting.', () => links.size);
 
   metrics.total('kvorum_gossip_probes_total', 'Members pinged.', () => gossip.stats().probes);
   metrics.total(
     'kvorum_gossip_failed_probes_total',
-    'Pings that nobody answered for.',
+    'Pings without any answer, direct or indirect.',
     () => gossip.stats().failedProbes,
   );
-  metrics.total('kvorum_gossip_suspicions_total', 'Members that came to be suspected.', () => gossip.suspicions);
-  metrics.total('kvorum_gossip_refutations_total', 'Accusations of this node that it spoke up against.', () => {
+  metrics.total('kvorum_gossip_suspicions_total', 'Members that became suspect.', () => gossip.suspicions);
+  metrics.total('kvorum_gossip_refutations_total', 'Suspicions of this node that it has refuted.', () => {
     return gossip.stats().refutations;
   });
   metrics.total(
     'kvorum_gossip_stalls_total',
-    'Times that this process stood still for long.',
+    'Times that this process stood still for a second or more.',
     () => gossip.stats().stalls,
   );
   metrics.total('kvorum_gossip_lags_total', 'Times that this process was late.', () => gossip.lags);
   metrics.total('kvorum_gossip_verifications_total', 'Signatures verified.', () => gossip.stats().verifications);
-  metrics.total('kvorum_gossip_unsent_total', 'Frames without a link, or with a full queue.', () => gossip.unsent);
+  metrics.total('kvorum_gossip_unsent_total', 'Messages dropped: no connection, or a full queue.', () => gossip.unsent);
   if (agents !== undefined) {
-    metrics.total('kvorum_agent_frames_refused_total', 'Frames of Raft that came from agents.', () => agents.refused);
+    metrics.total(
+      'kvorum_agent_frames_refused_total',
+      'Raft frames from agents, which have no part in Raft.',
+      () => agents.refused,
+    );
   }
   metrics.totals(
     'kvorum_gossip_refused_total',
-    'What was not believed or not served, by reason.',
+    'Messages and updates refused, by reason: malformed, overLimits, wrongCluster, badIdentity, badSignature, ' +
+      'unknownSubject, unknownAuthor, tableFull, tooManyRelays, tooManySyncs.',
     ['reason'],
     (report) => {
       for (const [reason, count] of Object.entries(gossip.stats().refused)) report({ reason }, count);

@@ -91,7 +91,9 @@ export class HealthMonitor {
     const { name, registry } = this.#options;
     const gauge: Gauge = new Gauge({
       name: 'kvorum_finding',
-      help: 'Problem for which a person must act if it lasts: 1 for a warning, 2 for a failure.',
+      help:
+        'Problem of this member or its cluster: 1 for a warning, 2 for a failure. `alert`: the rule that fires if ' +
+        'it lasts; `subject`: what it concerns, if an alert can have several.',
       labelNames: ['alert', 'subject'],
       registers: [registry],
       collect: async () => {

@@ -22,7 +22,7 @@ export interface SecretUsersOptions {
 export function registerSecretUsers(registry: Registry, { secrets, transport, tokenUses }: SecretUsersOptions): void {
   new LiveMetrics(registry).gauges(
     'kvorum_secret_idle_seconds',
-    'While the secret is changed: time since this node, a client or a principal has last used each secret.',
+    'While the secret is changed: time since each secret was last used, by kind: principal, client, node (always 0).',
     ['fingerprint', 'kind', 'name'],
     (report) => {
       const accepted = secrets();

@@ -55,14 +55,16 @@ export class FailingSteps {
     const { registry } = context.metrics;
     this.#failures = new Counter({
       name: 'kvorum_kit_step_failures_total',
-      help: 'Failed attempts of steps and undos, also those that a breaker or limit has refused, by error code',
+      help:
+        'Failed attempts of steps and undos, with those that a circuit breaker or limit has refused, by the code ' +
+        'of the error or its cause: none if it has none, and other after the first 50 codes',
       labelNames: ['flow', 'code'],
       registers: [registry],
     });
     const steps = this.#steps;
     const gauge = new Gauge({
       name: 'kvorum_kit_failing_steps',
-      help: 'Steps and undos that have failed for more than 5 s',
+      help: 'Steps and undos of this instance that have failed for more than 5 s, and are tried again',
       labelNames: ['flow'] as const,
       registers: [],
       collect() {

@@ -23,7 +23,8 @@ export function registerRunGauges(
 ): void {
   new LiveMetrics(metrics.registry).gauge(
     'kvorum_kit_uncopied_runs',
-    'Runs that have gone on although the database lacks their last commits',
+    'Runs that have gone on although the database lacks their last commits or their ends; at least 1 while ' +
+      'they are copied again',
     () => copies?.uncopied ?? 0,
   );
   const register = (name: string, help: string, collect: (gauge: Gauge<'flow'>) => void): void => {
@@ -40,7 +41,7 @@ export function registerRunGauges(
     });
     metrics.registry.registerMetric(gauge);
   };
-  register('stuck_runs', 'Runs that cannot continue without help', (gauge) => {
+  register('stuck_runs', 'Runs of this instance that cannot continue without help', (gauge) => {
     for (const shard of shards()) for (const { flow, isStuck } of shard.activeRuns()) if (isStuck) gauge.inc({ flow });
   });
   register('queued_runs', 'Due runs that wait because their flow is at its concurrency', (gauge) => {
@@ -51,14 +52,19 @@ export function registerRunGauges(
     }
     for (const [flow, count] of counts) gauge.set({ flow }, count);
   });
-  register('run_lag_seconds', 'Time since the last progress of a run that does not wait, the longest one', (gauge) => {
-    const now = environment.wallNow();
-    const oldest = new Map<string, number>();
-    for (const shard of shards()) {
-      for (const { flow, progressAt } of shard.activeRuns()) {
-        oldest.set(flow, Math.min(oldest.get(flow) ?? now, progressAt));
+  register(
+    'run_lag_seconds',
+    'Longest time without progress of a run that waits for no message or time, even of a flow that this ' +
+      'instance does not know',
+    (gauge) => {
+      const now = environment.wallNow();
+      const oldest = new Map<string, number>();
+      for (const shard of shards()) {
+        for (const { flow, progressAt } of shard.activeRuns()) {
+          oldest.set(flow, Math.min(oldest.get(flow) ?? now, progressAt));
+        }
       }
-    }
-    for (const [flow, progressAt] of oldest) gauge.set({ flow }, (now - progressAt) / 1000);
-  });
+      for (const [flow, progressAt] of oldest) gauge.set({ flow }, (now - progressAt) / 1000);
+    },
+  );
 }

@@ -85,7 +85,8 @@ export function registerTopicGauges(
   const observed = (): [string, ObservedTopic][] => [...observers].flatMap(({ topics }) => [...topics]);
   live.gauges(
     'kvorum_kit_subscriber_lag_seconds',
-    'Age of the oldest event that waits for a subscriber, as the publisher of the topic sees it',
+    'Age of the oldest event that waits for a subscriber. The publisher measures it every 30 s, even if the ' +
+      'subscriber is down',
     ['topic', 'subscriber'],
     (report) => {
       for (const [topic, { lags }] of observed())
@@ -94,7 +95,7 @@ export function registerTopicGauges(
   );
   live.gauges(
     'kvorum_kit_topic_fill_ratio',
-    'Share of the limit of waiting events that a topic uses: 1 if it is full',
+    'Share of the limit of waiting events that a topic uses, as its publisher sees it: 1 if it is full',
     ['topic'],
     (report) => {
       for (const [topic, { fill }] of observed()) report({ topic }, fill);

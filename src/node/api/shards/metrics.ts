@@ -34,7 +34,8 @@ export function registerShardMetrics(registry: Registry, table: () => ShardTable
   });
   metrics.gauges(
     'kvorum_shard_instance_failing',
-    '1 for each instance that cannot work: withdrawn, or failing (it keeps its shards).',
+    '1 for each instance that cannot work, up to 100 of a space, by state (withdrawn, or failing: it keeps ' +
+      'its shards) and cause (check; work: its functions throw; exit: its program ends).',
     ['space', 'name', 'state', 'cause'],
     (report) => {
       for (const space of table().names()) {

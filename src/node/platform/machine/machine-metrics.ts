@@ -67,5 +67,6 @@ export function registerMachineMetrics(registry: Registry, dataDir: string): voi
   const metrics = new LiveMetrics(registry);
   metrics.gauge('kvorum_clock_seconds', 'Time of the machine, in seconds since 1970.', () => Date.now() / 1000);
   const limit = maxOpenFiles();
-  if (limit !== null) metrics.gauge('kvorum_max_open_files', 'Files that the process may open.', () => limit);
+  if (limit !== null)
+    metrics.gauge('kvorum_max_open_files', 'Files that the process may open; on Linux only.', () => limit);
 }
