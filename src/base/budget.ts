@@ -14,7 +14,7 @@
  * That is always a part of the capacity, since no reservation needs all of it. So small answers go
  * on, and the oldest reservation starts at the latest when the answers before it are read.
  */
-import { KvorumError } from '../errors.ts';
+import { invariant, KvorumError } from '../errors.ts';
 
 const MIB = 1024 * 1024;
 
@@ -39,10 +39,11 @@ const BASE_BYTES = 192 * MIB;
 const RESERVABLE = 0.75;
 /**
  * Parts of the capacity for work that passes a waiting reservation: for other reservations, and for
- * answers. Invariant: RESERVABLE + PASSING_RESERVATIONS + PASSING_ANSWERS < 1.
+ * answers.
  */
 const PASSING_RESERVATIONS = 1 / 16;
 const PASSING_ANSWERS = 1 / 8;
+invariant(RESERVABLE + PASSING_RESERVATIONS + PASSING_ANSWERS < 1, 'passing work leaves room for a reservation');
 /** Part of the capacity that streams leave to other answers: with a backlog, they take all else. */
 const LEFT_BY_STREAMS = 1 / 16;
 /** Answers that were admitted together stay below this multiple of the capacity. */

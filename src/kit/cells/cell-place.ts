@@ -8,7 +8,7 @@ import { shardOf, SHARDS } from '../keys.ts';
 export const CELL_COUNTS: readonly number[] = [1, 2, 4, 8, 16];
 
 export interface CellInSet {
-  /** Invariant: 0 <= index < count. Cell 0 is the home cell. */
+  /** From 0 to `count` - 1, which `parseCellRecord` has checked. Cell 0 is the home cell. */
   readonly index: number;
   readonly count: number;
 }

@@ -1,7 +1,7 @@
 /** The part of a move that concerns the database of a service: its outbox, fences and layout. */
 import { json } from '../../client/index.ts';
 import type { Client } from '../../client/index.ts';
-import { KvorumError } from '../../errors.ts';
+import { invariant, KvorumError } from '../../errors.ts';
 import { cellsOfSet, nameInCell } from '../cells/cell-place.ts';
 import { FENCE_SCOPE } from '../cells/cell-shard.ts';
 import { hasClusterRows, layoutName, storedLayout } from '../cells/database-layout.ts';
@@ -21,7 +21,7 @@ import type { UnguardedWrites } from './unguarded-writes.ts';
 export interface OutboxState {
   /** The cell has all rows up to this position. */
   readonly published: number;
-  /** The cell has the starts and messages up to this position. Invariant: >= published. */
+  /** The cell has the starts and messages up to this position, at least `published`. */
   readonly performed: number;
 }
 
@@ -132,6 +132,7 @@ export async function finishOutboxes(
         performed = position;
       }
     }
+    invariant(performed >= published, 'the starts of an outbox are performed up to its published position');
     states.push({ published, performed });
   }
   return states;

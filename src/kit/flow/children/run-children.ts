@@ -18,6 +18,7 @@ import type { ChildOutcome, ChildrenState, JournalEntry } from '../records.ts';
 import { digestOfIds } from '../run-id.ts';
 import type { StoredRun } from '../record/recorded-end.ts';
 import type { Journal } from '../run/journal.ts';
+import { runInvariant, RunInvariantError } from '../run/run-invariants.ts';
 import type { OwnedRun, RunOwner } from '../run/run-types.ts';
 import { checkChildCount } from './child-call.ts';
 import type { ChildCall } from './child-call.ts';
@@ -169,13 +170,14 @@ export class RunChildren {
     const { journal } = this.#run;
     // Code without the call may have closed it before all its children had started.
     const { succeeded, failed: _, ...state } = this.#stateOf(call);
+    runInvariant(children.length === state.count, 'a call of children has the children of its entry');
     if (succeeded !== undefined) journal.set(name, { ...journal.entries.get(name)!, children: state });
     return new Promise((resolve) => (call.asked = { children, resolve }));
   }
 
   /**
-   * Does the next part of the work, and returns whether there was any. Never rejects. `isClosing`:
-   * the function has ended, or the run has failed.
+   * Does the next part of the work, and returns whether there was any. Rejects only if an invariant
+   * is broken. `isClosing`: the function has ended, or the run has failed.
    */
   async advance(isClosing = false): Promise<boolean> {
     this.#isClosing = isClosing;
@@ -184,6 +186,7 @@ export class RunChildren {
     if (calls.length === 0) return false;
     await inParallel(calls, (call) =>
       this.#advanceCall(call).catch((error: unknown) => {
+        if (error instanceof RunInvariantError) throw error;
         call.retryAt = this.#run.now() + RETRY_MS;
         this.#report(error);
       }),
@@ -224,7 +227,10 @@ export class RunChildren {
 
   #update(call: OpenCall, change: Partial<ChildrenState>): void {
     const { journal } = this.#run;
-    journal.set(call.name, { ...journal.entries.get(call.name)!, children: { ...this.#stateOf(call), ...change } });
+    const children = { ...this.#stateOf(call), ...change };
+    const { swept, slotted, count } = children;
+    runInvariant(swept <= slotted && slotted <= count, 'a call of children has swept <= slotted <= count');
+    journal.set(call.name, { ...journal.entries.get(call.name)!, children });
   }
 
   #needsSlots(call: OpenCall): boolean {

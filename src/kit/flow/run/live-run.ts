@@ -37,6 +37,7 @@ import type { ResultOrder } from './replay/result-order.ts';
 import { RunAttempts } from './run-attempts.ts';
 import { RunCalls } from './run-calls.ts';
 import { RunHandle } from './run-handle.ts';
+import { checkEffect, RunInvariantError } from './run-invariants.ts';
 import { RunMachine } from './run-machine.ts';
 import type { RunEffect, RunFacts } from './run-machine.ts';
 import { RunScheduler } from './run-scheduler.ts';
@@ -406,6 +407,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
       }
       await this.#perform(this.#decide());
     } catch (error) {
+      if (error instanceof RunInvariantError) return await this.haltFor(error);
       this.report(error);
       this.#owner.wakeAt(this.#owner.context.environment.wallNow() + RETRY_MS, this);
     } finally {
@@ -452,7 +454,9 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
       this.#calls.adoptUndos();
       if (!this.isReplaying && this.undos === 'missing') this.repairs.beforeMissingUndo();
     }
-    return this.#input(() => this.machine.decide(this));
+    const effect = this.#input(() => this.machine.decide(this));
+    if (effect !== null) checkEffect(effect, this);
+    return effect;
   }
 
   /** Gives the machine an input. If the run is then no longer held, the next commit stores that. */
@@ -608,9 +612,18 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     this.leave();
   }
 
-  /** An unexpected error of `work` halts only this run. */
+  /** The kit's own code has failed. The function of the flow must not see that error. */
+  haltFor(error: unknown): Promise<void> {
+    return this.halt(`unexpected error: ${storedMessage(error)}`, error);
+  }
+
+  /** An unexpected error of `work` halts only this run, even if `work` throws it synchronously. */
   #contain(work: () => Promise<void>): void {
-    work().catch((error: unknown) => this.halt(`unexpected error: ${storedMessage(error)}`, error));
+    try {
+      work().catch((error: unknown) => this.haltFor(error));
+    } catch (error) {
+      void this.haltFor(error);
+    }
   }
 
   // Services for the parts of the run

@@ -50,6 +50,7 @@ interface CallingRun extends OwnedRun, Pick<FailedRun, 'journal' | 'now' | 'atte
   moved(): void;
   /** The run is stuck. */
   halt(reason: string): Promise<void>;
+  haltFor(error: unknown): Promise<void>;
 }
 
 /** Number of changed durations that a flow reports. A setting may have many values. */
@@ -566,6 +567,10 @@ export class RunCalls implements CalledRun {
 
   continueWith(state: unknown): void {
     this.next = { state };
+  }
+
+  haltFor(error: unknown): Promise<void> {
+    return this.#run.haltFor(error);
   }
 
   get #hasFailed(): boolean {

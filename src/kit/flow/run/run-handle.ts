@@ -12,6 +12,7 @@ import { checkOptions } from '../../options.ts';
 import type { OptionNames } from '../../options.ts';
 import type { Transaction } from '../../tx/types.ts';
 import type { AttemptLimits } from './attempts.ts';
+import { RunInvariantError } from './run-invariants.ts';
 import type { CalledRun, WaitCall, WaitRequest } from './run-types.ts';
 import { transactionStep } from './transaction-step.ts';
 import type { TransactionScope } from './transaction-step.ts';
@@ -225,6 +226,8 @@ export class RunHandle implements Run {
       outcome.then(
         (result) => settle(() => resolve(result as T)),
         (error: Error) => {
+          // The promise stays pending: a rejection would look like a failed step, and start undos.
+          if (error instanceof RunInvariantError) return void this.#live.haltFor(error);
           // The step has the timeout as its own failure.
           if (error !== step?.timeoutSignal?.reason) promise.fails(error);
           settle(() => reject(error));

@@ -12,7 +12,7 @@
  *
  * Invariant: no effect ends a wait of the journal, fails the run or finishes it while the replay is
  * incomplete. No undo begins while the function lacks a stored result. No undo begins, and no run
- * ends, while a child is open.
+ * ends, while a child is open. `checkEffect` of run-invariants.ts checks each effect for this.
  */
 
 /**

@@ -230,6 +230,8 @@ export interface CalledRun {
   used(name: string, promise: WaitPromise): void;
   now(): number;
   continueWith(state: unknown): void;
+  /** Makes the run stuck, because the kit's own code has failed. */
+  haltFor(error: unknown): Promise<void>;
 }
 
 /** Failed attempts, as the journal stores them. */

@@ -4,7 +4,7 @@
  * The topic keeps processed events until the database has shown their commits for some minutes.
  */
 import { json } from '../../../client/index.ts';
-import { KvorumError } from '../../../errors.ts';
+import { invariant, KvorumError } from '../../../errors.ts';
 import type { Database } from '../../database/types.ts';
 import { TopicKeys } from '../../keys.ts';
 import { timeOf } from '../../tx/outbox.ts';
@@ -42,7 +42,7 @@ export async function readShardRows(
   };
 }
 
-/** Position of a shard that has gone back. Invariant: position < committed. */
+/** Position of a shard that has gone back. */
 export interface Setback {
   readonly topic: string;
   readonly shard: number;
@@ -57,7 +57,8 @@ export interface Setback {
 /** Counts a setback. Reports it if the topic may have deleted events that must be repeated. */
 export async function reportSetback(context: KitContext, setback: Setback): Promise<void> {
   const { service, metrics } = context;
-  const { topic, shard, position } = setback;
+  const { topic, shard, position, committed } = setback;
+  invariant(position < committed, 'a setback moves the position of a shard back');
   const last = await lastDeleted(context, setback);
   metrics.lostCommits.inc({ result: last > position ? 'unrepaired' : 'repaired' });
   if (last <= position) return;

@@ -129,8 +129,8 @@ export class DatabaseProgress implements ProgressStore {
 
   /** The database has lost the commits after a position. Their events are processed again. */
   async #goBack(position: number): Promise<void> {
-    const place = { topic: this.#topic, shard: this.#shard.number };
-    await reportSetback(this.#context, { ...place, position, committed: this.#position, released: this.#released });
+    const name = { topic: this.#topic, shard: this.#shard.number };
+    await reportSetback(this.#context, { ...name, position, committed: this.#position, released: this.#released });
     this.#candidate = null;
   }
 

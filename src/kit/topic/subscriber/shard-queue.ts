@@ -84,7 +84,7 @@ export class ShardQueue {
     return this.#events.length;
   }
 
-  /** Returns a new copy of an event. Invariant: index < size. */
+  /** Returns a new copy of an event. `index` must be less than `size`. */
   at(index: number): PlacedEvent {
     return placed(this.#events[index]!);
   }

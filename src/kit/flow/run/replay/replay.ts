@@ -322,7 +322,7 @@ export class Replay implements ReplayFacts {
     // A wait is deferred: during a rollback, code without the wait may have taken the run past it.
     if (this.#begun.has(name)) return this.isComplete || !isWaitName(name) ? 'begin' : null;
     // A removed step or wait is no position, but shows how far the run has come.
-    const ahead = [...this.#removed].flatMap(([each, place]) => (place > this.#reached ? each : []));
+    const ahead = [...this.#removed].flatMap(([each, order]) => (order > this.#reached ? each : []));
     // A removed call ahead does not always prove that the run is past the added call. If it is
     // open, the added call may be its replacement. A removed wait may lie before or after an added
     // step.
