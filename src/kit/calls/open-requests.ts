@@ -1,6 +1,11 @@
 /**
- * Requests of a step that may still take effect after the step has failed. `HttpClient` reports its
- * calls here, also those inside of another `runInContext`.
+ * OpenRequests tracks the requests of a step that may still take effect after the step has failed.
+ *
+ * A request that has timed out may be executed later, and so after the undo of its step. It stays
+ * "open" until a repetition gets an answer, or a refusal shows that it has no effect. attempts.ts
+ * repeats a step with open requests before its undo begins.
+ *
+ * `HttpClient` reports its calls here, even those inside of another `runInContext`.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { pause, within } from '../../base/environment.ts';

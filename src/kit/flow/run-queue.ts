@@ -1,9 +1,14 @@
 /**
  * RunQueue decides which runs an instance executes, and which it keeps in memory.
  *
- * Rule: a run needs one of the slots of its flow to be loaded, to be woken and to begin an
- * attempt, and gives up the slot whenever it waits. A due run without a slot is only a ticket.
- * An attempt that has begun never waits for a slot: it takes the next free one, and goes on.
+ * After an outage, 100,000 runs may be due at once. Executing them all would exhaust the memory,
+ * and overload the services that their steps call. So each flow has a number of concurrency slots,
+ * and a due run without a slot is only a small ticket in a queue.
+ *
+ * A run needs a slot to be loaded, to be woken and to begin an attempt, and frees it whenever it
+ * waits. Otherwise runs that sleep for days would block all others. An attempt that has begun never
+ * waits for a slot, since it may hold a lock for which the active runs wait: it continues at once,
+ * and gets the next free slot.
  *
  * | the run                                     | is                 | limit                     |
  * |---------------------------------------------|--------------------|---------------------------|
@@ -20,8 +25,9 @@ const CONCURRENCY = 1000;
 /** Slots for the runs of a flow that are loaded for a repair, and for those that were held. */
 const SIDE_SLOTS = 64;
 /**
- * Number of recently pinned runs of a lane at which its tickets wait. Older ones do not count: they
- * may wait for a run that is still a ticket.
+ * A pinned run has no slot, but needs memory. So a lane loads no further runs while this many were
+ * pinned within `PINNED_MS`. Older ones do not count: they may wait for a run that is still a
+ * ticket, which would be a deadlock.
  */
 const MAX_PINNED = 4000;
 const PINNED_MS = 10_000;
@@ -94,7 +100,7 @@ export class RunQueue {
   readonly #lanes = new Map<QueuedFlow, Record<LaneKind, Lane>>();
   /** Lane of the present or last slot of each run. */
   readonly #laneOfRun = new Map<QueuedRun, Lane>();
-  /** Each scan wakes the pinned runs. They are not new in memory then. */
+  /** A run that is woken and pinned again, as by each scan of the timers, keeps its first time. */
   readonly #firstPinnedAt = new WeakMap<QueuedRun, number>();
   readonly #idle = new Map<QueuedRun, IdleRun>();
   /** `IdleRun.second` → its runs, the oldest first. */

@@ -1,4 +1,19 @@
-/** Runs of one owned shard: queues them when their timers are due, and loads them in turn. */
+/**
+ * ShardRuns executes the runs of one shard while this instance owns it. It is the `RunOwner` of
+ * these runs: it wakes them, writes their commits, and decides when they leave the memory.
+ *
+ * A shard may have a huge number of runs that wait for days, so a new owner must not have to read
+ * them. Instead, each run that needs attention has a timer: a key whose name begins with the due
+ * time. A start, a message and the end of a sleep all write such a key. The owner reads only the
+ * timers of the next `HORIZON_MS`, and learns of new ones from a watch.
+ *
+ * So an order that sleeps for 14 days costs its owner nothing until shortly before that time. When
+ * its timer is due, the run gets a ticket in the RunQueue. When the ticket gets a concurrency slot,
+ * `redeem` creates a ResidentRun, which reads the journal and replays the run.
+ *
+ * A run that only waits stays in memory as long as there is room, which saves its next replay.
+ * Otherwise it is "evicted": dropped from the memory, until a timer loads it again.
+ */
 import { createRevision, del, put } from '../../client/index.ts';
 import type { Guard, Operation, Shard } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
@@ -64,7 +79,7 @@ export interface ShardRunsOptions {
 /** `refusals`: number of attempts that a full store has refused. */
 type MakeWrite = (refusals: number) => readonly Operation[] | Promise<readonly Operation[]>;
 
-/** Has few fields, since an instance may have 500,000 tickets. */
+/** A due run in the queue. It has few fields, since an instance may have 500,000 tickets. */
 interface RunTicket extends Ticket {
   readonly flow: DeclaredFlow;
   readonly id: string;
@@ -124,11 +139,11 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
   readonly #tickets = new Map<DeclaredFlow, Map<string, RunTicket>>();
   /** Runs that have left the memory because too many others waited. */
   readonly #evicted = new WeakSet<Resident>();
-  /** Evicted runs whose function has gone on. */
+  /** Evicted runs whose function has continued anyway, after a promise of its own. */
   readonly #resumed = new WeakSet<Resident>();
   /**
-   * Key of a resumed run → its progress at the eviction. The run stays in memory until it has come
-   * further. Otherwise its replay would be evicted during the same promise, again and again.
+   * Key of a resumed run → `Journal.progress` at its eviction. The reloaded run stays in memory
+   * until its progress has grown. Otherwise each replay would be evicted at the same promise.
    */
   readonly #kept = new Map<string, { readonly progress: number }>();
   readonly #timers: FutureTimers;
@@ -149,7 +164,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
   /** By the key of a run that is between two rounds. */
   readonly #backlogs = new Map<string, Backlog>();
   readonly #unknownFlows: UnknownFlows;
-  /** Revision of the first read. This owner had the shard already, so later runs had no other. */
+  /** Revision of this owner's first read. A run that was started later has had no other owner. */
   #firstRevision = Infinity;
   #recovery: Promise<number> | null = null;
   #cancelScan: () => void = () => undefined;

@@ -1,11 +1,18 @@
 /**
- * The relay brings the rows of the outbox to the cluster. The owner of shard 0 runs it, and is the
- * only writer of the service's topics. So no event lands behind the position of a reader.
+ * The relay publishes the rows of the transactional outbox in the cluster: events, starts of runs,
+ * messages and invalidations of caches. The owner of shard 0 runs it, and is the only writer of the
+ * service's topics. So no event lands behind the position of a reader.
  *
- * The key `o` contains the position up to which the rows are published. It changes in the same
- * transaction as the events, and only from the value that the relay has read. So a relay that was
- * paused, a lost response and a cluster that was restored from a snapshot lead to the same
- * repetition: the rows after `o` are put again, at the same positions.
+ * No transaction spans the database and the cluster, and the relay may die between the two. So it
+ * works in two steps, of which the second can be repeated:
+ *
+ * 1. In the database, it gives each new row a position, which is larger than all before.
+ * 2. In the cluster, one transaction puts the rows at their positions, and sets the service's key
+ *    `o` to the last position. It succeeds only if `o` still has the value that the relay has read.
+ *
+ * Suppose that the rows up to 120 have positions, and `o` is 100. The relay need not know whether
+ * its predecessor has crashed, a response was lost, or the cluster was restored from a snapshot: it
+ * puts the rows after 100 again, at the same positions.
  *
  * A database that has lost its last commits lacks the row at `o`: see published-rows.ts.
  */
@@ -33,7 +40,7 @@ import type { FlowItem, FlowItems, FlowItemWrite, InvalidationItem } from './typ
 const MAX_OPERATIONS = 128;
 /** Operations that put events and remove their rows. The others are for positions and caches. */
 const MAX_PUTS = 110;
-/** Rows of a batch from which on the relay lets more rows gather before the next batch. */
+/** After a batch with this many rows, the relay pauses, so that the next batch is large too. */
 const MANY_ROWS = 50;
 /** Events that wait for the commit before them, and then share one. Each has up to 64 KiB. */
 const MAX_QUEUED = 16;
@@ -385,7 +392,8 @@ export class Relay implements ShardWork {
       return;
     }
     await this.#settle();
-    // Rows before may be left to the next owner. It continues after `o`, which must not pass them.
+    // A relay that stops may have left earlier rows unpublished. Publishing these rows would move
+    // `o` past them, and the next owner would never find them.
     if (this.#end.signal.aborted) return;
     this.#publishing = this.#publishWithQueued(placed);
     // The rows are gone from this outbox only when they are published.

@@ -1,11 +1,20 @@
 /**
- * RunChildren starts the children of a run, cancels them, and finds out when they have ended. A
- * call is one entry of the journal, whatever the number of its children, and only its last child
- * wakes the run. So the work grows linearly with the children.
+ * RunChildren starts the children of a run, cancels them, and finds out when they have ended (ADR
+ * 0044).
  *
- * A sweep goes through the slots of a call, and makes sure that each has its child. It follows new
- * slots, a failure of the run, and each check. It needs only the journal, so a cancel also reaches
- * the children of a held run, and those of a call that the code no longer has.
+ * A payroll may start 20,000 children, which live in other shards or cells. No single commit can
+ * start them all, and the parent must not be woken for each. So the call is one entry of the
+ * journal, and the parent first stores a "slot" for each child: a key with its id and input,
+ * `BATCH` at a time. A child that ends replaces its slot by its outcome, and only the last child
+ * wakes the parent. So the work grows linearly with the children.
+ *
+ * A "sweep" goes through the slots of a call, and makes sure that each has its child, which is
+ * cancelled if the parent has failed. A sweep follows new slots and the failure of the run. It is
+ * also repeated at growing intervals as a "check", since the restore of a cell may have lost
+ * children.
+ *
+ * A sweep needs only the journal. So a cancel also reaches the children of a held run, and those of
+ * a call that the code no longer has.
  */
 import { isTransient } from '../../../base/retry.ts';
 import { delRange } from '../../../client/index.ts';
@@ -55,9 +64,12 @@ interface OpenCall {
   missed: Set<KitContext>;
   /** In a repeated pass: the cells in which the pass before has failed. Else null. */
   repeated: ReadonlySet<KitContext> | null;
-  /** The call has no slot from `slotted` on. A crash may have parted slots from their entry. */
+  /**
+   * The cluster has no slot from `slotted` on. It may have such slots after a crash between the
+   * commit of a batch and that of the entry which counts it.
+   */
   isTrimmed: boolean;
-  /** The call may have no slot left. */
+  /** All children may have ended, so `#look` has to find out whether a slot is left. */
   isSignalled: boolean;
   /** Time before which nothing is tried, in milliseconds since 1970. */
   retryAt: number;
@@ -280,7 +292,10 @@ export class RunChildren {
     else if (call.isSignalled) await this.#look(call);
   }
 
-  /** One batch needs no room: else parents could fill `maxRuns`, and wait for ever. */
+  /**
+   * Stores the next batch of slots, and starts their children. A call without open children ignores
+   * `maxRuns`. Otherwise parents could fill that limit, and wait for ever for their children.
+   */
   async #addSlots(call: OpenCall): Promise<void> {
     const { capacity, context, shard } = this.#owner;
     const { journal } = this.#run;

@@ -4,7 +4,9 @@
  * causes no read, write or timer here.
  *
  * A new owner first has to find out which steps the previous owner may have begun. So a cancel, and
- * a request that finds no attempt, wait until the replay is at rest.
+ * a request that finds no attempt, wait until the replay is "at rest": the function has asked for
+ * all such steps again. Otherwise a cancel could miss a step `charge` that the last owner had begun
+ * just before its crash, and would not undo it.
  */
 import { pause } from '../../../base/environment.ts';
 import { KvorumError } from '../../../errors.ts';

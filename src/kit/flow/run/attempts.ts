@@ -1,4 +1,16 @@
-/** Attempts of a step or of its undo, with back-off. */
+/**
+ * Calls the function of a step or undo until it has an outcome, with a back-off between attempts.
+ *
+ * A failed attempt may still take effect. Suppose that the request of the step `charge` times out,
+ * and the bank executes it a minute later. If the run has sent its refund meanwhile, the refund
+ * finds nothing to reverse, and the customer stays charged.
+ *
+ * So each outcome also says whether it is "settled": no attempt of the step can take effect later.
+ * OpenRequests knows that for the requests of `httpClient`. For other clients, the kit knows
+ * nothing, and a failure is settled only if the function throws a NonRetryableError. Before the
+ * undo of an unsettled step, undo.ts repeats the step with the same idempotency key until it is
+ * settled (`untilSettled`).
+ */
 import { Backoff } from '../../../base/backoff.ts';
 import type { Shard } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
@@ -86,7 +98,7 @@ export interface AttemptOptions {
   readonly onTimeout?: ((key: string, error: Error) => void) | undefined;
   /** Returns the time for which the step has been tried, also by earlier owners. */
   readonly triedMs: () => number;
-  /** Failed attempts before the run was evicted, and the rest of their pause. Else both are 0. */
+  /** Failed attempts before the run was evicted, and the rest of their pause. 0 and 0 for none. */
   readonly earlierPause: { readonly attempts: number; readonly leftMs: number };
   /** Puts the last failure into the journal, with its pause. Null keeps the run in memory. */
   readonly storeBackOff: ((attempts: number, leftMs: number) => void) | null;
@@ -246,7 +258,8 @@ export async function attempt(
       const isSettled = (isCutShort ? hasOnlyWaited : isRefused || isCertain()) && !requests.hasOpen(isLast);
       if (isEnd) return { error, isSettled, isAborted: isAborted() };
     }
-    // The journal has no place for these counts, and a request must end before an undo begins.
+    // A run may be evicted during this pause only if the journal can store all that the loop knows.
+    // It has no fields for `refusals` and `successes`, and cannot wait for an unanswered request.
     const { storeBackOff } = options;
     if (storeBackOff !== null && refusals === 0 && successes === 0 && !requests.hasUnanswered) {
       const endsAt = environment.now() + pauseMs;

@@ -99,7 +99,7 @@ export class Journal {
   readonly outcomes = new Map<string, readonly ChildOutcome[]>();
   /** Memory of the lists and outcomes of children. They do not count for the limit of a run. */
   childBytes = 0;
-  /** Version of the journal, for the comparison with its copy. Null until a commit is copied. */
+  /** Version stamp, for the comparison with its copy. Null until a commit is copied. */
   stamp: VersionStamp | null = null;
   /** When the journal was read, it had keys newer than its stamp. So its copy may lack them. */
   needsNewCopy = false;

@@ -1,6 +1,11 @@
 /**
- * MessageCounts decides how many messages of a run are part of the idempotency key of a step. A
- * replay may ask for the step at another time, or leave out a wait, and must find the same number.
+ * MessageCounts decides how many messages of a run are part of the idempotency key of a step.
+ *
+ * The key of a step depends on the ids of the messages that the run had taken when the step began
+ * (step-key.ts). A repetition must have the same key. But suppose that `charge` begins after one
+ * message, a parallel branch takes a second, and the process dies. The replay may give both
+ * messages before it asks for `charge`, and would count two. So an open step gets an entry with its
+ * number before the journal gets a further message.
  *
  * Invariant: a step without an entry has begun after all messages that this version has taken. It
  * holds across owners because the journal names each step before its first attempt.

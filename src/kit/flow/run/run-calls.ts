@@ -1,4 +1,20 @@
-/** RunCalls answers the steps and waits of a flow's function, from the journal or with new work. */
+/**
+ * RunCalls answers the steps and waits of a flow's function, from the journal or with new work.
+ *
+ * The function cannot tell a replay from a first execution, so each call must find out what it is.
+ * `run.step('charge', …)` has three possible answers:
+ *
+ * 1. The journal has a result of `charge`. The function gets it in its stored order
+ *    (result-order.ts), and nothing is executed.
+ * 2. The step is new, and Replay permits it. The journal first stores that the step begins, and all
+ *    results before it. Then the attempts run, and their outcome becomes an entry.
+ * 3. The step must not begin here: the owner stops, the run has failed, or the code does not fit
+ *    the journal. The promise then never settles (`forever`). A rejection would look like a failed
+ *    step, and the function's `catch` would act on it.
+ *
+ * Waits and children follow the same pattern. An "inner" call is made by the function of a step. A
+ * replay does not repeat a finished step, and so need not repeat its inner calls.
+ */
 import { KvorumError } from '../../../errors.ts';
 import { currentContext } from '../../calls/call-context.ts';
 import { otherChildren, settledOf } from '../children/child-call.ts';
@@ -64,7 +80,7 @@ export class RunCalls implements CalledRun {
   isSignalUsed = false;
   /** Steps that the function has begun. */
   readonly steps = new Map<string, DeclaredStep>();
-  /** A step has to run again, at the next owner of the shard. */
+  /** A step was left without an outcome, so the next owner of the shard has to execute it. */
   isInterrupted = false;
   /** The function has got a result that no earlier owner had. */
   hasNewResult = false;
@@ -82,7 +98,7 @@ export class RunCalls implements CalledRun {
   readonly #skipped = new Map<string, JournalEntry>();
   /** Null unless the run is cancelled, or has given up its open steps. */
   #cancelError: Error | null = null;
-  #hasLateCall = false;
+  #hasCallAfterContinue = false;
   /** Both are set by `start`. */
   #messages!: MessageCounts;
   #context: object | null = null;
@@ -105,7 +121,7 @@ export class RunCalls implements CalledRun {
     return [...this.#open.keys()];
   }
 
-  /** An open step stores the results before it, or its own result. */
+  /** An open step is not being attempted: it waits for the commit before it, or for its result. */
   get isStoring(): boolean {
     return this.#replay.isFree && this.openSteps.some((name) => !this.#run.repairs.controls.has(name));
   }
@@ -206,8 +222,9 @@ export class RunCalls implements CalledRun {
 
   async perform(given: string, type: 'step' | 'tx', step: DeclaredStep): Promise<unknown> {
     const { machine, repairs } = this.#run;
-    // The function has ended, and a branch of it goes on. Nothing would undo its steps.
     const isInAttempt = this.#isInAttempt;
+    // The function has ended, but a branch that it did not await goes on. Begin no step for that
+    // branch, since nothing would undo the step.
     if (machine.hasOutcome && !isInAttempt) return forever();
     const call = this.#replay.identifyStep(given, step);
     const { name, added } = call;
@@ -232,7 +249,8 @@ export class RunCalls implements CalledRun {
     this.#endFailedStep();
     if (machine.hasReturned && !isInAttempt && !this.#replay.hasBegun(name)) return forever();
     const isInner = this.#isInStep;
-    // As when the function asks, not when the step begins: the fields decide the idempotency key.
+    // These fields decide the idempotency key, so compute them now. When the step begins, another
+    // branch may have taken a message, which would change the key.
     const fields = { ...this.#fieldsOf(name, type, stored), isOptional: isInner || added !== undefined };
     if (!this.#hasFailed && !this.#mayBegin) return this.#postpone(name, fields);
     if (!isInner) {
@@ -255,7 +273,8 @@ export class RunCalls implements CalledRun {
     // An earlier owner stored all results before it began a step.
     const isRepetition = this.#run.isTakenOver;
     this.#run.stepBegins();
-    // The step may use all results before it, and a replay must not give it others.
+    // Store all earlier results first. The step may use them, so they must survive a crash: a
+    // repetition of an earlier step could return something else.
     const isReady = await this.#run.saveActive();
     const started = this.#journal.nextStarted();
     const { at = this.#run.now(), attempts: earlier = 0 } = stored ?? {};
@@ -386,7 +405,10 @@ export class RunCalls implements CalledRun {
     return journal.entries.get(name)!;
   }
 
-  /** The function stops at a step that fails after a cancel, unless the replay must pass it. */
+  /**
+   * Answers a call whose error the function must not see, because the run has failed or is
+   * cancelled. The function stops there. Only an added call returns, so that a replay can go on.
+   */
   #withhold({ added }: IdentifiedCall): Promise<never> | undefined {
     return added === undefined || this.#replay.isComplete ? forever() : undefined;
   }
@@ -400,7 +422,7 @@ export class RunCalls implements CalledRun {
     if (isOptional !== true) this.#replay.progressed();
   }
 
-  /** A step under way makes the call. The run waits for it, also after the function's end. */
+  /** The caller is a running step. The run waits for that step even if the function has ended. */
   get #isInAttempt(): boolean {
     return this.#run.repairs.isAttempting(currentContext().idempotencyKey);
   }
@@ -600,7 +622,7 @@ export class RunCalls implements CalledRun {
         { details: { limit: MAX_STEPS } },
       );
     }
-    if (this.next !== null) this.#reportLateCall(name);
+    if (this.next !== null) this.#reportCallAfterContinue(name);
     this.#names.add(name);
     if (this.#isInStep) this.clock.ignore(name);
     if (this.#run.hasLeft) this.#owner.resume(this.#run);
@@ -609,10 +631,14 @@ export class RunCalls implements CalledRun {
     this.#run.check();
   }
 
-  /** The function has caught the error of `continueAsNew`. Released programs may rely on that. */
-  #reportLateCall(name: string): void {
-    if (this.#hasLateCall || this.#run.machine.hasReturned || this.#isInStep || this.#replay.hasBegun(name)) return;
-    this.#hasLateCall = true;
+  /**
+   * The function has caught the error of `continueAsNew`, and makes a further call. That is only
+   * reported, since programs for earlier releases may rely on the call being executed.
+   */
+  #reportCallAfterContinue(name: string): void {
+    if (this.#hasCallAfterContinue || this.#run.machine.hasReturned || this.#isInStep || this.#replay.hasBegun(name))
+      return;
+    this.#hasCallAfterContinue = true;
     const message =
       `the flow calls ${decodeURIComponent(name)} after continueAsNew, which throws to end the function: ` +
       'call continueAsNew outside of try';

@@ -1,4 +1,14 @@
-/** Undoes the steps of a failed run, in reverse order. */
+/**
+ * Undoes the steps of a failed run in reverse order: the compensation of a saga.
+ *
+ * The field `undo` of a step's entry says what is left to do, so that any owner can continue:
+ *
+ * - `open`: the undo has to run. It is repeated until it succeeds.
+ * - `unknown`: an attempt of the step may still take effect, for example a request that has timed
+ *   out. An undo now could come before that effect. So the step is first repeated with its
+ *   idempotency key, until its outcome is settled (attempts.ts).
+ * - `done`: the undo has succeeded, or an operator has settled it.
+ */
 import { KvorumError } from '../../../../errors.ts';
 import type { FailedAttempt, StepOutcome } from '../attempts.ts';
 import type { JournalEntry, StoredValue } from '../../records.ts';

@@ -1,4 +1,21 @@
-/** Waits of a run: for messages and for times. */
+/**
+ * RunWaits has the open waits of a run, `run.waitFor` and `run.sleep`, and the run's timers in the
+ * cluster. It decides which wait ends next.
+ *
+ * Suppose that a run waits an hour for the message `paid`, and a transaction sends that message
+ * after 59 minutes. If the service is then down for a day, the deadline has passed, and the message
+ * may still be in the outbox of the database. A timeout would cancel an order that was paid in
+ * time.
+ *
+ * So a due time decides nothing while the run waits for a message. The run first asks for
+ * "deliveries": it waits until all messages that were committed by then are in the cluster
+ * (deliveries.ts), and reads them. A wait whose message is there does not time out. In the same
+ * way, child-grace.ts gives a child run time to report its end.
+ *
+ * A run that only waits stores one timer, for its earliest deadline (`restUntil`). A run that does
+ * more keeps a timer that is due already (`keepDue`), so that the next owner continues it after a
+ * crash. wait-races.ts decides which of several waits gets a message.
+ */
 import { del, put } from '../../../../client/index.ts';
 import type { Operation, StandardSchema } from '../../../../client/index.ts';
 import { KvorumError } from '../../../../errors.ts';
@@ -79,12 +96,11 @@ export class RunWaits {
   readonly #unnoticed = new Set<string>();
   /** The run has read all messages that were committed before this time. */
   #deliveredUntil = -Infinity;
-  /** Ids of the messages that it had then. They come before the sleeps that were due. */
+  /** Ids of the messages that the run had at that time. They win against the sleeps then due. */
   #delivered: ReadonlySet<string> = new Set();
   /** Time for which the run has asked for its deliveries, and whether they are in the cluster. */
   #delivery: { readonly until: number; isComplete: boolean } | null = null;
 
-  /** The early messages of a run that has started do not expire any more. */
   constructor(owner: RunOwner, run: WaitingRun, writer: JournalWriter, loaded: LoadedRun) {
     const { deliveredUntil } = loaded;
     const { context } = owner;
@@ -101,11 +117,12 @@ export class RunWaits {
       order === undefined && due <= this.#deliveredUntil;
     if ([...journal.entries.values()].some(isOverdue))
       this.#delivered = new Set(journal.messages.map((message) => message.id));
-    // The function may not ask for these waits again.
+    // Timers of the stored waits have to be deleted even if the function never asks for them again.
     for (const { children, due = children?.checkAt, order } of journal.entries.values()) {
       if (due === undefined || order !== undefined) continue;
       this.#earlier.add(context.keys.timer(due, flow.name, id, WAIT_CAUSE));
     }
+    // Messages that came before the start have timers for their expiry, which are obsolete now.
     for (const { id: messageId, expires } of journal.messages) {
       if (expires !== undefined) this.#earlier.add(expiryTimer(context, { flow: flow.name, id }, messageId, expires));
     }
@@ -121,7 +138,10 @@ export class RunWaits {
     return this.#waits.size > 0 || this.#run.children.isAwaited;
   }
 
-  /** A deadline is part of the next commit, also beside an open step: no crash may postpone it. */
+  /**
+   * Begins a wait, and resolves with its result. Its deadline goes into the next commit, even while
+   * a step is open. Otherwise a replay after a crash would count the duration anew.
+   */
   add(name: string, request: WaitRequest, { stored, from }: WaitStart, fields: WaitFields): Promise<unknown> {
     if (request.message !== null && this.#unnoticed.delete(request.message)) this.#reportUnnoticed(request.message);
     const now = this.#owner.context.environment.wallNow();
@@ -199,7 +219,7 @@ export class RunWaits {
     return [...this.#waits].some(([name, { type }]) => type === 'message' && !this.races.isAbandoned(name));
   }
 
-  /** A time must not decide against a message that was committed before it. */
+  /** Asks the owner to wake the run when all messages committed so far are in the cluster. */
   #askForDeliveries(): void {
     if (this.#delivery !== null) return;
     const delivery = { until: this.#owner.context.environment.wallNow(), isComplete: false };
@@ -264,7 +284,7 @@ export class RunWaits {
     }
   }
 
-  /** Puts the open waits into the journal. They are positions from then on. */
+  /** Puts the open waits into the journal. From then on, each replay has to ask for them. */
   store(): void {
     for (const [name, wait] of this.#waits) this.#store(name, wait);
   }

@@ -1,13 +1,18 @@
 /**
- * WaitRaces decides which open wait may take a message. A wait that has lost a `Promise.race` stays
- * open:
+ * WaitRaces decides which open wait may take a message.
  *
- * 1. An abandoned wait takes no message until the function uses it again: see call-promise.ts.
+ * JavaScript does not cancel the loser of a `Promise.race`. Suppose that a flow races
+ * `run.waitFor('paid')` against a sleep, sends a reminder when the sleep wins, and waits for `paid`
+ * again. The first wait is still open. If it took the message, nothing would see its result, and
+ * the second wait would never end. So:
+ *
+ * 1. A wait that has lost a race is "abandoned", and takes no message until the function uses it
+ *    again. call-promise.ts finds that out.
  * 2. Of several waits for a message, the wait that the function has used last gets the message.
  *
  * If a race has other promises than those of steps and waits, its end is not visible. A wait is
- * outrun if another wait that was used together with it has ended. It may have lost a race, or may
- * watch over a branch that continues. So these rules only delay its message:
+ * "outrun" if another wait that was used together with it has ended. It may have lost a race, or
+ * the flow may still want its result in a parallel branch. So these rules only delay its message:
  *
  * 3. If both waits were wrapped in the same way, the outrun wait takes no message while a step
  *    runs. The function may ask for the message again after the step.
