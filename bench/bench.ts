@@ -3,7 +3,6 @@
  * defaults, and another system beside it. Only the ratios within one run are meaningful. See
  * docs/benchmarks.md.
  */
-import { execFileSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
@@ -16,7 +15,9 @@ import { provideEtcd, provideLoadPrograms, type EtcdTools, type LoadProgram } fr
 import type { Via } from './cluster.ts';
 import { hostsCommand } from './hosts/hosts-command.ts';
 import type { BenchHandler } from './event-load.ts';
-import { isMemoryFileSystem, machineInfo } from './machine.ts';
+import { everydayCommand } from './everyday/everyday-commands.ts';
+import { bundleCommand } from './kvorum-cluster.ts';
+import { describeMachine, isMemoryFileSystem, machineInfo } from './machine.ts';
 import { number } from './number-option.ts';
 import { PEER_CASES, preparePeer, type MeasurePeer, type PeerName } from './peers.ts';
 import { medians, ratios, ratioTable, table } from './report.ts';
@@ -153,7 +154,11 @@ Cases:
   snapshot   memory for a snapshot: of the node, and of save, verify and restore
   stages     cost of a put on the main thread of a node, by stage, in one process
   access     cost of a get and a put with an enforced access policy, beside a node without one
-  hosts      distance between the members, and sick hosts; it has its own options: hosts --help
+
+Cases with options of their own (see hosts --help, and so on):
+  hosts      distance between the members, and sick hosts
+  with-lock  withLock in a Node.js service: alone, 32 callers, one name; beside etcd3 and Redlock
+  light      CPU, latency and memory at 10 and 200 puts a second, on members without a warm-up
 
 Shapes:
   put-256, put-8k, put-128k, put-900k   puts of values of this size
@@ -180,12 +185,14 @@ Examples:
   .showHelpAfterError('(see --help)')
   .enablePositionalOptions()
   .addCommand(hostsCommand())
+  .addCommand(everydayCommand('with-lock'))
+  .addCommand(everydayCommand('light'))
   .argument(
     '<case>',
     'shapes, put, get, lock, watch, load, failover, restart, rest, agents, shards, console, events, flows, links, snapshot, stages or access',
     (text: string): CaseName => {
       if (!Object.hasOwn(CASES, text))
-        throw new InvalidArgumentError(`Cases are ${Object.keys(CASES).join(', ')}, hosts.`);
+        throw new InvalidArgumentError(`Cases are ${Object.keys(CASES).join(', ')}, hosts, with-lock, light.`);
       return text as CaseName;
     },
   )
@@ -351,15 +358,11 @@ async function main(name: CaseName, flags: Flags): Promise<void> {
   const machine = machineInfo(etcd?.server);
   if (!json) {
     console.log(`${name}: ${options.cells === null ? '' : `${options.cells} cells, `}${describe(name, options)}`);
-    const { cpu, cores, memoryGiB, system, node, commit } = machine;
-    console.log(
-      `on ${cores} × ${cpu}, ${memoryGiB} GiB, ${system}, node ${node}, kvorum ${commit ?? 'unknown'}, etcd ${machine.etcd ?? 'none'}`,
-    );
+    console.log(describeMachine(machine));
     if (skipped !== null) console.log(`${flags.vs} skipped: ${skipped}`);
   }
 
-  // The nodes run from the files that a package has.
-  execFileSync(process.execPath, [join(import.meta.dirname, '..', 'scripts', 'bundle-command.ts')]);
+  bundleCommand();
   const { run } = CASES[name];
   const figures = [...CASES[name].figures, ...(options.cells === null ? [] : CELL_FIGURES)];
   const rounds: Round[] = [];

@@ -1,6 +1,6 @@
 /** Cluster of three servers under test. Kvorum and etcd are measured by the same methods. */
 import type { ProcessCluster } from '../src/lab/processes/process-cluster.ts';
-import { cpuSeconds, diskMiB, residentMiB, writesOf, type Writes } from './machine.ts';
+import { diskMiB, residentMiB, totalCpuSeconds, writesOf, type Writes } from './machine.ts';
 import { loopback, membersAt, type Member } from './members.ts';
 import type { LoadResult } from './result.ts';
 import { until } from './process-sandbox.ts';
@@ -114,6 +114,11 @@ export abstract class Cluster {
     return { firstMs, allMs: performance.now() - began };
   }
 
+  /** Returns HOST:PORT of each server, for clients. */
+  clientAddresses(): string[] {
+    return this.members.map(({ http }) => http);
+  }
+
   pids(): number[] {
     return this.processes.nodes.map(({ pid }) => pid);
   }
@@ -132,10 +137,7 @@ export abstract class Cluster {
   }
 
   cpuSeconds(): number | null {
-    return this.pids().reduce<number | null>((sum, pid) => {
-      const seconds = cpuSeconds(pid);
-      return sum === null || seconds === null ? null : sum + seconds;
-    }, 0);
+    return totalCpuSeconds(this.pids());
   }
 
   /** Returns the write calls of all nodes, and their bytes. */

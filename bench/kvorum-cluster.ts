@@ -1,4 +1,5 @@
 /** Kvorum cluster as users start it: one process of `kvorum start` per node, with defaults. */
+import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import type { LabProcess } from '../src/lab/processes/lab-process.ts';
 import type { ProcessCluster } from '../src/lab/processes/process-cluster.ts';
@@ -30,7 +31,7 @@ import type { ProcessSandbox } from './process-sandbox.ts';
 import type { ShapeLoadOptions } from './shape-load.ts';
 import type { Shape, ShapeResult } from './shape-table.ts';
 
-const COMMAND = join(import.meta.dirname, '..', 'dist', 'cmd', 'kvorum.js');
+export const CHECKOUT = join(import.meta.dirname, '..');
 const GENERATOR = join(import.meta.dirname, 'generator.ts');
 const CLIENT_LOAD = join(import.meta.dirname, 'client-load.ts');
 const EMBEDDED_LOAD = join(import.meta.dirname, 'embedded-load.ts');
@@ -58,6 +59,18 @@ interface Setup {
   readonly programs: string | null;
   /** Default: the secret of the new cluster. */
   readonly secrets?: Pick<ProcessCluster, 'secret' | 'secretFile'>;
+  /** Checkout whose command the members run. Default: this one. */
+  readonly checkout?: string;
+}
+
+/** Returns the built command of a checkout. */
+export function commandOf(checkout: string): string {
+  return join(checkout, 'dist', 'cmd', 'kvorum.js');
+}
+
+/** Builds the command of this checkout, so that the nodes run from the files that a package has. */
+export function bundleCommand(): void {
+  execFileSync(process.execPath, [join(CHECKOUT, 'scripts', 'bundle-command.ts')]);
 }
 
 export class KvorumCluster extends Cluster {
@@ -76,7 +89,7 @@ export class KvorumCluster extends Cluster {
 
   private constructor(processes: ProcessCluster, members: readonly Member[], control: string, setup: Setup) {
     super(processes, members);
-    const { sandbox, via, programs, secrets = processes } = setup;
+    const { sandbox, via, programs, secrets = processes, checkout = CHECKOUT } = setup;
     this.#sandbox = sandbox;
     this.#via = via;
     this.#httpAddresses = members.map(({ http }) => http);
@@ -89,7 +102,7 @@ export class KvorumCluster extends Cluster {
         ? [process.execPath, EMBEDDED_LOAD, JSON.stringify(this.#embeddedOptions(member, node))]
         : [
             process.execPath,
-            COMMAND,
+            commandOf(checkout),
             'start',
             ...kvorumArguments(member, members),
             '--secret-file',
@@ -109,6 +122,11 @@ export class KvorumCluster extends Cluster {
     return await KvorumCluster.#create(name, { sandbox, via, programs });
   }
 
+  /** Returns a cluster whose members run the built command of a checkout. */
+  static async createOf(checkout: string, sandbox: ProcessSandbox, name: string): Promise<KvorumCluster> {
+    return await KvorumCluster.#create(name, { sandbox, via: 'http', programs: null, checkout });
+  }
+
   static async #create(name: string, setup: Setup): Promise<KvorumCluster> {
     const processes = setup.sandbox.cluster(name);
     const [control = ''] = loopback(await processes.ports.take(1));
@@ -123,7 +141,7 @@ export class KvorumCluster extends Cluster {
 
   /** Runs `kvorum` with these arguments. */
   async command(...args: readonly string[]): Promise<void> {
-    await this.#sandbox.run(process.execPath, [COMMAND, ...args]);
+    await this.#sandbox.run(process.execPath, [commandOf(CHECKOUT), ...args]);
   }
 
   /** All nodes are embedded, and the first node runs the load. */
@@ -266,8 +284,8 @@ export class KvorumCluster extends Cluster {
   }
 
   /** Returns the endpoints for the client. */
-  endpoints(): string[] {
-    if (this.#via === 'stream') return this.#peerAddresses.map((address) => `kvorum://${address}`);
+  endpoints(via = this.#via): string[] {
+    if (via === 'stream') return this.#peerAddresses.map((address) => `kvorum://${address}`);
     return this.#httpAddresses.map((address) => `http://${address}`);
   }
 

@@ -24,6 +24,14 @@ export function cpuSeconds(pid: number): number | null {
   return secondsOfStat(readProc(pid, 'stat'));
 }
 
+/** Returns the sum of `cpuSeconds`, null if one of the processes has ended. */
+export function totalCpuSeconds(pids: readonly number[]): number | null {
+  return pids.reduce<number | null>((sum, pid) => {
+    const seconds = cpuSeconds(pid);
+    return sum === null || seconds === null ? null : sum + seconds;
+  }, 0);
+}
+
 /** Like `cpuSeconds`, without the other threads of the process. */
 export function mainThreadSeconds(pid: number): number | null {
   return secondsOfStat(readProc(pid, `task/${pid}/stat`));
@@ -107,6 +115,10 @@ export function machineInfo(etcd?: string): MachineInfo {
     commit,
     etcd: etcd === undefined ? null : etcdVersion(etcd),
   };
+}
+
+export function describeMachine({ cpu, cores, memoryGiB, system, node, commit, etcd }: MachineInfo): string {
+  return `on ${cores} × ${cpu}, ${memoryGiB} GiB, ${system}, node ${node}, kvorum ${commit ?? 'unknown'}, etcd ${etcd ?? 'none'}`;
 }
 
 /** Returns the version of an etcd, null if the program does not run. */

@@ -24,11 +24,12 @@ export interface PeerLoad {
 /** Measures the system once, with a new server. */
 export type MeasurePeer = (load: PeerLoad) => Promise<Figures>;
 
-interface PeerServer {
+export interface PeerServer {
   readonly process: Program;
   readonly port: number;
 }
 
+export const IOREDIS = 'ioredis@6.2.0';
 const START_TIMEOUT_MS = 30_000;
 /** User `nobody`. PostgreSQL refuses to run as root. */
 const NOBODY = 65_534;
@@ -75,7 +76,7 @@ async function prepareDbos(sandbox: ProcessSandbox): Promise<MeasurePeer> {
 
 async function prepareBullmq(sandbox: ProcessSandbox): Promise<MeasurePeer> {
   await sandbox.run('redis-server', ['--version']);
-  const packages = await installPackages(sandbox, ['bullmq@6.7.12', 'ioredis@6.2.0']);
+  const packages = await installPackages(sandbox, ['bullmq@6.7.12', IOREDIS]);
   return async (load) => {
     const server = await startRedis(sandbox);
     const options: BullmqLoadOptions = { ...load, packages, port: server.port };
@@ -101,7 +102,8 @@ async function startPostgres(sandbox: ProcessSandbox, programs: string): Promise
   return await listening(sandbox.start(serve, [...second, '-D', folder, ...address]), port);
 }
 
-async function startRedis(sandbox: ProcessSandbox): Promise<PeerServer> {
+/** Redis that syncs each write. */
+export async function startRedis(sandbox: ProcessSandbox): Promise<PeerServer> {
   const port = await freePort();
   const folder = join(sandbox.folder, `redis-${port}`);
   mkdirSync(folder);

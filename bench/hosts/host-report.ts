@@ -1,6 +1,6 @@
 /** Tables of `npm run bench -- hosts`, with the median and the range of the rounds in each cell. */
 import { align } from '../report.ts';
-import { median, type Figures } from '../result.ts';
+import { spreadOf, type Figures, type Spread } from '../result.ts';
 import { HOST_CASE_NAMES, HOST_CASES, SYSTEMS, type HostCase, type HostCaseName, type System } from './host-cases.ts';
 
 /** One round of one system. A figure of null is the time of something that never happened. */
@@ -9,12 +9,6 @@ export interface Measurement {
   readonly system: System;
   readonly scale: number;
   readonly figures: Figures;
-}
-
-export interface Spread {
-  readonly median: number;
-  readonly min: number;
-  readonly max: number;
 }
 
 export interface Summary extends Omit<Measurement, 'figures'> {
@@ -104,7 +98,7 @@ export function summarize(measurements: readonly Measurement[]): Summary[] {
     );
     const figures = Object.keys(rounds[0]?.figures ?? {}).map((key) => {
       const values = rounds.map((round) => round.figures[key] ?? Number.POSITIVE_INFINITY);
-      return [key, { median: median(values), min: Math.min(...values), max: Math.max(...values) }] as const;
+      return [key, spreadOf(values)] as const;
     });
     return rounds.length === 0 ? [] : [{ ...row, rounds: rounds.length, figures: Object.fromEntries(figures) }];
   });
