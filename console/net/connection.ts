@@ -54,7 +54,7 @@ export class Connection {
   /** True while a proxy in front of that node wants the user to sign in again. */
   readonly needsSignIn = signal(false);
   #token: string | null;
-  #links: HttpLink[];
+  #links: HttpLink<Response>[];
   #at = 0;
   /** Id of the last event of each stream, by path. */
   readonly #lastIds = new Map<string, string>();
@@ -209,7 +209,7 @@ export class Connection {
     }
   }
 
-  #open(base: string): HttpLink {
+  #open(base: string): HttpLink<Response> {
     return new HttpLink(base, {
       fetch: (url, init) => this.#fetch(base, url, init),
       token: this.#token,
@@ -225,7 +225,7 @@ export class Connection {
     return response;
   }
 
-  #answered(link: HttpLink, roundTripMs: number | null): void {
+  #answered(link: HttpLink<Response>, roundTripMs: number | null): void {
     this.#failures = 0;
     this.#refusals = 0;
     const { base, servedBy } = link;
@@ -238,7 +238,7 @@ export class Connection {
   }
 
   /** `error`: null for a stream that has ended. */
-  #failed(link: HttpLink, error: unknown): void {
+  #failed(link: HttpLink<Response>, error: unknown): void {
     this.#failures++;
     const isRefusal = KvorumError.is(error) && error.details['requestId'] !== undefined;
     this.#refusals = isRefusal ? this.#refusals + 1 : 0;
@@ -267,7 +267,7 @@ function asksForSignIn({ type, status, headers }: Response): boolean {
 }
 
 /** Throws the error of an answer that ended too early. */
-function brokeOff(error: unknown, { base }: HttpLink): never {
+function brokeOff(error: unknown, { base }: HttpLink<Response>): never {
   throw networkError(error, base, true);
 }
 

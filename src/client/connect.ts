@@ -13,7 +13,7 @@ import { FetchTransport } from './transport/fetch-transport.ts';
 import { forwardingTransport } from './transport/forwarding-transport.ts';
 import { fromEnvironment } from './from-environment.ts';
 import { baseUrlOf } from './transport/http-link.ts';
-import type { Fetch } from './transport/http-link.ts';
+import type { SendRequest } from './transport/http-link.ts';
 import { CONNECT_OPTIONS, type ConnectOptions } from './options.ts';
 import { isStreamEndpoint, peerAddressOf, StreamEndpoints, streamEndpoint } from './transport/stream-endpoints.ts';
 import { checkNames } from './calls/unknown-options.ts';
@@ -80,7 +80,7 @@ export function openEndpoints(
 ): { readonly transports: readonly ClientTransport[]; readonly discovery: Discovery | null } {
   const list = splitLists(texts);
   const { environment = REAL_ENVIRONMENT, tracer } = options;
-  const traced = (send: Fetch): Fetch =>
+  const traced = (send: SendRequest): SendRequest =>
     tracer === undefined
       ? send
       : async (url, init) => (await import('./transport/traced-fetch.ts')).tracedFetch(tracer, send, url, init);
@@ -92,7 +92,7 @@ export function openEndpoints(
   const streams = [...new Set(list.filter(isStreamEndpoint))];
   const urls = [...new Set(list.filter((endpoint) => !isStreamEndpoint(endpoint)).map(baseUrlOf))];
   const peers = streams.length === 0 ? null : new StreamEndpoints({ ...options, token, now: () => environment.now() });
-  const open = (endpoint: string, send = options.fetch ?? fetchOf(endpoint, ca)): ClientTransport =>
+  const open = (endpoint: string, send: SendRequest = options.fetch ?? fetchOf(endpoint, ca)): ClientTransport =>
     peers !== null && isStreamEndpoint(endpoint)
       ? peers.open(endpoint)
       : new FetchTransport(endpoint, { fetch: traced(send), token, environment });
@@ -161,19 +161,12 @@ function tokenOf(option: ConnectOptions['token']): string | null | (() => string
   return typeof option === 'string' ? firstToken(option) : null;
 }
 
-function fetchOf(endpoint: string, ca: ConnectOptions['ca']): Fetch {
-  if (ca !== undefined && endpoint.startsWith('https:')) {
-    return lazyFetch(async () => (await import('./transport/node-fetch.ts')).nodeFetch('https:', { ca }).fetch);
-  }
-  // A browser resolves names by itself.
-  if (isName(hostOf(endpoint)) && 'process' in globalThis) {
-    return lazyFetch(async () => (await import('./transport/name-fetch.ts')).nameFetch(endpoint));
-  }
-  // Reads the global `fetch` at each call, so that a later replacement takes effect.
-  return (url, init) => fetch(url, init);
-}
-
-function lazyFetch(load: () => Promise<Fetch>): Fetch {
-  let send: Promise<Fetch> | undefined;
+function fetchOf(endpoint: string, authorities: ConnectOptions['ca']): SendRequest {
+  const ca = endpoint.startsWith('https:') ? authorities : undefined;
+  // A browser has only `fetch`. It is read at each call, so that a later replacement takes effect.
+  if (ca === undefined && !('process' in globalThis)) return (url, init) => fetch(url, init);
+  const load = async (): Promise<SendRequest> =>
+    (await import('./transport/default-fetch.ts')).defaultFetch(endpoint, ca, isName(hostOf(endpoint)));
+  let send: Promise<SendRequest> | undefined;
   return async (url, init) => (await (send ??= load()))(url, init);
 }

@@ -78,7 +78,11 @@ export interface ConnectOptions {
    * a tracer, too. Default: no spans.
    */
   readonly tracer?: Tracer | undefined;
-  /** Function to use instead of the global `fetch`. */
+  /**
+   * Function that sends all HTTP requests. The default is the global `fetch`. On Node.js it is the
+   * faster `node:http`, with the certificates of its global agent, unless the program has replaced
+   * `fetch`, or has given it a proxy, a dispatcher or an instrumentation.
+   */
   readonly fetch?: Fetch | undefined;
   /** Clock, timers and random numbers, for tests. Default: the real ones. */
   readonly environment?: ClientEnvironment | undefined;
@@ -123,7 +127,8 @@ export interface CallOptions {
    *   is answered.
    * - `{ key }`: by an idempotency key of yours, so that another process can repeat the write. 1 to
    *   255 printable ASCII characters, remembered for an hour.
-   * - `false`: not at all. The client does not retry the write after an unknown outcome.
+   * - `false`: not at all. The client does not retry the write after an unknown outcome. The
+   *   `fetch` of Deno and of browsers may send it again by itself if the connection is reset.
    */
   readonly once?: { readonly key: string } | false | undefined;
 }

@@ -180,14 +180,21 @@ describe('a name with several addresses', { ...needs('linux', program('openssl')
     return counts;
   }
 
-  test.each(['http', 'https', 'kvorum'])('%s:// reaches the last known address of a silent name', async (scheme) => {
+  test.each([
+    ['http', 'node:http'],
+    ['https', 'node:http'],
+    ['http', 'fetch'],
+    ['https', 'fetch'],
+    ['kvorum', 'libp2p'],
+  ])('%s:// by %s reaches the last known address of a silent name', async (scheme, way) => {
+    if (way === 'fetch') vi.spyOn(globalThis, 'fetch');
     addresses = ['127.0.0.1'];
     await NAMES.addressesOf('nodes.test');
     const counts = silence();
     await using client = connect(`${scheme}://nodes.test:${ports[scheme]}`, { ...OPTIONS, attemptTimeout: '1s' });
     const entries = await Promise.all(Array.from({ length: 20 }, () => client.get('greeting')));
     expect(new Set(entries.map((entry) => entry?.value))).toEqual(new Set(['hello']));
-    expect(counts).toEqual({ shared: 1, byFetch: scheme === 'kvorum' ? 0 : 1 });
+    expect(counts).toEqual({ shared: 1, byFetch: way === 'fetch' ? 1 : 0 });
   });
 
   test('a proxy of the global fetch is used although this machine cannot resolve the name', async () => {

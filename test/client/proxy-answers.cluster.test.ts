@@ -92,13 +92,15 @@ afterAll(async () => {
   await node.close();
 });
 
-test(
-  `watches, waits, locks, pickers and shards outlast all answers (seed ${TEST_SEED})`,
+test.each(['node:http', 'fetch'])(
+  `by %s, watches, waits, locks, pickers and shards outlast all answers (seed ${TEST_SEED})`,
   { timeout: 120_000 },
-  async () => {
+  async (way) => {
+    if (way === 'fetch') vi.stubGlobal('fetch', new Proxy(fetch, {}));
+    const scope = way === 'fetch' ? 'other-' : 'shop-';
     let calls!: Promise<unknown>;
-    await goThroughOutage(url, direct, 'shop-', async (client) => {
-      await direct.put('shop-a', 'genuine');
+    await goThroughOutage(url, direct, scope, async (client) => {
+      await direct.put(`${scope}a`, 'genuine');
       instead = answerAsProxy;
       proxy.closeAllConnections();
       calls = Promise.all([client.get('a'), client.counter('visits').add(1)]);
@@ -110,7 +112,7 @@ test(
         'shards/shop-orders',
       ]
         .concat('elections/shop-relay/campaign', 'elections/shop-relay/observe', 'barriers/shop-gate/enter')
-        .map((path) => `/v1/${path}`);
+        .map((path) => `/v1/${path.replace('shop-', scope)}`);
       await until(() => paths.every((path) => (answered.get(path) ?? 0) >= 40), {
         what: 'each call has met 40 answers of the proxy',
         explain: () => JSON.stringify([...answered]),

@@ -23,7 +23,7 @@ const MAX_COMPRESSED_BYTES = 48_000;
 /**
  * Files that are loaded on first use: `kvorum://` endpoints, locks and leases, registrations of
  * instances, health checks by TCP, instances and requests of shard spaces, tracing, cells, the
- * addresses of a name, and the streams and occasional calls over HTTP.
+ * addresses of a name, `node:http`, and the streams and occasional calls over HTTP.
  */
 const LAZY = new Set([
   "src/client/cells/connect-cells.ts './open-cells.ts'",
@@ -32,11 +32,9 @@ const LAZY = new Set([
   "src/client/services/registration-loader.ts './registration.ts'",
   "src/client/shards/runtime-loader.ts './runtime.ts'",
   "src/client/connect.ts './transport/traced-fetch.ts'",
-  // For the options `ca` and `discover`.
-  "src/client/connect.ts './transport/node-fetch.ts'",
+  "src/client/connect.ts './transport/default-fetch.ts'",
   "src/client/connect.ts './transport/cluster-check.ts'",
   "src/client/connect.ts './transport/name-endpoints.ts'",
-  "src/client/connect.ts './transport/name-fetch.ts'",
   "src/client/transport/http-link.ts './event-stream.ts'",
   "src/client/transport/fetch-transport.ts './occasional-requests.ts'",
   "src/client/transport/fetch-transport.ts '../shards/shard-requests.ts'",

@@ -1,6 +1,7 @@
 /**
  * Runs the client, the kit and an embedded node on Bun and Deno. Their peer is a node on Node.js.
- * Each program checks its results, and must end by itself after `close`.
+ * Each program checks its results, and must end by itself. The client's program for faults of
+ * HTTP also runs on Node.js, on each of its ways to send a request.
  *
  * The programs use the sources, with the dependencies of package-lock.json. Users get newer ones.
  * So `npm run test:package` runs this file again, on the package that it has installed.
@@ -15,7 +16,9 @@ import { beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
 import { needs } from '../support/needs.ts';
-import { BUN, DENO, type Runtime } from './runtimes/runtimes.ts';
+import { freePorts } from '../support/processes/ports.ts';
+import { startFaultyProxy } from './runtimes/faulty-proxy.ts';
+import { BUN, DENO, NODE, type Runtime } from './runtimes/runtimes.ts';
 
 /** Time after which a program is killed. Below the timeout of a test, so no process is left. */
 const TIMEOUT_MS = 50_000;
@@ -57,6 +60,23 @@ function run(runtime: Runtime, program: string, ...args: string[]): Promise<{ st
 
 const CLOSED = { stdout: 'closed\n', stderr: '' };
 
+/** Returns the functions that have sent the requests. */
+async function runThroughFaults(runtime: Runtime, way = 'default'): Promise<string[]> {
+  const { url, senders } = await startFaultyProxy((await startPeer()).url!);
+  const [closedPort] = await freePorts(1);
+  const ended = await run(runtime, 'http-faults-program.ts', url, `http://127.0.0.1:${closedPort}`, way);
+  expect(ended).toEqual({ stdout: 'done\n', stderr: '' });
+  return [...senders];
+}
+
+test.each([
+  ['default', 'node:http'],
+  ['replaced fetch', 'fetch'],
+  ['option fetch', 'fetch'],
+])('on Node.js (%s), a client outlasts the faults of a proxy through %s', async (way, sender) => {
+  expect(await runThroughFaults(NODE, way)).toEqual([sender]);
+});
+
 for (const runtime of [BUN, DENO]) {
   const obstacle = runtime.command === null ? `${runtime.name} is not in the PATH, nor has .ci/setup got it` : null;
 
@@ -65,6 +85,10 @@ for (const runtime of [BUN, DENO]) {
       const peer = await startPeer();
       expect(await run(runtime, 'client-program.ts', peer.url!)).toEqual(CLOSED);
       expect((await peer.client().get('stock'))?.value).toBe('2');
+    });
+
+    test('a client outlasts the faults of a proxy', async () => {
+      await runThroughFaults(runtime);
     });
 
     test('a client over kvorum:// writes, watches and locks, and the process ends after close', async () => {

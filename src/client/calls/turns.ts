@@ -13,7 +13,7 @@ import type { Endpoint, Endpoints } from '../transport/endpoints.ts';
 const FIRST_TURNS = 16;
 /** Most turns of an endpoint. At a round trip of 40 ms, they carry more calls than a core makes. */
 const MAX_TURNS = 256;
-/** Time after which `fetch` closes an idle connection. */
+/** Time after which an idle connection may be closed. */
 const IDLE_MS = 4000;
 const MAX_WAITING = 65_536;
 

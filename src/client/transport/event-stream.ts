@@ -7,6 +7,15 @@ import { SseParser } from './sse.ts';
 import type { ServerSentEvent } from './sse.ts';
 import { malformed } from './wire-json.ts';
 
+/** The used part of a `ReadableStream`. */
+export interface AnswerBody {
+  getReader(): {
+    read(): Promise<{ readonly done?: boolean; readonly value?: Uint8Array | undefined }>;
+    cancel(): Promise<void>;
+  };
+  cancel(): Promise<void>;
+}
+
 export interface EventStreamOptions<T> {
   readonly endpoint: string;
   readonly environment: ClientEnvironment;
@@ -24,14 +33,14 @@ export interface EventStreamOptions<T> {
 
 export class EventStream<T> implements Stream<T> {
   readonly #options: EventStreamOptions<T>;
-  readonly #reader: ReadableStreamDefaultReader<Uint8Array>;
+  readonly #reader: ReturnType<AnswerBody['getReader']>;
   readonly #parser = new SseParser();
   /** Events of the last chunk, read up to `#next`. */
   #events: readonly ServerSentEvent[] = [];
   #next = 0;
   #closed = false;
 
-  constructor(body: ReadableStream<Uint8Array>, options: EventStreamOptions<T>) {
+  constructor(body: AnswerBody, options: EventStreamOptions<T>) {
     this.#options = options;
     this.#reader = body.getReader();
   }

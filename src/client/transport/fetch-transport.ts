@@ -1,4 +1,4 @@
-/** Transport that uses the HTTP API through `fetch`, in any runtime that has it. */
+/** Transport that uses the HTTP API through `fetch`, or a function like it. */
 import type { CallGroups } from '../../api/call-table.ts';
 import {
   type AnswerOf,

@@ -3,6 +3,7 @@ import type { ClientEnvironment } from '../../base/environment.ts';
 import { invalid } from '../../errors.ts';
 import type { Attempt, Stream } from './api.ts';
 import { currentOf } from '../credential-file.ts';
+import type { AnswerBody } from './event-stream.ts';
 import { isOfNode, outageOf, retryAfterOf, type AnswerHead } from './node-answer.ts';
 import { networkError, problemOfText } from './problem.ts';
 import type { ServerSentEvent } from './sse.ts';
@@ -12,14 +13,17 @@ import type { Json } from './wire-json.ts';
 /** The used part of the global `fetch`. */
 export type Fetch = (url: string, init: RequestInit) => Promise<Response>;
 
+/** Sends a request as `fetch` does. The headers are a plain object. */
+export type SendRequest<A = HttpAnswer> = (url: string, init: RequestInit) => Promise<A>;
+
 /** The used part of a `Response`. */
 export interface HttpAnswer extends AnswerHead {
-  readonly body: ReadableStream<Uint8Array> | null;
+  readonly body: AnswerBody | null;
   text(): Promise<string>;
 }
 
-export interface HttpLinkOptions<A = Response> {
-  readonly fetch: (url: string, init: RequestInit) => Promise<A>;
+export interface HttpLinkOptions<A = HttpAnswer> {
+  readonly fetch: SendRequest<A>;
   /** Bearer token; null for none. */
   readonly token: string | null | (() => string | null);
   readonly environment: ClientEnvironment;
@@ -42,12 +46,12 @@ const SMALL_BODY_BYTES = 14_000;
 /** Time for which a node that does not know `nameEncoding` gets names without it. */
 const OLD_NODE_MS = 60_000;
 
-export class HttpLink<A extends HttpAnswer = Response> {
+export class HttpLink<A extends HttpAnswer = HttpAnswer> {
   /** Without a trailing slash. */
   readonly base: string;
   readonly environment: ClientEnvironment;
   servedBy: string | null = null;
-  readonly #fetch: HttpLinkOptions<A>['fetch'];
+  readonly #fetch: SendRequest<A>;
   readonly #token: HttpLinkOptions['token'];
   #oldUntil = -Infinity;
 
@@ -150,7 +154,7 @@ export class HttpLink<A extends HttpAnswer = Response> {
     const decoder = new TextDecoder();
     for (let text = ''; ;) {
       attempt.inflow = { arrivedAt: this.environment.now() };
-      const { done, value } = (await reader.read()) as { readonly done: boolean; readonly value?: Uint8Array };
+      const { done, value } = await reader.read();
       text += decoder.decode(value, { stream: !done });
       if (done) return text;
     }

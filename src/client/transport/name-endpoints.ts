@@ -10,9 +10,10 @@ import type { LookupFunction } from 'node:net';
 import { alternativeAddresses, type FoundAddress } from '../../base/name-addresses.ts';
 import { NAMES } from '../../base/name-resolver.ts';
 import type { ClientTransport } from './api.ts';
+import { builtin } from './builtin.ts';
 import type { AddEndpoint } from './endpoints.ts';
-import type { Fetch } from './http-link.ts';
-import { builtin, nodeFetch, type Authorities, type NodeFetch } from './node-fetch.ts';
+import type { SendRequest } from './http-link.ts';
+import { nodeFetch, type Authorities, type NodeFetch } from './node-fetch.ts';
 
 /** Resolves with null if the name cannot be resolved: a call to the name reports that. */
 function lookUp(host: string): Promise<readonly FoundAddress[] | null> {
@@ -23,7 +24,7 @@ function lookUp(host: string): Promise<readonly FoundAddress[] | null> {
 export interface NamedEndpoint {
   readonly endpoint: string;
   /** Opens an endpoint, with `fetch` in place of the global one. */
-  readonly open: (endpoint: string, fetch?: Fetch) => ClientTransport;
+  readonly open: (endpoint: string, fetch?: SendRequest) => ClientTransport;
   readonly ca: Authorities;
   /** Address → function that removes its endpoint. */
   readonly added: Map<string, ReturnType<AddEndpoint>>;
@@ -37,7 +38,7 @@ export async function followName({ endpoint, open, ca, added }: NamedEndpoint, a
   const found = alternativeAddresses(all);
   const openAt = (at: FoundAddress): ClientTransport => {
     if (protocol === 'kvorum:') return open(`kvorum://${at.family === 6 ? `[${at.address}]` : at.address}:${port}`);
-    const { fetch, close } = connectionsTo(at, protocol, ca);
+    const { fetch, close } = connectionsTo(at, endpoint, ca);
     return Object.assign(open(endpoint, fetch), { close });
   };
   for (const at of found)
@@ -52,7 +53,7 @@ export async function followName({ endpoint, open, ca, added }: NamedEndpoint, a
 }
 
 /** Returns a `fetch` whose connections go to one address. */
-function connectionsTo(at: FoundAddress, protocol: string, ca: Authorities): NodeFetch {
+function connectionsTo(at: FoundAddress, endpoint: string, ca: Authorities): NodeFetch {
   // The address may pass to another machine, so each new connection checks that the name has it.
   const lookup: LookupFunction = (host, { all }, done) => {
     void lookUp(host).then((found) => {
@@ -62,5 +63,5 @@ function connectionsTo(at: FoundAddress, protocol: string, ca: Authorities): Nod
       else done(null, at.address, at.family);
     });
   };
-  return nodeFetch(protocol, { ca, lookup });
+  return nodeFetch(endpoint, { ca, lookup });
 }

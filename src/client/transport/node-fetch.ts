@@ -1,89 +1,89 @@
 /**
- * A `fetch` on top of `node:http`, for what the global one cannot do: to choose the address of a
- * name, and to trust authorities that change while the process runs.
+ * Sends the requests of a client over `node:http`, without `Request`, `Response` and web streams.
+ * Unlike the global `fetch`, it can also choose the address of a name, and trust authorities that
+ * change while the process runs.
+ *
+ * A request on a connection that the server has just closed fails with an unknown outcome. It is
+ * not repeated here, because only the caller knows whether it may take effect twice.
  */
-import type * as Dns from 'node:dns';
-import type * as Http from 'node:http';
+import type { Agent, ClientRequest } from 'node:http';
 import type { LookupFunction } from 'node:net';
-import type * as Tls from 'node:tls';
 import { NAMES } from '../../base/name-resolver.ts';
 import { currentOf } from '../credential-file.ts';
-import type { Fetch } from './http-link.ts';
-
-interface Builtins {
-  readonly 'node:dns': typeof Dns;
-  readonly 'node:http': typeof Http;
-  readonly 'node:https': typeof Http;
-  readonly 'node:tls': typeof Tls;
-}
-
-/** Returns a module of Node.js, Bun or Deno without an import, which a bundler would follow. */
-export function builtin<N extends keyof Builtins>(name: N): Builtins[N] | undefined {
-  const { process } = globalThis as { readonly process?: { getBuiltinModule?(name: N): Builtins[N] } };
-  return process?.getBuiltinModule?.(name);
-}
+import { builtin } from './builtin.ts';
+import { createAgent, sharedAgent } from './http-agents.ts';
+import type { SendRequest } from './http-link.ts';
+import { MessageAnswer } from './message-answer.ts';
 
 /** Certificates in PEM format, to trust beside the authorities of the process. */
 export type Authorities = string | (() => string) | undefined;
 
 export interface NodeFetch {
-  readonly fetch: Fetch;
-  /** Closes the idle connections. They also close by themselves, and keep no process alive. */
+  readonly fetch: SendRequest;
+  /** Closes its own idle connections. They also close by themselves, and keep no process alive. */
   readonly close: () => Promise<void>;
 }
 
-/** The last context: loading the authorities of the process blocks for tens of milliseconds. */
-let trusted: { readonly ca: string; readonly secureContext: Tls.SecureContext } | null = null;
+/** Limits the wait for a vanished host, as `fetch` does. An attempt may last a minute. */
+const CONNECT_TIMEOUT_MS = 10_000;
 
-function contextOf(ca: string): Tls.SecureContext {
-  if (trusted?.ca !== ca) {
-    const tls = builtin('node:tls')!;
-    const usual = tls.getCACertificates?.('default') ?? tls.rootCertificates;
-    // An intermediate authority needs no root.
-    trusted = { ca, secureContext: tls.createSecureContext({ ca: [...usual, ca], allowPartialTrustChain: true }) };
-  }
-  return trusted.secureContext;
-}
-
-export function nodeFetch(protocol: string, { ca, lookup }: { ca: Authorities; lookup?: LookupFunction }): NodeFetch {
+/** Returns a function for the URLs that begin with `endpoint`. */
+export function nodeFetch(endpoint: string, { ca, lookup }: { ca?: Authorities; lookup?: LookupFunction }): NodeFetch {
+  const { protocol, hostname, port, pathname } = new URL(endpoint);
   const isSecure = protocol === 'https:';
   const http = builtin(isSecure ? 'node:https' : 'node:http');
   if (http === undefined) throw new Error('the option `ca` does not work in a browser');
-  // The global agent has the proxy and the certificates of the process.
-  const { options } = http.globalAgent as { readonly options?: Http.AgentOptions };
-  let pool: { readonly ca: string | undefined; readonly agent: Http.Agent } | null = null;
-  const currentAgent = (): Http.Agent => {
+  const { Buffer } = builtin('node:buffer')!;
+  const host = hostname.replace(/^\[|\]$/gu, '');
+  const basePath = pathname.replace(/\/$/u, '');
+  let pool: { readonly ca: string | undefined; readonly agent: Agent } | null = null;
+  const currentAgent = (): Agent => {
     const text = isSecure ? currentOf(ca) : undefined;
+    if (text === undefined && lookup === undefined) return sharedAgent(http);
     if (pool === null || pool.ca !== text) {
       // An authority may have been removed, so no connection is used again.
       void close();
-      const trust = text !== undefined && { secureContext: contextOf(text) };
-      pool = { ca: text, agent: new http.Agent({ ...options, ...trust, keepAlive: true }) };
+      pool = { ca: text, agent: createAgent(http, text) };
     }
     return pool.agent;
   };
-  const fetch: Fetch = (url, { method, headers, body, signal }) =>
+  const fetch: SendRequest = (url, { method, headers, body, signal }) =>
     new Promise((resolve, reject) => {
-      const request = http.request(url, {
+      signal?.throwIfAborted();
+      const request = http.request({
+        host,
+        port,
         method,
-        headers: Object.fromEntries(new Headers(headers)),
+        path: basePath + url.slice(endpoint.length),
+        headers: {
+          // Firewalls refuse requests without it.
+          'user-agent': 'node',
+          'accept-encoding': 'gzip',
+          'cache-control': 'no-cache',
+          ...(headers as Readonly<Record<string, string>>),
+        },
         agent: currentAgent(),
         lookup: lookup ?? NAMES.lookup,
       });
+      let isAnswered = false;
       const abort = (): void => void request.destroy(signal?.reason as Error);
       signal?.addEventListener('abort', abort);
-      request.on('close', () => signal?.removeEventListener('abort', abort));
-      request.on('error', reject);
-      request.on('response', (incoming) => {
-        try {
-          resolve(responseOf(incoming));
-        } catch (error) {
-          // The status or a header is one that `Response` refuses.
-          request.destroy(error as Error);
-        }
+      request.on('close', () => {
+        signal?.removeEventListener('abort', abort);
+        // After status 101, Node.js closes the connection without an error.
+        if (!isAnswered) reject(new Error('the connection was closed without an answer'));
       });
-      if (signal?.aborted === true) abort();
-      else request.end(body ?? undefined);
+      request.on('error', (error: NodeJS.ErrnoException) => {
+        // The error has no message if several addresses of a name have failed.
+        reject(error.message === '' ? Object.assign(error, { message: error.code }) : error);
+      });
+      request.on('response', (incoming) => {
+        isAnswered = true;
+        resolve(new MessageAnswer(incoming));
+      });
+      if (!request.reusedSocket) limitConnecting(request, isSecure ? 'secureConnect' : 'connect');
+      // Before a body of text, Node.js would write the headers in UTF-8 instead of Latin-1.
+      request.end(typeof body === 'string' ? Buffer.from(body) : (body ?? undefined));
     });
   // Calls in progress go on: the name may lack the address only while its node drains.
   const close = (): Promise<void> => {
@@ -93,26 +93,17 @@ export function nodeFetch(protocol: string, { ca, lookup }: { ca: Authorities; l
   return { fetch, close };
 }
 
-function responseOf(incoming: Http.IncomingMessage): Response {
-  const { statusCode: status = 0 } = incoming;
-  const headers = Object.entries(incoming.headers).map(([name, value]): [string, string] => [name, String(value)]);
-  if (status === 204 || status === 304) {
-    incoming.resume();
-    return new Response(null, { status, headers });
-  }
-  const chunks = incoming[Symbol.asyncIterator]() as AsyncIterator<Uint8Array, undefined>;
-  let isCancelled = false;
-  const body = new ReadableStream<Uint8Array>({
-    pull: async (controller) => {
-      const { done, value } = await chunks.next();
-      if (isCancelled) return;
-      if (done === true) controller.close();
-      else controller.enqueue(value);
-    },
-    cancel: () => {
-      isCancelled = true;
-      incoming.destroy();
-    },
+function limitConnecting(request: ClientRequest, connected: 'connect' | 'secureConnect'): void {
+  request.once('socket', (socket) => {
+    if (!socket.connecting) return;
+    const timer = setTimeout(() => {
+      // `syscall` tells the caller that nothing was sent.
+      request.destroy(
+        Object.assign(new Error(`no connection within ${CONNECT_TIMEOUT_MS} ms`), { syscall: 'connect' }),
+      );
+    }, CONNECT_TIMEOUT_MS);
+    const stop = (): void => clearTimeout(timer);
+    socket.once(connected, stop);
+    request.once('close', stop);
   });
-  return new Response(body, { status, headers });
 }

@@ -1,18 +1,22 @@
 /** Gives each HTTP request a span. Loaded only by clients with a tracer. */
 import { endWithError, SPAN_KIND, STATUS_ERROR, traceparentOf, type Tracer } from '../../base/tracing.ts';
-import type { Fetch } from './http-link.ts';
+import type { HttpAnswer, SendRequest } from './http-link.ts';
 
 /** Groups of paths whose next segment is a key, a name or an id. */
 const NAMED: ReadonlySet<string> = new Set(['kv', 'leases', 'locks', 'elections', 'barriers', 'counters', 'shards']);
 
-export async function tracedFetch(tracer: Tracer, fetch: Fetch, url: string, init: RequestInit): Promise<Response> {
+export async function tracedFetch(
+  tracer: Tracer,
+  fetch: SendRequest,
+  url: string,
+  init: RequestInit,
+): Promise<HttpAnswer> {
   const method = init.method ?? 'GET';
   const { host, pathname } = new URL(url);
   const attributes = { 'http.request.method': method, 'server.address': host };
   const span = tracer.startSpan(`${method} ${templateOf(pathname)}`, { kind: SPAN_KIND.client, attributes });
   try {
-    const headers = new Headers(init.headers);
-    headers.set('traceparent', traceparentOf(span));
+    const headers = { ...(init.headers as Readonly<Record<string, string>>), traceparent: traceparentOf(span) };
     const response = await fetch(url, { ...init, headers });
     span.setAttribute('http.response.status_code', response.status);
     if (response.status >= 400) span.setStatus({ code: STATUS_ERROR });

@@ -15,6 +15,8 @@ export interface Runtime {
 /** `.ci/setup` installs the packages here without their scripts, so `.bin` has no working link. */
 const MODULES = join(import.meta.dirname, '../../../node_modules/.cache/runtimes/node_modules');
 
+export const NODE: Runtime = { name: 'Node.js', command: process.execPath, flags: [], environment: () => ({}) };
+
 export const BUN: Runtime = {
   name: 'Bun',
   command: find('bun', '@oven/*/bin'),

@@ -1,0 +1,23 @@
+/** Gets modules of Node.js, Bun or Deno without an import, which a bundler would follow. */
+import type * as Buffers from 'node:buffer';
+import type * as Channels from 'node:diagnostics_channel';
+import type * as Dns from 'node:dns';
+import type * as Http from 'node:http';
+import type * as Tls from 'node:tls';
+import type * as Zlib from 'node:zlib';
+
+interface Builtins {
+  readonly 'node:buffer': typeof Buffers;
+  readonly 'node:diagnostics_channel': typeof Channels;
+  readonly 'node:dns': typeof Dns;
+  readonly 'node:http': typeof Http;
+  readonly 'node:https': typeof Http;
+  readonly 'node:tls': typeof Tls;
+  readonly 'node:zlib': typeof Zlib;
+}
+
+/** Returns undefined in a runtime without these modules. */
+export function builtin<N extends keyof Builtins>(name: N): Builtins[N] | undefined {
+  const { process } = globalThis as { readonly process?: { getBuiltinModule?(name: N): Builtins[N] } };
+  return process?.getBuiltinModule?.(name);
+}

@@ -1,0 +1,57 @@
+/**
+ * Chooses between `node:http` and the global `fetch` for a client without the option `fetch`. The
+ * choice is made for each request, because a program may replace `fetch` at any time.
+ */
+import { NAMES } from '../../base/name-resolver.ts';
+import { builtin } from './builtin.ts';
+import { isFetchUnchanged } from './global-fetch.ts';
+import type { SendRequest } from './http-link.ts';
+import { nodeFetch, type Authorities } from './node-fetch.ts';
+
+/** Limits the age of the last known addresses of an endpoint that answers. */
+const REFRESH_MS = 60_000;
+
+/** `isName`: the host of the endpoint is a DNS name of another machine. */
+export function defaultFetch(endpoint: string, ca: Authorities, isName: boolean): SendRequest {
+  if (ca !== undefined) return nodeFetch(endpoint, { ca }).fetch;
+  let opened: SendRequest | undefined;
+  const direct: SendRequest = (url, init) => (opened ??= nodeFetch(endpoint, {}).fetch)(url, init);
+  const global: SendRequest =
+    isName && builtin('node:dns') !== undefined
+      ? nameFetch(new URL(endpoint).hostname, direct)
+      : (url, init) => fetch(url, init);
+  return (url, init) => (isFetchUnchanged() ? direct : global)(url, init);
+}
+
+/**
+ * Calls a name through the global `fetch`, and keeps the lookups of a silent name from piling up:
+ * `fetch` looks the name up for each new connection. So at first, and after a request without a
+ * response, the resolver of the process looks before. While that is late, requests use `direct`,
+ * which joins the lookup or takes the last known addresses.
+ */
+function nameFetch(hostname: string, direct: SendRequest): SendRequest {
+  let isAnswering = false;
+  /** The first request always uses `fetch`, to find out whether that needs the name at all. */
+  let isFirst = true;
+  /** `fetch` last reached the name without an address from this machine, as through a proxy. */
+  let isIndirect = false;
+  let refreshAt = performance.now() + REFRESH_MS;
+  return async (url, init) => {
+    const isLate = !isAnswering && !isIndirect && (await NAMES.isLate(hostname));
+    if (isLate && !isFirst) return direct(url, init);
+    isFirst = false;
+    try {
+      const response = await fetch(url, init);
+      isAnswering = true;
+      isIndirect = !NAMES.hasAddresses(hostname);
+      if (performance.now() >= refreshAt && !isIndirect) {
+        refreshAt = performance.now() + REFRESH_MS;
+        void NAMES.isLate(hostname);
+      }
+      return response;
+    } catch (error) {
+      isAnswering = false;
+      throw error;
+    }
+  };
+}

@@ -1,0 +1,184 @@
+/**
+ * On Node.js the client uses `node:http`, unless the program has changed what `fetch` does.
+ * test/integration/runtimes.process.test.ts runs the client through faults on each way.
+ */
+import { execFile } from 'node:child_process';
+import { subscribe, unsubscribe } from 'node:diagnostics_channel';
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import http from 'node:http';
+import https from 'node:https';
+import net, { type AddressInfo } from 'node:net';
+import { networkInterfaces } from 'node:os';
+import { promisify } from 'node:util';
+import { afterEach, expect, onTestFinished, test, vi } from 'vitest';
+
+import { openEndpoints } from '../../src/client/connect.ts';
+import { connect, type ConnectOptions } from '../../src/client/index.ts';
+import { Authority } from '../suites/operations/authority.ts';
+import { MemoryTracer } from '../support/memory-tracer.ts';
+import { needs, program } from '../support/needs.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
+
+interface Dispatcher {
+  compose(interceptor: (dispatch: (a: unknown, b: unknown) => unknown) => unknown): Dispatcher;
+}
+
+const DISPATCHER = Symbol.for('undici.globalDispatcher.1');
+const CLIENT = new URL('../../src/client/index.ts', import.meta.url).href;
+const hasIpv6 = Object.values(networkInterfaces()).some((each) => each?.some(({ address }) => address === '::1'));
+
+afterEach(() => {
+  vi.useRealTimers();
+  vi.restoreAllMocks();
+});
+
+/** Starts a server that answers each request as a node answers a put. */
+async function serve(server: http.Server = http.createServer(), host = '127.0.0.1') {
+  const requests: http.IncomingMessage[] = [];
+  server.on('request', (request, response) => {
+    requests.push(request.resume());
+    response.writeHead(200, { 'x-raft-term': '1' }).end('{"revision":1,"created":true}');
+  });
+  await once(server.listen(0, host), 'listening');
+  onTestFinished(() => server.close().closeAllConnections());
+  const { port } = server.address() as AddressInfo;
+  // Only `fetch` sends this header.
+  const ways = (): string[] => requests.map(({ headers }) => ('sec-fetch-mode' in headers ? 'fetch' : 'node:http'));
+  return { port, url: `http://127.0.0.1:${port}`, requests, ways };
+}
+
+async function put(url: string, options: ConnectOptions = {}): Promise<void> {
+  await using client = connect(url, options);
+  await client.put('a', 'b', { once: false });
+}
+
+/** Sends a put from a new process, which runs `before` ahead of its import of the client. */
+async function putInProcess(url: string, before: string, env: NodeJS.ProcessEnv = {}): Promise<void> {
+  const code = `${before}; await (await import('${CLIENT}')).connect('${url}').put('a', 'b', { once: false });`;
+  await promisify(execFile)(process.execPath, ['--input-type=module', '--eval', code], { env });
+}
+
+function setDispatcher(change: (usual: Dispatcher) => Dispatcher): () => void {
+  // The first use of any of its classes loads undici.
+  expect(new Headers()).toBeDefined();
+  const usual = Reflect.get(globalThis, DISPATCHER) as Dispatcher;
+  Reflect.set(globalThis, DISPATCHER, change(usual));
+  return () => Reflect.set(globalThis, DISPATCHER, usual);
+}
+
+function withAgent(options: object): () => void {
+  return setDispatcher((usual) => new (usual.constructor as new (options: object) => Dispatcher)(options));
+}
+
+/** Each function makes a change, and returns a function that undoes it. */
+const CHANGES: Readonly<Record<string, () => () => unknown>> = {
+  'a spy on fetch': () => {
+    const spy = vi.spyOn(globalThis, 'fetch');
+    return () => spy.mockRestore();
+  },
+  'a Proxy of fetch': () => {
+    vi.stubGlobal('fetch', new Proxy(fetch, {}));
+    return () => vi.unstubAllGlobals();
+  },
+  'a dispatcher with options for its connections': () => withAgent({ connect: { timeout: 5000 } }),
+  'a dispatcher with an interceptor': () =>
+    setDispatcher((usual) => usual.compose((dispatch) => (a: unknown, b: unknown) => dispatch(a, b))),
+  'an instrumentation of fetch': () => {
+    const observe = vi.fn<() => void>();
+    subscribe('undici:request:create', observe);
+    return () => unsubscribe('undici:request:create', observe);
+  },
+};
+
+test.each(Object.keys(CHANGES))('a client uses fetch while the program has %s', async (name) => {
+  const { url, ways } = await serve();
+  await using client = connect(url);
+  await client.put('a', 'b', { once: false });
+  const undo = CHANGES[name]!();
+  await client.put('a', 'b', { once: false }).finally(undo);
+  await client.put('a', 'b', { once: false });
+  expect(ways()).toEqual(['node:http', 'fetch', 'node:http']);
+});
+
+test('a fetch that was replaced before the import of the client is used', async () => {
+  const { url, ways } = await serve();
+  await putInProcess(url, 'const usual = fetch; globalThis.fetch = function fetch(a, b) { return usual(a, b); }');
+  expect(ways()).toEqual(['fetch']);
+});
+
+test('the proxy of the environment is used', async () => {
+  const { url, port, requests } = await serve();
+  const server = http.createServer().on('connect', (request: http.IncomingMessage, socket: net.Socket) => {
+    proxy.requests.push(request);
+    socket.on('error', () => socket.destroy()).write('HTTP/1.1 200 OK\r\n\r\n');
+    const onward = net.connect(port, '127.0.0.1').on('error', () => socket.destroy());
+    socket.pipe(onward).pipe(socket);
+  });
+  const proxy = await serve(server);
+  await putInProcess(url, '', { NODE_USE_ENV_PROXY: '1', http_proxy: proxy.url });
+  expect(proxy.requests.map((request) => request.url)).toEqual([expect.stringContaining(`127.0.0.1:${port}`)]);
+  // `fetch` asks the proxy for a tunnel, or else for the answer.
+  expect(requests).toHaveLength(proxy.requests[0]!.method === 'CONNECT' ? 1 : 0);
+});
+
+test('both ways send the same path, token and trace', async () => {
+  const { url, requests, ways } = await serve();
+  const options = { token: 'clé', tracer: new MemoryTracer() };
+  for (const way of [{}, { fetch }]) {
+    await using client = connect(`${url}/below/`, { ...options, ...way });
+    await client.put('ö', 'text', { once: false });
+  }
+  expect(ways()).toEqual(['node:http', 'fetch']);
+  for (const request of requests) {
+    expect(request.url).toMatch(/^\/below\/v1\/kv\/%C3%B6\?timeout=\d+$/u);
+    expect(request.headers).toMatchObject({
+      authorization: 'Bearer clé',
+      'cache-control': 'no-cache',
+      traceparent: expect.stringMatching(/^00-/u) as string,
+    });
+  }
+});
+
+test('an IPv6 address is reached', needs({ name: 'kernel', obstacle: hasIpv6 ? null : 'no IPv6' }), async () => {
+  const { port, requests } = await serve(undefined, '::1');
+  await put(`http://[::1]:${port}`);
+  expect(requests[0]!.headers.host).toBe(`[::1]:${port}`);
+});
+
+test('the certificates of the global agent are trusted', needs(program('openssl')), async () => {
+  const authority = new Authority(testDirectory());
+  const { certFile, keyFile } = authority.issue('n1');
+  const { port } = await serve(https.createServer({ cert: readFileSync(certFile), key: readFileSync(keyFile) }));
+  await expect(put(`https://127.0.0.1:${port}`)).rejects.toThrow(/certificate/u);
+  const usual = https.globalAgent;
+  onTestFinished(() => void (https.globalAgent = usual));
+  https.globalAgent = new https.Agent({ ca: authority.certificate });
+  await put(`https://127.0.0.1:${port}`);
+});
+
+test.each([
+  { keepAliveTimeout: 72_000, idleMs: 71_000 },
+  // This server sends no header `Keep-Alive`.
+  { keepAliveTimeout: 0, idleMs: 4000 },
+])('clients share a connection, which may be idle for $idleMs ms', async ({ keepAliveTimeout, idleMs }) => {
+  const { url, requests } = await serve(http.createServer({ keepAliveTimeout }));
+  const kept = vi.spyOn(http.Agent.prototype, 'keepSocketAlive');
+  await put(url);
+  await put(url);
+  expect(requests[1]!.socket).toBe(requests[0]!.socket);
+  expect((kept.mock.lastCall![0] as net.Socket).timeout).toBe(idleMs);
+});
+
+test('an attempt whose TLS handshake hangs ends after 10 s, and was not sent', async () => {
+  const server = net.createServer();
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  onTestFinished(() => void server.close());
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
+  const [transport] = openEndpoints([`https://127.0.0.1:${(server.address() as AddressInfo).port}`], {}).transports;
+  const asked = transport!.cluster({ timeoutMs: 60_000, signal: new AbortController().signal, once: null });
+  const [socket] = (await once(server, 'connection')) as [net.Socket];
+  onTestFinished(() => void socket.destroy());
+  vi.advanceTimersByTime(10_000);
+  await expect(asked).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE', outcome: 'none' });
+});
