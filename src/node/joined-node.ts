@@ -1,9 +1,11 @@
-/** The parts of a node that belongs to a cluster, and how they are connected. */
+/**
+ * Creates the parts of a node that belongs to a cluster, and connects them. member-parts.ts has
+ * their order, and frame-table.ts the frames that they receive.
+ */
 import type { ClusterInfo } from '../api/kvorum-node.ts';
 import type { KvorumError } from '../errors.ts';
 import type { NodeId } from '../raft/types.ts';
 import { ACCESS_KEY } from '../machine/access/policy.ts';
-import { protocolWith } from '../transport/handshake/protocol-range.ts';
 import type { Channel } from '../transport/types.ts';
 import { KeptPolicy } from './api/access/kept-policy.ts';
 import { GroupApi } from './api/group-api.ts';
@@ -14,13 +16,16 @@ import { SnapshotExporter } from './backup/snapshot-exporter.ts';
 import { PeerDiscovery } from './dht/peer-discovery.ts';
 import { unhealthyMembers } from './cluster-info.ts';
 import { HealthMonitor } from './health/health-monitor.ts';
+import { LeaderlessMonitor } from './health/leaderless-monitor.ts';
+import { StallMonitor } from './health/stall-monitor.ts';
 import { DiskChecker } from './inspect/disk-checker.ts';
 import { Inspector } from './inspect/inspector.ts';
-import { LeaderlessMonitor } from './inspect/leaderless-monitor.ts';
-import { StallMonitor } from './inspect/stall-monitor.ts';
 import { MemberManager } from './membership/member-manager.ts';
+import type { CopyReports } from './peers/copy-reports.ts';
+import { Messenger } from './peers/messenger.ts';
 import type { PeerHistory } from './peers/peer-history.ts';
 import type { PeerRuntime } from './peers/peer-runtime.ts';
+import type { SecretUpdates } from './peers/secret-updates.ts';
 import type { BackupPlan } from './platform/backup-options.ts';
 import type { ClusterMap } from './platform/cluster-map.ts';
 import { tokenIssuersOf } from './platform/lineage.ts';
@@ -57,6 +62,8 @@ export interface JoinedNode {
   readonly health: HealthMonitor;
   readonly keptPolicy: KeptPolicy;
   readonly diskChecker: DiskChecker;
+  readonly copies: CopyReports;
+  readonly secrets: SecretUpdates;
 }
 
 /** Platform of a node that has a replica. */
@@ -64,7 +71,7 @@ export interface NodePlatform extends Platform {
   /**
    * Called when the node has joined its cluster, before it runs. The simulator watches these parts.
    */
-  readonly joined?: (parts: Pick<JoinedNode, 'replica' | 'services'>) => void;
+  readonly joined?: (parts: { readonly replica: Replica; readonly services: GroupApi }) => void;
 }
 
 export interface JoinedNodeOptions {
@@ -72,11 +79,15 @@ export interface JoinedNodeOptions {
   readonly group: number;
   readonly map: ClusterMap;
   readonly history: PeerHistory;
+  readonly copies: CopyReports;
+  readonly secrets: SecretUpdates;
+  /** See frame-table.ts. */
+  readonly leastProtocolOf: (kind: number) => number;
   readonly replica: Replica;
   readonly runtime: PeerRuntime;
   readonly cluster: () => ClusterInfo;
-  /** Interval at which the node calls `tick` of the inspector and of the monitors. */
-  readonly inspectEveryMs: number;
+  /** Interval of `MemberPart.tick`. */
+  readonly tickMs: number;
   /** Something was staged for the next commit of the store, which need not be synced. */
   readonly staged: () => void;
   /** Called when an identity was removed for good. */
@@ -97,6 +108,13 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
     transport.send(to, channel, parts);
   const warn = (error: unknown, message: string): void => logger.warn({ node: name, err: error }, message);
   const isIn = (ids: readonly NodeId[]): boolean => ids.includes(identity.id);
+  const messenger = new Messenger({
+    env,
+    others: () => replica.machine.members.map(({ id }) => id).filter((id) => id !== identity.id),
+    hello: (id) => transport.peer(id)?.hello,
+    leastProtocolOf: options.leastProtocolOf,
+    send: (to, parts) => void send(to, 'client', parts),
+  });
   const stateLead = new StateLead({
     replica,
     records: runtime.store.node,
@@ -106,12 +124,13 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
   });
   const inspector = new Inspector({
     ...context,
+    messenger,
     stateLead,
     replica,
     limits,
     lessor: () => services.lessor,
     requests: () => services.access.limits?.rates ?? [],
-    tickMs: options.inspectEveryMs,
+    tickMs: options.tickMs,
     unhealthy: () => unhealthyMembers({ id: identity.id, replica, transport, discovery: joined.discovery }),
   });
   const keptPolicy = new KeptPolicy({ replica, records: runtime.store.node, staged: options.staged });
@@ -134,14 +153,6 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
     wallTime: () => env.wallTime(),
     staged: options.staged,
   });
-  const peers = {
-    id: identity.id,
-    protocolOf: (id: NodeId): number | null => {
-      const hello = transport.peer(id)?.hello;
-      return hello === undefined ? null : protocolWith(hello);
-    },
-    send: (to: NodeId, parts: readonly Uint8Array[]): void => void send(to, 'client', parts),
-  };
   const voters: VoterView = new VoterView({
     status: () => replica.core.status(),
     trustLevelOf: (id) => repairer.trustLevelOf(id),
@@ -150,9 +161,19 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
     askForLinks: () => void inspector.exchange.read(),
     areLinked: (id, other, index) => inspector.exchange.areLinked(id, other, index),
   });
-  const repairer = new Repairer({ ...peers, name, logger, replica, voters, now: () => env.now(), fail: options.lost });
+  const repairer = new Repairer({
+    id: identity.id,
+    messenger,
+    name,
+    logger,
+    replica,
+    voters,
+    now: () => env.now(),
+    fail: options.lost,
+  });
   const hosts = new HostMonitor({
-    ...peers,
+    id: identity.id,
+    messenger,
     name,
     logger,
     env,
@@ -169,8 +190,10 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
     services,
     repairer,
     comparison: new ReplicaComparison({
-      ...peers,
+      id: identity.id,
+      messenger,
       members: () => replica.core.status().configuration,
+      isCaughtUp: () => replica.caughtUp,
       state: () =>
         replica.trust.mark !== null || replica.loading || replica.machine.isApplying ? null : replica.machine,
       differs: (difference) => logger.error({ node: name }, describeDifference(difference, replica.machine.members)),
@@ -183,7 +206,7 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
       logger,
       replica,
       store: runtime.store,
-      tickMs: options.inspectEveryMs,
+      tickMs: options.tickMs,
       stalled: () => services.stalled(),
     }),
     leaderless: new LeaderlessMonitor({
@@ -191,7 +214,7 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
       logger,
       replica,
       electionTimeoutMs: timing.electionTimeoutMs,
-      tickMs: options.inspectEveryMs,
+      tickMs: options.tickMs,
       wakeStreams: () => services.wakeStreams(),
     }),
     exporter: new SnapshotExporter({
@@ -206,7 +229,8 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
     stateLead,
     health: new HealthMonitor({
       logger,
-      ...peers,
+      id: identity.id,
+      messenger,
       name,
       env,
       lastBackup,
@@ -256,10 +280,16 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
         if (isLeader && transport.peer(id) === undefined) replica.peerLost(id);
       },
     }),
-    ackedIndexes: new AckedIndexRecorder({ replica, history, send }),
+    ackedIndexes: new AckedIndexRecorder({ replica, history, send, staged: options.staged }),
+    copies: options.copies,
+    secrets: options.secrets,
     inspector,
   };
   return joined;
+}
+
+export function isMember({ machine }: Replica, id: NodeId): boolean {
+  return machine.members.some((member) => member.id === id);
 }
 
 function scheduleBackups(plan: BackupPlan, options: JoinedNodeOptions, joined: () => JoinedNode): BackupSchedule {

@@ -5,7 +5,7 @@ import { STALL_REASONS } from '../api/replica-status.ts';
 import { LiveMetrics } from '../base/live-metrics.ts';
 import type { DiskChecker } from './inspect/disk-checker.ts';
 import type { Inspector } from './inspect/inspector.ts';
-import type { StallMonitor } from './inspect/stall-monitor.ts';
+import type { StallMonitor } from './health/stall-monitor.ts';
 import type { Store } from '../storage/types.ts';
 import type { Transport } from '../transport/types.ts';
 import type { RemoteServer } from './remote/server.ts';

@@ -27,13 +27,15 @@ import type {
 } from '../api/coordination.ts';
 import type { StateOptions } from '../api/calls.ts';
 import type { EtcdCalls, HistoryHash, LeaseRequest, NestedTxn, NestedTxnAnswer } from '../api/etcd-calls.ts';
-import { ClockWatch } from './platform/clock-watch.ts';
 import { pendingGroups } from './api/pending-api.ts';
 import type { ReplicaStatus } from '../api/replica-status.ts';
 import type { OwnDht } from '../api/dht.ts';
 import { DhtApi } from './dht/dht-api.ts';
 import { ClusterStartup } from './membership/cluster-startup.ts';
 import { createJoinedNode, type JoinedNode, type NodePlatform } from './joined-node.ts';
+import { leastProtocolOf } from './frame-table.ts';
+import { listParts, tickClock } from './member-parts.ts';
+import type { MemberPart } from './types/member-part.ts';
 import { Loop } from './replica/loop.ts';
 import { MemberApi } from './membership/member-api.ts';
 import type { Members } from '../api/members.ts';
@@ -49,7 +51,6 @@ import type { NodeServer } from './types/server.ts';
 import { isAlone, lostAlone } from './replica/repair/repairer.ts';
 import { StateTrust } from './replica/repair/state-trust.ts';
 import { Replica } from './replica/replica.ts';
-import { permitFormatOf } from './platform/data-format.ts';
 import { stageRefusal } from './platform/starts.ts';
 import type { Shards } from '../api/shards.ts';
 import type { DiskCheck, DiskCheckSource } from '../api/disk-check.ts';
@@ -88,8 +89,8 @@ import type {
 
 /** The only Raft group today. Its number is in every key and message, so that there can be more. */
 const GROUP = 1;
-/** A multiple of `KEEPER_EVERY_MS`, so that the periodic tasks share their wake-ups. */
-const NOTE_EVERY_MS = 200;
+/** Interval of `MemberPart.tick`. A multiple of `KEEPER_EVERY_MS`, so that both share wake-ups. */
+const TICK_EVERY_MS = 200;
 const DRAIN_TIMEOUT_MS = 2000;
 /** Longest time that a start waits for a repair. It is longer than the search for a donor. */
 const REPAIR_WAIT_MS = 10_000;
@@ -117,7 +118,6 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
   readonly #options: ResolvedOptions;
   readonly #platform: NodePlatform;
   readonly #runtime: PeerRuntime;
-  readonly #clockWatch = new ClockWatch();
   readonly #loop: Loop;
   /** Last Hello of each member. */
   readonly #lastHellos = new Map<NodeId, LastHello>();
@@ -127,8 +127,9 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
   /** Serves callers that are not members. */
   readonly #remote: RemoteServer;
   #joined: JoinedNode | null = null;
+  /** Empty until the node has joined its cluster. */
+  #parts: readonly MemberPart[] = [];
   #failure: KvorumError | null = null;
-  #hasWarnedOfBudget = false;
   /** Aborted when the node closes. */
   readonly #leaving = new AbortController();
   #fail!: (error: Error) => void;
@@ -403,10 +404,10 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       runtime: this.#runtime,
       startup: this.#startup,
       agents: this.#agents,
-      secrets: this.#secrets,
       remote: this.#remote,
       lastHellos: this.#lastHellos,
       joined: () => this.#joined,
+      parts: () => this.#parts,
       hasFailed: () => this.#failure !== null,
       fail: (error) => this.#refused(error),
       staged: () => this.#commitLater(true),
@@ -421,21 +422,24 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
   async join(): Promise<void> {
     const { failure } = this.#runtime.store.group(GROUP).state;
     if (failure !== null && this.#startup.bootstrap.map === null) throw failure;
-    const { admission, history } = await this.#openPeerPort();
+    const { admission, copies, history } = await this.#openPeerPort();
     const map = await this.#startup.enter(this.#runtime.transport);
     const replica = await this.#openReplica(map.clusterId);
     const { mark, isUsable } = replica.trust;
     if (!isUsable && isAlone(replica)) throw lostAlone(mark!.reason);
-    this.#tickClock(replica);
+    tickClock(this.#runtime, replica);
     this.#loop.add(replica);
     const joined = createJoinedNode({
       group: GROUP,
       map,
       history,
+      copies,
+      secrets: this.#secrets,
+      leastProtocolOf,
       replica,
       runtime: this.#runtime,
       cluster: () => this.cluster(),
-      inspectEveryMs: NOTE_EVERY_MS,
+      tickMs: TICK_EVERY_MS,
       staged: () => this.#commitLater(),
       forget: (id) => {
         admission.forget(id);
@@ -447,6 +451,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       lost: (error) => this.#loop.fail(error),
     });
     this.#joined = joined;
+    this.#parts = listParts(joined, this.#runtime, () => this.#commitLater());
     joined.members.configurationChanged();
     joined.inspector.recorder.configurationChanged();
     this.#platform.joined?.(joined);
@@ -456,7 +461,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     replica.peersLinked(idsOf(this.#runtime.transport));
     const known = [...replica.machine.members, ...map.members];
     joined.discovery.start(known.map(({ peerId, name, address }) => ({ peerId, name, addresses: [address] })));
-    this.#startBeats(joined);
+    this.#startTicks(joined);
     const { logger, name, signal } = this.#options;
     logger.info({ node: name, id: this.id, cluster: map.clusterId, address: this.address }, 'joined the cluster');
     // The first calls of a program follow its start at once, and a withdrawn member refuses them.
@@ -503,16 +508,10 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
         this.#joined?.comparison.isDisputed((id) => this.#joined?.repairer.trustLevelOf(id) === 'trusted') === true,
       repairFailed: (error) => this.#joined?.repairer.failed(error),
       stateReplaced: () => {
-        this.#joined?.comparison.stateReplaced();
-        this.#joined?.stateLead.stateReplaced();
-        this.#joined?.services.stateReplaced();
-        this.#joined?.inspector.recorder.stateReplaced();
+        for (const part of this.#parts) part.stateReplaced?.();
       },
       configurationChanged: () => {
-        this.#joined?.members.configurationChanged();
-        this.#joined?.repairer.announce();
-        this.#joined?.inspector.recorder.configurationChanged();
-        this.#joined?.discovery.changed();
+        for (const part of this.#parts) part.configurationChanged?.();
       },
       failed: (error) => this.#loop.fail(error),
       createCore: this.#platform.createCore,
@@ -531,42 +530,23 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     joined.backups?.register(this.registry);
   }
 
-  #startBeats(joined: JoinedNode): void {
-    const { comparison, diskChecker, inspector, ackedIndexes, members, repairer, replica, services, stalls } = joined;
+  #startTicks({ repairer, replica, stalls }: JoinedNode): void {
     const { env } = this.#runtime;
     replica.trust.subscribe(() => {
       stalls.update();
-      // A leader hands over without waiting for the next beat.
+      // A leader hands over without waiting for the next tick.
       env.soon(() => this.#closing === null && this.#failure === null && repairer.tick());
     });
     repairer.tick();
     stalls.update();
-    const note = (): void => {
-      if (ackedIndexes.tick(env.now())) this.#commitLater();
-      joined.keptPolicy.tick();
-      inspector.tick();
-      stalls.tick();
-      joined.leaderless.tick();
-      if (this.#closing === null) joined.hosts.tick();
-      repairer.tick();
-      diskChecker.tick();
-      if (replica.caughtUp) comparison.tick(env.now());
-      this.#tickClock(replica);
-      this.#checkClock(replica);
-      joined.stateLead.tick();
-      joined.backups?.tick();
-      this.#checkBudget();
-      this.#secrets.tick(env.now());
-      this.#secrets.hangUpFormer(env.now(), (id) => replica.machine.members.some((member) => member.id === id));
-      if (permitFormatOf(replica.machine.featureLevel, this.#runtime.store)) this.#commitLater();
+    const tick = (): void => {
+      for (const part of this.#parts) part.tick?.(env.now());
     };
-    const keep = (): void => {
-      services.tick();
-      members.tick();
+    const fastTick = (): void => {
+      for (const part of this.#parts) part.fastTick?.();
     };
-    this.#loop.every(() => NOTE_EVERY_MS, note);
-    // Only the leader expires leases and changes members.
-    this.#loop.every(() => (replica.softState.role === 'leader' ? KEEPER_EVERY_MS : NOTE_EVERY_MS), keep);
+    this.#loop.every(() => TICK_EVERY_MS, tick);
+    this.#loop.every(() => (replica.softState.role === 'leader' ? KEEPER_EVERY_MS : TICK_EVERY_MS), fastTick);
   }
 
   /**
@@ -583,25 +563,6 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     this.#runtime.store.commit(sync, (error) => {
       if (error !== null) this.#loop.fail(error);
     });
-  }
-
-  #tickClock({ core, machine }: Replica): void {
-    const otherVoters = core.status().configuration.voters.filter((id) => id !== this.id);
-    this.#runtime.clock.tick({ otherVoters, time: machine.time });
-  }
-
-  #checkClock({ machine }: Replica): void {
-    const { clock, env } = this.#runtime;
-    // The time of the state alone would blame the clock for entries that are applied late.
-    const warning = this.#clockWatch.check(env.now(), env.wallTime(), Math.max(clock.now(), machine.time));
-    if (warning !== null) this.#options.logger.warn({ node: this.#options.name }, warning);
-  }
-
-  #checkBudget(): void {
-    if (this.#hasWarnedOfBudget || !this.budget.isOutgrown) return;
-    this.#hasWarnedOfBudget = true;
-    const message = 'the stored keys have outgrown the memory budget: raise it with --memory-budget, or delete keys';
-    this.#options.logger.warn({ node: this.name, budgetBytes: this.budget.bytes }, message);
   }
 
   #softStateChanged({ role, leader }: SoftState): void {
@@ -629,13 +590,13 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
   /** The loop has stopped after an error. Nothing is acknowledged any more. */
   #stopped(error: KvorumError): void {
     this.#failure = error;
-    this.#joined?.hosts.close();
-    this.#joined?.backups?.close();
+    this.#joined?.hosts.stop();
+    this.#joined?.backups?.stop();
     this.#options.logger.error(
       { node: this.name, code: error.code, err: error },
       `the node has stopped: ${error.message}`,
     );
-    this.#joined?.members.close(
+    this.#joined?.members.abort(
       new KvorumError('ERR_CLOSED', `the node has stopped: ${error.message}`, { cause: error }),
     );
     // Without this, its open links would show it as alive.
@@ -657,19 +618,14 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     const left = (): number => Math.max(0, deadline - this.#runtime.env.now());
     const server = this.#runtime.server;
     server?.stopAccepting();
-    // Watchers continue at another node.
-    this.#joined?.services.close();
-    this.#joined?.inspector.close();
-    this.#joined?.health.close();
-    this.#joined?.backups?.close();
-    this.#joined?.hosts.close();
+    for (const part of this.#parts) part.stop?.();
     if (this.#failure === null) this.#joined?.keptPolicy.tick();
     this.#leaving.abort();
-    this.#joined?.members.close(new KvorumError('ERR_CLOSED', 'the node is closed'));
+    this.#joined?.members.abort(new KvorumError('ERR_CLOSED', 'the node is closed'));
     const env = this.#runtime.env;
     const warn = (error: unknown, message: string): void =>
       this.#options.logger.warn({ node: this.name, err: error }, message);
-    const joined = this.#joined;
+    const [joined, parts] = [this.#joined, this.#parts];
     const leaving = joined?.discovery.leave(Math.min(LEAVE_TIMEOUT_MS, left()));
     if (joined !== null && this.#failure === null) {
       const { replica, transfer } = joined;
@@ -681,9 +637,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       await leaving;
     } finally {
       // Port and directory are free when this ends, even if closing the server fails.
-      joined?.discovery.close();
-      joined?.exporter.close();
-      joined?.diskChecker.close();
+      for (const part of parts) part.close?.();
       this.#loop.stop(new KvorumError('ERR_CLOSED', 'the node is closed'));
       const { store } = this.#runtime;
       await withDisk(env, store, async (hung) => {

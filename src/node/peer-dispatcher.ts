@@ -10,15 +10,15 @@ import { isAgent } from './peers/peer-kinds.ts';
 import type { ClusterClock } from './peers/cluster-clock.ts';
 import type { CopyReports } from './peers/copy-reports.ts';
 import { dropForeignPeer, isOfOtherCluster, type ClusterStartup } from './membership/cluster-startup.ts';
-import { decodeAnswers, decodePropose, decodeStored } from './replica/forwarding.ts';
+import { handleFrame } from './frame-table.ts';
 import { FRAME } from './peers/frame-kinds.ts';
-import type { JoinedNode } from './joined-node.ts';
+import { isMember, type JoinedNode } from './joined-node.ts';
 import type { LinkPool } from './peers/links.ts';
-import type { SecretUpdates } from './peers/secret-updates.ts';
 import { type RemoteServer } from './remote/server.ts';
 import { isClient } from './peers/peer-kinds.ts';
 import { httpsOf } from '../transport/handshake/hello.ts';
 import type { Logger } from '../api/kvorum-node.ts';
+import type { MemberPart } from './types/member-part.ts';
 import { versionsOf, type NodeVersions } from './types/versions.ts';
 
 /** Last Hello of a member. */
@@ -38,7 +38,6 @@ export interface PeerDispatcherOptions {
   readonly agents: AgentGate;
   readonly clock: ClusterClock;
   readonly copies: CopyReports;
-  readonly secrets: SecretUpdates;
   /** Serves callers that are not members. */
   readonly remote: RemoteServer;
   /** Last Hello of each member. The dispatcher writes it, other parts read it. */
@@ -47,6 +46,8 @@ export interface PeerDispatcherOptions {
   readonly links: () => LinkPool;
   /** Null until the node has joined its cluster. */
   readonly joined: () => JoinedNode | null;
+  /** Empty until then. */
+  readonly parts: () => readonly MemberPart[];
   /** The node has stopped after an error. */
   readonly hasFailed: () => boolean;
   /** Stops the node. */
@@ -74,29 +75,20 @@ export class PeerDispatcher {
     // An agent is a peer that also calls.
     const calls = !agents.has(from) || (channel === 'client' && frame[0] === FRAME.requests);
     if (calls && remote.has(from)) return remote.frame(from, channel, frame);
-    if (channel === 'client' && this.#options.clock.frame(from, frame)) return;
+    if (channel === 'client' && frame[0] === FRAME.clock) return this.#options.clock.frame(from, frame);
     if (startup.frame(from, channel, frame)) return;
     const joined = this.#options.joined();
     // A peer that joined earlier may speak about the group before this node has opened it. It
     // repeats the message.
     if (joined === null || this.#options.hasFailed()) return;
     if (!agents.passes(from, channel, credential) || joined.discovery.frame(from, channel, frame)) return;
-    const { inspector, replica, transfer, members, ackedIndexes } = joined;
     switch (channel) {
       case 'raft':
-        return replica.raftFrame(from, frame);
+        return joined.replica.raftFrame(from, frame);
       case 'snapshot':
-        return replica.snapshotFrame(from, frame);
+        return joined.replica.snapshotFrame(from, frame);
       case 'client':
-        if (frame[0] === FRAME.propose) return replica.proposeFrame(from, decodePropose(frame));
-        if (frame[0] === FRAME.proposeResult) return replica.resultFrame(from, decodeAnswers(frame));
-        if (this.#options.copies.frame(frame)) return;
-        if (this.#options.secrets.frame(from, (id) => isMember(replica, id), frame)) return;
-        if (joined.comparison.frame(from, frame) || joined.repairer.frame(from, frame)) return;
-        if (joined.hosts.frame(from, frame) || joined.health.frame(from, frame)) return;
-        if (frame[0] === FRAME.stored) return ackedIndexes.stored(from, decodeStored(frame));
-        if (transfer.frame(from, frame) || members.frame(from, frame) || inspector.frame(from, frame)) return;
-        throw new KvorumError('ERR_INVALID_ARGUMENT', `a client frame of unknown kind ${frame[0] ?? 'none'}`);
+        return handleFrame(joined, from, frame);
       default:
         throw new KvorumError('ERR_INVALID_ARGUMENT', `this version does not speak on the ${channel} channel`);
     }
@@ -115,19 +107,19 @@ export class PeerDispatcher {
     }
     const joined = this.#options.joined();
     joined?.ackedIndexes.linkChanged(peer.id);
-    const { address, hello: said } = peer;
+    const { address } = peer;
     // Agents are unlimited in number, and gossip reports them. Their links open and close with
     // their use.
-    const isPassing = isAgent(said);
+    const isPassing = isAgent(peer.hello);
     // First members are linked before the cluster exists.
-    const belongs = said.clusterId !== null || (joined !== null && isMember(joined.replica, peer.id));
+    const belongs = peer.hello.clusterId !== null || (joined !== null && isMember(joined.replica, peer.id));
     if (!isPassing && belongs) {
       lastHellos.set(peer.id, {
         address,
-        http: said.http,
-        https: httpsOf(said),
-        pid: said.pid,
-        versions: versionsOf(said),
+        http: peer.hello.http,
+        https: httpsOf(peer.hello),
+        pid: peer.hello.pid,
+        versions: versionsOf(peer.hello),
       });
     }
     const fields = { node: name, peer: peer.name, address };
@@ -141,7 +133,7 @@ export class PeerDispatcher {
         else {
           transport().prepare(peer.id, 'raft');
           this.#options.copies.peerUp(peer);
-          this.#options.clock.peerUp(peer.id, said);
+          this.#options.clock.peerUp(peer.id, peer.hello);
           joined?.repairer.announce();
           joined?.replica.peersLinked(idsOf(transport()));
         }
@@ -151,10 +143,7 @@ export class PeerDispatcher {
       case 'down':
         logger[isPassing ? 'debug' : 'warn'](fields, 'the link to a peer closed');
         joined?.replica.peerDown(peer.id);
-        joined?.transfer.peerDown(peer.id);
-        joined?.members.peerDown(peer.id);
-        joined?.hosts.peerDown(peer.id);
-        joined?.health.peerDown(peer.id);
+        for (const part of this.#options.parts()) part.peerDown?.(peer.id);
         links().down(peer.id);
         remote.down(peer.id);
         joined?.discovery.changed();
@@ -196,10 +185,6 @@ export class PeerDispatcher {
       fail(new KvorumError(code, event.message));
     }
   }
-}
-
-function isMember({ machine }: JoinedNode['replica'], id: NodeId): boolean {
-  return machine.members.some((member) => member.id === id);
 }
 
 /** Returns the ids of all peers to which this node is linked. */

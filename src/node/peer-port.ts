@@ -12,9 +12,9 @@ import { PeerHistory } from './peers/peer-history.ts';
 import { isAgent, isClient } from './peers/peer-kinds.ts';
 import type { PeerRuntime } from './peers/peer-runtime.ts';
 import { ProcessConflicts } from './peers/process-conflicts.ts';
-import type { SecretUpdates } from './peers/secret-updates.ts';
 import { tokenIssuersOf } from './platform/lineage.ts';
 import type { RemoteServer } from './remote/server.ts';
+import type { MemberPart } from './types/member-part.ts';
 
 export interface PeerPortOptions {
   /** Number of the Raft group. */
@@ -22,13 +22,14 @@ export interface PeerPortOptions {
   readonly runtime: PeerRuntime;
   readonly startup: ClusterStartup;
   readonly agents: AgentGate;
-  readonly secrets: SecretUpdates;
   /** Serves callers that are not members. */
   readonly remote: RemoteServer;
   /** Last Hello of each member. */
   readonly lastHellos: Map<NodeId, LastHello>;
   /** Null until the node has joined its cluster. */
   readonly joined: () => JoinedNode | null;
+  /** Empty until then. */
+  readonly parts: () => readonly MemberPart[];
   /** The node has stopped after an error. */
   readonly hasFailed: () => boolean;
   /** Stops the node. */
@@ -40,11 +41,12 @@ export interface PeerPortOptions {
 export interface PeerPort {
   readonly admission: PeerAdmission;
   readonly history: PeerHistory;
+  readonly copies: CopyReports;
 }
 
 /** Rejects with ERR_ADDRESS_IN_USE, or with ERR_CONFIG if this machine lacks the address. */
 export async function openPeerPort(options: PeerPortOptions): Promise<PeerPort> {
-  const { agents, group, joined, remote, runtime, secrets, lastHellos, startup } = options;
+  const { agents, group, joined, remote, runtime, lastHellos, startup } = options;
   const { clock, env, store } = runtime;
   const { logger, name } = runtime.options;
   const history = new PeerHistory(store.node);
@@ -83,10 +85,10 @@ export async function openPeerPort(options: PeerPortOptions): Promise<PeerPort> 
     agents,
     clock,
     copies,
-    secrets,
     remote,
     lastHellos,
     joined,
+    parts: options.parts,
     transport: () => runtime.transport,
     links: () => runtime.links,
     hasFailed: options.hasFailed,
@@ -114,5 +116,5 @@ export async function openPeerPort(options: PeerPortOptions): Promise<PeerPort> 
   );
   const { peerId, bootEpoch } = runtime.identity;
   logger.info({ node: name, peerId, bootEpoch, address: runtime.address }, 'listening for peers');
-  return { admission, history };
+  return { admission, history, copies };
 }

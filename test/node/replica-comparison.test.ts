@@ -1,6 +1,8 @@
 import type { Registry } from 'prom-client';
 import { expect, test, vi } from 'vitest';
 
+import { leastProtocolOf } from '../../src/node/frame-table.ts';
+import { Messenger } from '../../src/node/peers/messenger.ts';
 import type { NodeId } from '../../src/raft/types.ts';
 import { FRAME, packFrame } from '../../src/node/peers/frame-kinds.ts';
 import { COMPARE_EVERY, COMPARE_EVERY_MS, ReplicaComparison } from '../../src/node/replica/replica-comparison.ts';
@@ -20,8 +22,14 @@ function compare(voters: readonly NodeId[], learners: readonly NodeId[] = []) {
     id: 'n1',
     members: () => members,
     state: () => own,
-    protocolOf: (id) => protocols.get(id) ?? 4,
-    send: (to) => void sent.push(to),
+    isCaughtUp: () => true,
+    messenger: new Messenger({
+      env: { after: () => () => undefined },
+      others: () => [],
+      hello: (id) => ({ protocol: 1, extra: { protocols: [1, protocols.get(id) ?? 4] } }),
+      leastProtocolOf,
+      send: (to) => void sent.push(to),
+    }),
     differs: (difference) => void reports.push(difference),
     outvoted: (index) => void outvoted.push(index),
   });
@@ -29,7 +37,7 @@ function compare(voters: readonly NodeId[], learners: readonly NodeId[] = []) {
     own = { appliedIndex, time, digest: () => digest, sum: () => sum };
     comparison.entryApplied(own);
   };
-  const from = (id: NodeId, index: number, digest: string, ...more: unknown[]): boolean =>
+  const from = (id: NodeId, index: number, digest: string, ...more: unknown[]): void =>
     comparison.frame(id, frame(1, index, digest, ...more));
   return { comparison, members, protocols, sent, reports, outvoted, apply, from };
 }
@@ -118,9 +126,8 @@ test('the difference ends when the wrong member is replaced', () => {
 test('strangers, other formats and malformed frames change nothing', () => {
   const { comparison, apply, from } = compare(['n1', 'n2']);
   apply(4096, 'a');
-  expect(from('stranger', 4096, 'b')).toBe(true);
-  expect(comparison.frame('n2', frame(2, 4096, 'b'))).toBe(true);
-  expect(comparison.frame('n2', Buffer.concat(packFrame(FRAME.stored, [])))).toBe(false);
+  from('stranger', 4096, 'b');
+  comparison.frame('n2', frame(2, 4096, 'b'));
   for (const body of [
     [1, -1, 'b'],
     [1, 4096, 7],

@@ -9,6 +9,7 @@ import { KvorumError } from '../../errors.ts';
 import { openMemoryStore } from '../../storage/memory/memory-store.ts';
 import type { MemberEffect } from '../../gossip/index.ts';
 import type { Channel, Hello, PeerCredential, PeerEvent } from '../../transport/types.ts';
+import { FRAME } from '../peers/frame-kinds.ts';
 import { isAgent } from '../peers/peer-kinds.ts';
 import { loadClusterMap, type ClusterMap } from '../platform/cluster-map.ts';
 import type { AuditTrail } from '../../api/audit.ts';
@@ -320,7 +321,8 @@ export class Agent extends MemberCalls implements KvorumNode {
     this.#runtime.links.frameReceived(from);
     if (joined.discovery.frame(from, channel, frame)) return;
     if (channel === 'client') {
-      if (!this.#secrets.frame(from, (id) => joined.view.isMember(id), frame)) this.#upstream.frame(from, frame);
+      if (frame[0] === FRAME.secret) this.#secrets.frame(joined.view.isMember(from), frame);
+      else this.#upstream.frame(from, frame);
       return;
     }
     throw new KvorumError('ERR_INVALID_ARGUMENT', `an agent does not speak on the ${channel} channel`);

@@ -1,6 +1,7 @@
 /** All calls of one Raft group, built around its replica. */
 import type { AccessPolicy, AccessRules } from '../../machine/access/policy.ts';
 import type { Effect } from '../../machine/types.ts';
+import type { MemberPart } from '../types/member-part.ts';
 import { AccessApi } from './access/access-api.ts';
 import { AccessGate } from './access/access-gate.ts';
 import { InitialPolicy } from './access/initial-policy.ts';
@@ -57,7 +58,7 @@ export interface GroupApiOptions {
   readonly initialPolicy: AccessPolicy | null;
 }
 
-export class GroupApi implements Coordination {
+export class GroupApi implements Coordination, MemberPart {
   readonly access: AccessApi;
   readonly kv: KvApi;
   readonly etcd: EtcdApi;
@@ -77,7 +78,7 @@ export class GroupApi implements Coordination {
   readonly #waits = new LockWaits();
   readonly #closed = new AbortController();
   /** Runs the timed tasks. The leader calls it at least every `KEEPER_EVERY_MS`. */
-  readonly tick: () => void;
+  readonly fastTick: () => void;
 
   constructor(options: GroupApiOptions) {
     const { replica, env, limits, warn } = options;
@@ -130,7 +131,7 @@ export class GroupApi implements Coordination {
         now: () => env.now(),
         failed: (error) => warn(error, 'storing the initial access policy failed, retrying'),
       });
-    this.tick = () => {
+    this.fastTick = () => {
       if (this.#closed.signal.aborted) return;
       gate.tick();
       this.#keeper.tick();
@@ -215,7 +216,7 @@ export class GroupApi implements Coordination {
   }
 
   /** Ends watches and observations. */
-  close(): void {
+  stop(): void {
     this.#closed.abort();
     this.#waits.close();
     this.watches.close();

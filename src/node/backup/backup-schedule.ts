@@ -16,6 +16,7 @@ import { LiveMetrics } from '../../base/live-metrics.ts';
 import { messageOf } from '../../errors.ts';
 import type { BackupPlan } from '../platform/backup-options.ts';
 import type { Environment } from '../platform/env.ts';
+import type { MemberPart } from '../types/member-part.ts';
 import { listBackups, nextBackup, type Backup } from './repository/catalog.ts';
 import { failure, reasonOf, type BackupFailure, type Repository } from './repository/repository.ts';
 import { dropOlder, storeBackup, type Progress } from './store-backup.ts';
@@ -48,7 +49,7 @@ export interface BackupScheduleOptions {
   readonly open: (signal: AbortSignal) => Promise<Repository>;
 }
 
-export class BackupSchedule {
+export class BackupSchedule implements MemberPart {
   readonly #options: BackupScheduleOptions;
   /** Monotonic time of the leader's turn. */
   #dueMs: number;
@@ -58,7 +59,7 @@ export class BackupSchedule {
   #attempt: { readonly abort: AbortController; steppedMs: number } | null = null;
   #failure: BackupFailure | null = null;
   #failures = 0;
-  #isClosed = false;
+  #isStopped = false;
 
   constructor(options: BackupScheduleOptions) {
     this.#options = options;
@@ -83,7 +84,7 @@ export class BackupSchedule {
   tick(): void {
     const { env, turn, wallTime } = this.#options;
     const nowMs = env.now();
-    if (this.#isClosed) return;
+    if (this.#isStopped) return;
     if (this.#attempt !== null) {
       const { abort, steppedMs } = this.#attempt;
       if (abort.signal.aborted || nowMs - steppedMs < STALLED_MS) return;
@@ -97,8 +98,8 @@ export class BackupSchedule {
     if (place !== null && nowMs >= this.#dueMs + place * this.#turnMs) void this.#run();
   }
 
-  close(): void {
-    this.#isClosed = true;
+  stop(): void {
+    this.#isStopped = true;
     this.#attempt?.abort.abort();
   }
 

@@ -13,6 +13,7 @@ import { readSteps, verified } from '../replica/repair/verified-snapshot.ts';
 import type { Replica } from '../replica/replica.ts';
 import type { CallOptions } from '../../api/calls.ts';
 import type { Snapshot } from '../../api/snapshot.ts';
+import type { MemberPart } from '../types/member-part.ts';
 import { contentOf } from './store-content.ts';
 
 /** Limits the disk space that open iterators keep from being freed. */
@@ -31,7 +32,7 @@ export interface SnapshotExporterOptions {
   readonly confirm: (options: CallOptions) => Promise<void>;
 }
 
-export class SnapshotExporter {
+export class SnapshotExporter implements MemberPart {
   readonly #options: SnapshotExporterOptions;
   readonly #open = new Set<StateSnapshot>();
   #waiting = 0;

@@ -6,6 +6,7 @@ import { DEFAULT_SETTINGS, type GossipSettings, type MemberEffect, type MemberRo
 import type { Channel, Peer } from '../../transport/types.ts';
 import { GossipDriver } from '../gossip/driver.ts';
 import type { NodeContext } from '../peers/node-context.ts';
+import type { MemberPart } from '../types/member-part.ts';
 import { DhtNode } from './dht-node.ts';
 import type { SeedContact } from './driver.ts';
 
@@ -19,7 +20,7 @@ export interface PeerDiscoveryOptions extends NodeContext {
   readonly memberChanged: (effect: MemberEffect) => void;
 }
 
-export class PeerDiscovery {
+export class PeerDiscovery implements MemberPart {
   readonly gossip: GossipDriver;
   readonly dht: DhtNode;
   /** How long a dead agent is shown. */
@@ -66,6 +67,10 @@ export class PeerDiscovery {
   subscribe(listener: () => void): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
+  }
+
+  configurationChanged(): void {
+    this.changed();
   }
 
   /** A link, the leader or the configuration has changed. */

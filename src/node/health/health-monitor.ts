@@ -10,7 +10,9 @@ import type { Logger } from '../../api/kvorum-node.ts';
 import type { NodeId } from '../../raft/types.ts';
 import type { LastBackup } from '../backup/last-backup.ts';
 import { FRAME } from '../peers/frame-kinds.ts';
+import type { Messenger, Question } from '../peers/messenger.ts';
 import type { Environment } from '../platform/env.ts';
+import type { MemberPart } from '../types/member-part.ts';
 import { judge } from './judge.ts';
 import { Metrics } from './metrics-text.ts';
 import {
@@ -23,7 +25,7 @@ import {
   type ClusterView,
   type Judgement,
 } from './problems.ts';
-import { decodeVitals, encodeVitals, VITALS_PROTOCOL, type VitalsMessage } from './vitals-frames.ts';
+import { decodeVitals, encodeVitals, type VitalsMessage } from './vitals-frames.ts';
 import { readVitals, type MemberVitals, type Vital } from './vitals.ts';
 
 /** Longest wait for the other members. One may need half of it to read its free space. */
@@ -37,30 +39,26 @@ export interface HealthMonitorOptions {
   readonly id: NodeId;
   readonly name: string;
   readonly logger: Logger;
-  readonly env: Pick<Environment, 'now' | 'wallTime' | 'after'>;
+  readonly env: Pick<Environment, 'now' | 'wallTime'>;
   readonly registry: Registry;
   readonly lastBackup: LastBackup;
   /** Voters and learners, this member among them. */
   readonly members: () => readonly { readonly id: NodeId; readonly name: string }[];
   readonly cluster: () => ClusterView;
-  /** Version of the protocol with a peer; null if it is not linked. */
-  readonly protocolOf: (id: NodeId) => number | null;
-  readonly send: (to: NodeId, parts: readonly Uint8Array[]) => void;
+  readonly messenger: Messenger;
 }
 
-/** A question to the other members, which all readers of that moment share. */
+/** The last question to the other members, which all readers of that moment share. */
 interface Round {
   readonly sentMs: number;
-  readonly awaited: Set<NodeId>;
-  readonly ended: Promise<void>;
-  readonly end: () => void;
+  readonly question: Question;
 }
 
-export class HealthMonitor {
+export class HealthMonitor implements MemberPart {
   readonly #options: HealthMonitorOptions;
   readonly #reports = new Map<NodeId, Omit<MemberVitals, 'name'> & { readonly atMs: number }>();
   #round: Round | null = null;
-  #isClosed = false;
+  #isStopped = false;
 
   constructor(options: HealthMonitorOptions) {
     this.#options = options;
@@ -138,26 +136,18 @@ export class HealthMonitor {
 
   /** Resolves when all linked members have reported, or after `WAIT_MS`. */
   #ask(): Promise<void> {
-    if (this.#round !== null) return this.#round.ended;
-    const { env } = this.#options;
-    const awaited = new Set(this.#linked());
-    if (awaited.size === 0) return Promise.resolve();
-    const { promise: ended, resolve } = Promise.withResolvers<void>();
-    const end = (): void => {
-      cancel();
-      this.#round = null;
-      resolve();
-    };
-    const cancel = env.after(WAIT_MS, end);
-    this.#round = { sentMs: env.now(), awaited, ended, end };
-    this.#send(awaited, { type: 'ask', sentMs: this.#round.sentMs });
-    return ended;
+    if (this.#isStopped) return Promise.resolve();
+    if (this.#round?.question.isOpen !== true) {
+      const { env, messenger } = this.#options;
+      const sentMs = env.now();
+      this.#round = { sentMs, question: messenger.askMembers(encodeVitals({ type: 'ask', sentMs }), WAIT_MS) };
+    }
+    return this.#round.question.ended;
   }
 
   #linked(): NodeId[] {
-    const { id: ownId, members, protocolOf } = this.#options;
-    if (this.#isClosed) return [];
-    return members().flatMap(({ id }) => (id !== ownId && (protocolOf(id) ?? 0) >= VITALS_PROTOCOL ? [id] : []));
+    const { messenger } = this.#options;
+    return this.#isStopped ? [] : messenger.others().filter((id) => messenger.canSend(id, FRAME.vitals));
   }
 
   async #report(to: readonly NodeId[], sentMs: number | null): Promise<void> {
@@ -166,18 +156,17 @@ export class HealthMonitor {
     this.#send(to, { type: 'report', sentMs, wallMs: env.wallTime(), text, unreached: unreachedOf(cluster()) });
   }
 
-  #send(to: Iterable<NodeId>, message: VitalsMessage): void {
+  #send(to: readonly NodeId[], message: VitalsMessage): void {
     const parts = encodeVitals(message);
     // A peer may have come back as an earlier release while the vitals were read.
     const linked = this.#linked();
-    for (const id of to) if (linked.includes(id)) this.#options.send(id, parts);
+    for (const id of to) if (linked.includes(id)) this.#options.messenger.send(id, parts);
   }
 
-  /** Returns false for a frame of another kind. Throws for a malformed one. */
-  frame(from: NodeId, bytes: Uint8Array): boolean {
-    if (bytes[0] !== FRAME.vitals) return false;
+  /** Throws for a malformed frame. */
+  frame(from: NodeId, bytes: Uint8Array): void {
     const message = decodeVitals(bytes);
-    if (!this.#linked().includes(from)) return true;
+    if (!this.#linked().includes(from)) return;
     if (message.type === 'report') this.#take(from, message);
     else {
       const { logger, name: node } = this.#options;
@@ -185,7 +174,6 @@ export class HealthMonitor {
         logger.warn({ node, err }, 'reading the vitals failed');
       });
     }
-    return true;
   }
 
   #take(from: NodeId, { sentMs, wallMs, text, unreached }: Extract<VitalsMessage, { type: 'report' }>): void {
@@ -196,22 +184,17 @@ export class HealthMonitor {
     const clockOffset = tripMs > MAX_ROUND_TRIP_MS ? null : (wallMs - env.wallTime() + tripMs / 2) / 1000;
     this.#reports.set(from, { metrics, clockOffset, unreached, atMs });
     lastBackup.learn((metrics.max('kvorum_last_backup_seconds') ?? 0) * 1000, wallMs);
-    if (sentMs === this.#round?.sentMs) this.#answered(from);
-  }
-
-  #answered(id: NodeId): void {
-    this.#round?.awaited.delete(id);
-    if (this.#round?.awaited.size === 0) this.#round.end();
+    if (sentMs === this.#round?.sentMs) this.#round.question.answered(from);
   }
 
   peerDown(id: NodeId): void {
     this.#reports.delete(id);
-    this.#answered(id);
+    this.#round?.question.answered(id);
   }
 
   /** Ends the wait of readers. */
-  close(): void {
-    this.#isClosed = true;
-    this.#round?.end();
+  stop(): void {
+    this.#isStopped = true;
+    this.#round?.question.end();
   }
 }

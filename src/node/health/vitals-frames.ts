@@ -1,9 +1,6 @@
 /** Messages by which members exchange their vitals. */
 import { FRAME, malformedFrame, packFrame, unpackBody } from '../peers/frame-kinds.ts';
 
-/** First version of the protocol with these messages. */
-export const VITALS_PROTOCOL = 4;
-
 export type VitalsMessage =
   /** `sentMs`: monotonic time of the asking member. */
   | { readonly type: 'ask'; readonly sentMs: number }

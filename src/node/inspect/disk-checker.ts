@@ -11,6 +11,7 @@ import type { DiskCheck, DiskCheckReport } from '../../api/disk-check.ts';
 import type { Logger } from '../../api/kvorum-node.ts';
 import { describeDamage, readSteps, verified, withRecord } from '../replica/repair/verified-snapshot.ts';
 import type { Replica } from '../replica/replica.ts';
+import type { MemberPart } from '../types/member-part.ts';
 
 /**
  * The check pauses nine times as long as it has worked. So it uses at most a tenth of the disk and
@@ -48,7 +49,7 @@ interface Running {
   end: Error | null | undefined;
 }
 
-export class DiskChecker {
+export class DiskChecker implements MemberPart {
   readonly #options: DiskCheckerOptions;
   #running: Running | null = null;
   #lastEndMs: number;

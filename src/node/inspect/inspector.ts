@@ -1,12 +1,13 @@
 /** Observes a node for dashboards: puts together what `node.inspect` needs. */
 import type { RequestRate } from '../../api/request-rates.ts';
+import type { Messenger } from '../peers/messenger.ts';
 import type { NodeContext } from '../peers/node-context.ts';
 import type { Lessor } from '../api/lessor.ts';
 import { RequestHandler } from '../api/request-handler.ts';
-import type { NodeId } from '../../raft/types.ts';
 import type { Replica } from '../replica/replica.ts';
 import type { StateLead } from '../replica/state-lead.ts';
 import type { Limits } from '../../api/kvorum-node.ts';
+import type { MemberPart } from '../types/member-part.ts';
 import { VERSION, versionsOf } from '../types/versions.ts';
 import { InspectApi } from './inspect-api.ts';
 import { EntryTimes } from './entry-times.ts';
@@ -20,6 +21,7 @@ import { StatsExchange } from './stats-exchange.ts';
 
 export interface InspectorOptions extends Pick<NodeContext, 'env' | 'identity' | 'name' | 'store' | 'transport'> {
   readonly replica: Replica;
+  readonly messenger: Messenger;
   readonly limits: Limits;
   /** Remaining time of leases. */
   readonly lessor: () => Lessor;
@@ -32,7 +34,7 @@ export interface InspectorOptions extends Pick<NodeContext, 'env' | 'identity' |
   readonly tickMs: number;
 }
 
-export class Inspector {
+export class Inspector implements MemberPart {
   /** Takes the durations of calls. */
   readonly stats: NodeStats;
   readonly exchange: StatsExchange;
@@ -45,6 +47,7 @@ export class Inspector {
 
   constructor(options: InspectorOptions) {
     const { env, identity, name, store, transport, replica, limits, lessor, tickMs, unhealthy, requests } = options;
+    const { messenger } = options;
     const { id: ownId } = identity;
     this.#recordTime = () => this.#times.record(replica.machine.appliedNumber, Math.round(env.wallTime()));
     this.#recordTime();
@@ -62,15 +65,10 @@ export class Inspector {
       syncs: () => store.stats(),
     });
     const leads = (): boolean => replica.softState.role === 'leader';
-    const peers = {
-      members: () => replica.machine.members.map(({ id }) => id).filter((id) => id !== ownId),
-      hello: (id: NodeId) => transport.peer(id)?.hello,
-      send: (to: NodeId, parts: readonly Uint8Array[]) => void transport.send(to, 'client', parts),
-    };
     const shards = () => replica.machine.coordinator.shards.table;
     this.shardLoads = new ShardLoads({
       env,
-      ...peers,
+      messenger,
       leasesOf: (space) => shards().get(space)?.instances.keys() ?? [],
       hasInstance: (lease) => shards().spaceOf(lease) !== undefined,
     });
@@ -80,7 +78,7 @@ export class Inspector {
       env,
       status,
       own: this.stats,
-      ...peers,
+      messenger,
       otherLeader: () => (leads() ? null : replica.softState.leader),
       leadsSinceMs: () => (leads() ? this.recorder.leaderSinceMs : null),
       appliedIndex: () => replica.machine.appliedIndex,
@@ -108,13 +106,16 @@ export class Inspector {
     });
   }
 
-  /** Returns false for a frame of another kind. Throws for a malformed one. */
-  frame(from: NodeId, bytes: Uint8Array): boolean {
-    return this.exchange.frame(from, bytes) || this.shardLoads.frame(from, bytes);
+  configurationChanged(): void {
+    this.recorder.configurationChanged();
+  }
+
+  stateReplaced(): void {
+    this.recorder.stateReplaced();
   }
 
   /** Ends the waits of readers. */
-  close(): void {
+  stop(): void {
     this.exchange.close();
     this.shardLoads.close();
   }

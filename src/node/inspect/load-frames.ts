@@ -5,9 +5,6 @@
 import { isCount } from '../../base/count.ts';
 import { FRAME, malformedFrame, packFrame, unpackBody } from '../peers/frame-kinds.ts';
 
-/** First version of the protocol with these messages. */
-export const LOADS_PROTOCOL = 3;
-
 /** Units of work per second by shard number. */
 export type LoadsOfInstance = ReadonlyMap<number, number>;
 

@@ -3,20 +3,14 @@
  * asks the others while somebody reads the loads of a space. So they cost no entry in the log, and
  * a cluster that nobody looks at sends nothing.
  */
-import { protocolWith } from '../../transport/handshake/protocol-range.ts';
-import type { Hello } from '../../transport/types.ts';
-import { FRAME } from '../peers/frame-kinds.ts';
+import type { Messenger, Question } from '../peers/messenger.ts';
 import type { Environment } from '../platform/env.ts';
 import type { NodeId } from '../../raft/types.ts';
-import { decodeLoads, encodeLoads, LOADS_PROTOCOL, type LoadReport, type LoadsOfInstance } from './load-frames.ts';
+import { decodeLoads, encodeLoads, type LoadReport, type LoadsOfInstance } from './load-frames.ts';
 
 export interface ShardLoadsOptions {
-  readonly env: Pick<Environment, 'now' | 'after'>;
-  /** Ids of the other members. */
-  members(): readonly NodeId[];
-  /** Hello of a linked peer. */
-  hello(id: NodeId): Hello | undefined;
-  send(to: NodeId, parts: readonly Uint8Array[]): void;
+  readonly env: Pick<Environment, 'now'>;
+  readonly messenger: Messenger;
   /** Leases of the instances of a space. */
   leasesOf(space: string): Iterable<number>;
   /** Whether an instance has this lease. */
@@ -37,21 +31,12 @@ interface Report {
   readonly isOwn: boolean;
 }
 
-interface Question {
-  readonly askedAt: number;
-  /** Members that have not answered. */
-  readonly missing: Set<NodeId>;
-  /** Resolves when all have answered, or when the time is over. */
-  readonly answered: Promise<void>;
-  readonly end: () => void;
-}
-
 export class ShardLoads {
   readonly #options: ShardLoadsOptions;
   /** Newest report of each instance by its lease. */
   readonly #reports = new Map<number, Report>();
   /** Last question about each space. */
-  readonly #questions = new Map<string, Question>();
+  readonly #questions = new Map<string, { readonly askedAt: number; readonly question: Question }>();
 
   constructor(options: ShardLoadsOptions) {
     this.#options = options;
@@ -71,51 +56,34 @@ export class ShardLoads {
   async read(space: string): Promise<void> {
     const now = this.#options.env.now();
     const last = this.#questions.get(space);
-    if (last === undefined || now - last.askedAt >= FRESH_MS) await this.#ask(space, now).answered;
+    if (last === undefined || now - last.askedAt >= FRESH_MS) await this.#ask(space, now).ended;
     else if (now - last.askedAt >= ASK_EVERY_MS) this.#ask(space, now);
-    else await last.answered;
+    else await last.question.ended;
   }
 
-  /** Returns false for a frame of another kind. Throws for a malformed one. */
-  frame(from: NodeId, bytes: Uint8Array): boolean {
-    if (bytes[0] !== FRAME.shardLoads) return false;
+  /** Throws for a malformed frame. */
+  frame(from: NodeId, bytes: Uint8Array): void {
     const message = decodeLoads(bytes);
     const now = this.#options.env.now();
     if (message.type === 'ask') {
-      this.#options.send(
+      this.#options.messenger.send(
         from,
         encodeLoads({ ...message, type: 'reports', reports: this.#ownReports(message.space, now) }),
       );
-      return true;
+      return;
     }
     for (const { lease, ageMs, loads } of message.reports) this.#add(lease, { atMs: now - ageMs, loads, isOwn: false });
-    const question = this.#questions.get(message.space);
-    question?.missing.delete(from);
-    if (question?.missing.size === 0) question.end();
-    return true;
+    this.#questions.get(message.space)?.question.answered(from);
   }
 
   close(): void {
-    for (const { end } of this.#questions.values()) end();
+    for (const { question } of this.#questions.values()) question.end();
   }
 
   #ask(space: string, now: number): Question {
-    const options = this.#options;
     for (const [name, { askedAt }] of this.#questions) if (now - askedAt >= FRESH_MS) this.#questions.delete(name);
-    const asked = options.members().filter((id) => {
-      const peer = options.hello(id);
-      return peer !== undefined && (protocolWith(peer) ?? 0) >= LOADS_PROTOCOL;
-    });
-    const { promise: answered, resolve } = Promise.withResolvers<void>();
-    const cancel = options.env.after(ANSWERS_MS, resolve);
-    const end = (): void => {
-      cancel();
-      resolve();
-    };
-    const question = { askedAt: now, missing: new Set(asked), answered, end };
-    this.#questions.set(space, question);
-    if (asked.length === 0) end();
-    for (const id of asked) options.send(id, encodeLoads({ type: 'ask', space }));
+    const question = this.#options.messenger.askMembers(encodeLoads({ type: 'ask', space }), ANSWERS_MS);
+    this.#questions.set(space, { askedAt: now, question });
     return question;
   }
 

@@ -4,28 +4,23 @@
  * that nobody looks at sends nothing.
  */
 import type { NodeId } from '../../raft/types.ts';
-import type { Hello } from '../../transport/types.ts';
-import { protocolWith } from '../../transport/handshake/protocol-range.ts';
+import type { Messenger, Question } from '../peers/messenger.ts';
 import type { Environment } from '../platform/env.ts';
 import { FRAME } from '../peers/frame-kinds.ts';
 import type { ReportedStatus } from './member-status.ts';
 import { createSeries, type NodeStats } from './node-stats.ts';
-import { decodeStats, encodeStats, STATS_PROTOCOL, type StatsMessage } from './stats-frames.ts';
+import { decodeStats, encodeStats, type StatsMessage } from './stats-frames.ts';
 
 export interface StatsExchangeOptions {
-  readonly env: Pick<Environment, 'now' | 'wallTime' | 'after'>;
+  readonly env: Pick<Environment, 'now' | 'wallTime'>;
   readonly own: NodeStats;
-  /** Ids of the other members. */
-  members(): readonly NodeId[];
+  readonly messenger: Messenger;
   /** Null if this node leads, or knows no leader. */
   otherLeader(): NodeId | null;
   /** Milliseconds since the epoch; null if this node does not lead. */
   leadsSinceMs(): number | null;
   appliedIndex(): number;
   status(): ReportedStatus;
-  /** Hello of a linked peer. */
-  hello(id: NodeId): Hello | undefined;
-  send(to: NodeId, parts: readonly Uint8Array[]): void;
 }
 
 /** A request for reports holds for this time after the last one. */
@@ -69,9 +64,8 @@ export class StatsExchange {
   /** Round trip to `#measured`. */
   #roundTripMs: number | null = null;
   #measured: NodeId | null = null;
-  /** Ends the wait of the first readers. */
-  #reported: (() => void) | null = null;
-  #firstReports: Promise<void> | null = null;
+  /** Wait of the first readers. */
+  #firstReports: Question | null = null;
 
   constructor(options: StatsExchangeOptions) {
     this.#options = options;
@@ -100,7 +94,7 @@ export class StatsExchange {
 
   /** Keeps the other members reporting. The first reader waits a moment for their reports. */
   async read(): Promise<void> {
-    const { env } = this.#options;
+    const { env, messenger } = this.#options;
     const now = env.now();
     const isFirst = now >= this.#readUntil;
     this.#readUntil = now + REPORT_FOR_MS;
@@ -108,19 +102,10 @@ export class StatsExchange {
       // Reports since the last reader are missing, so the series begin anew.
       this.#reports.clear();
       this.#ping(now);
-      if (this.#ask(now) > 0) {
-        this.#firstReports = new Promise((resolve) => {
-          const cancel = env.after(FIRST_REPORTS_MS, () => this.#reported?.());
-          this.#reported = () => {
-            cancel();
-            this.#reported = null;
-            this.#firstReports = null;
-            resolve();
-          };
-        });
-      }
+      this.#askedAt = now;
+      this.#firstReports = messenger.askMembers(encodeStats({ type: 'ask', all: true }), FIRST_REPORTS_MS);
     }
-    await this.#firstReports;
+    await this.#firstReports?.ended;
   }
 
   of(id: NodeId): Reported | null {
@@ -143,9 +128,8 @@ export class StatsExchange {
     return tellers.length === 0 || (verdicts.length === 0 ? null : verdicts.includes(true));
   }
 
-  /** Returns false for a frame of another kind. Throws for a malformed one. */
-  frame(from: NodeId, bytes: Uint8Array): boolean {
-    if (bytes[0] !== FRAME.stats) return false;
+  /** Throws for a malformed frame. */
+  frame(from: NodeId, bytes: Uint8Array): void {
     const message = decodeStats(bytes);
     const { env } = this.#options;
     const now = env.now();
@@ -165,11 +149,10 @@ export class StatsExchange {
         this.#measured = from;
         this.#roundTripMs = Math.round((now - message.sentMs) * 100) / 100;
     }
-    return true;
   }
 
   close(): void {
-    this.#reported?.();
+    this.#firstReports?.end();
   }
 
   #series(): Report['all'] {
@@ -177,16 +160,13 @@ export class StatsExchange {
     return { seconds: own.seconds.rows(), minutes: own.minutes.rows(), minutesEndMs: own.minutes.endMs };
   }
 
-  /** Returns the number of members that were asked for their series. */
-  #ask(now: number): number {
+  /** Renews the requests for reports. */
+  #ask(now: number): void {
     this.#askedAt = now;
-    let asked = 0;
-    for (const id of this.#options.members()) {
+    for (const id of this.#options.messenger.others()) {
       const stored = this.#reports.get(id);
-      const all = stored === undefined || stored.hasGap;
-      if (this.#send(id, { type: 'ask', all }) && all) asked++;
+      this.#send(id, { type: 'ask', all: stored === undefined || stored.hasGap });
     }
-    return asked;
   }
 
   #ping(now: number): void {
@@ -223,19 +203,15 @@ export class StatsExchange {
     if (minute !== null) minutes.push(minute, endMs);
     const reported = { startedMs, appliedIndex, roundTripMs, leaderSinceMs, status };
     this.#reports.set(from, { seconds, minutes, ...reported, atMs, hasGap });
-    const isComplete = this.#options.members().every((id) => this.#reports.has(id) || !this.#speaks(id));
-    if (isComplete) this.#reported?.();
+    const isComplete = this.#options.messenger.others().every((id) => this.#reports.has(id) || !this.#speaks(id));
+    if (isComplete) this.#firstReports?.end();
   }
 
   #speaks(id: NodeId): boolean {
-    const hello = this.#options.hello(id);
-    return hello !== undefined && (protocolWith(hello) ?? 0) >= STATS_PROTOCOL;
+    return this.#options.messenger.canSend(id, FRAME.stats);
   }
 
-  /** Returns false if the member is not linked, or too old. */
-  #send(to: NodeId, message: StatsMessage): boolean {
-    if (!this.#speaks(to)) return false;
-    this.#options.send(to, encodeStats(message));
-    return true;
+  #send(to: NodeId, message: StatsMessage): void {
+    this.#options.messenger.send(to, encodeStats(message));
   }
 }

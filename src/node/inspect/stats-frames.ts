@@ -9,9 +9,6 @@ import type { RequestRate } from '../../api/request-rates.ts';
 import type { ReportedStatus } from './member-status.ts';
 import type { Row } from './series.ts';
 
-/** First version of the protocol with these messages. */
-export const STATS_PROTOCOL = 2;
-
 const WIDTH = STATS_COLUMNS.length;
 const MAX_ROWS = 1000;
 

@@ -9,7 +9,6 @@ import type { Hello, Peer } from '../../transport/types.ts';
 import { checkFeatureLevel } from './admission-rules.ts';
 import type { ClusterMap } from '../platform/cluster-map.ts';
 import { secretCredential } from '../platform/secrets.ts';
-import { FRAME } from '../peers/frame-kinds.ts';
 import { contactsOf, decodeJoin, encodeJoined } from './join-frames.ts';
 import type { Invitation, JoinFrame } from './join-frames.ts';
 import { joinRoleOf } from './join-frames.ts';
@@ -43,9 +42,8 @@ export class JoinServer {
     this.#options = options;
   }
 
-  /** Handles join requests. Returns false for all other frames. */
-  frame(from: string, bytes: Uint8Array): boolean {
-    if (bytes[0] !== FRAME.join) return false;
+  /** Handles a join request. Throws for a malformed frame. */
+  frame(from: string, bytes: Uint8Array): void {
     const frame = decodeJoin(bytes);
     const { bootEpoch, request } = frame;
     const { map, membership } = this.#options;
@@ -56,7 +54,7 @@ export class JoinServer {
     // The node repeats its request, because the first frame may have been lost.
     if (this.#busy.get(from) === request) {
       answer(null, null);
-      return true;
+      return;
     }
     // It may have disconnected when its request is settled.
     const peer = this.#options.peer(from);
@@ -64,7 +62,7 @@ export class JoinServer {
     if (checked instanceof KvorumError) {
       this.#record(peer, frame, checked);
       answer(checked, null, false);
-      return true;
+      return;
     }
     const { hello, secret } = checked;
     const isAgent = frame.role === 'agent' && !isFirstRelease(hello);
@@ -77,7 +75,6 @@ export class JoinServer {
       () => settled(null),
       (error: unknown) => settled(KvorumError.is(error) ? error : new KvorumError('ERR_INTERNAL', String(error))),
     );
-    return true;
   }
 
   #record(peer: Peer | undefined, { role, replaces }: JoinFrame, error: KvorumError | null): void {

@@ -12,7 +12,7 @@ import type { ConfigurationChange, ConfigRefusal, NodeId, ProposeConfigResult } 
 import type { Channel } from '../../transport/types.ts';
 import type { RequestHandler } from '../api/request-handler.ts';
 import type { Environment } from '../platform/env.ts';
-import { decodeMemberCall, decodeMemberResult, encodeMemberCall, encodeMemberResult, FRAME } from './member-frames.ts';
+import { decodeMemberCall, decodeMemberResult, encodeMemberCall, encodeMemberResult } from './member-frames.ts';
 import type { MemberChanged, MemberOperation } from './member-frames.ts';
 import type { MembershipState, Plan } from './change-plan.ts';
 import { planAdd, planDemote, planPromote, planRemove, planReplace, roleOf } from './change-plan.ts';
@@ -130,28 +130,25 @@ export class MemberChangeHandler {
     return status === 'accepted';
   }
 
-  /** Handles calls and results of membership changes. Returns false for all other frames. */
-  frame(from: NodeId, bytes: Uint8Array): boolean {
-    if (bytes[0] === FRAME.memberCall) {
-      const { group, bootEpoch, request, timeoutMs, operation } = decodeMemberCall(bytes);
-      const answer = (error: KvorumError | null, result: MemberChanged | null): void => {
-        const parts = encodeMemberResult({ group, bootEpoch, request, error, result });
-        this.#options.send(from, 'client', parts);
-      };
-      this.#serve(operation, timeoutMs).then(
-        (result) => answer(null, result),
-        (error: unknown) => answer(errorOf(error), null),
-      );
-      return true;
-    }
-    if (bytes[0] === FRAME.memberResult) {
-      const { bootEpoch, request, error, result } = decodeMemberResult(bytes);
-      if (bootEpoch !== this.#options.bootEpoch) return true;
-      const asked = this.#forwarded.get(request);
-      if (asked?.to === from) asked.answer(error, result);
-      return true;
-    }
-    return false;
+  /** Another member forwards a change of the members. Throws for a malformed frame. */
+  callFrame(from: NodeId, bytes: Uint8Array): void {
+    const { group, bootEpoch, request, timeoutMs, operation } = decodeMemberCall(bytes);
+    const answer = (error: KvorumError | null, result: MemberChanged | null): void => {
+      const parts = encodeMemberResult({ group, bootEpoch, request, error, result });
+      this.#options.send(from, 'client', parts);
+    };
+    this.#serve(operation, timeoutMs).then(
+      (result) => answer(null, result),
+      (error: unknown) => answer(errorOf(error), null),
+    );
+  }
+
+  /** The leader answers a forwarded change. Throws for a malformed frame. */
+  resultFrame(from: NodeId, bytes: Uint8Array): void {
+    const { bootEpoch, request, error, result } = decodeMemberResult(bytes);
+    if (bootEpoch !== this.#options.bootEpoch) return;
+    const asked = this.#forwarded.get(request);
+    if (asked?.to === from) asked.answer(error, result);
   }
 
   /** Ends the calls to a peer whose connection closed: no answer will come. */

@@ -11,8 +11,6 @@ import { decodeError, FRAME, malformedFrame, packFrame, unpackBody } from '../pe
 import type { Newcomer } from './change-plan.ts';
 import type { MemberAnswer } from '../../api/members.ts';
 
-export { FRAME } from '../peers/frame-kinds.ts';
-
 export type MemberOperation =
   | { readonly type: 'add'; readonly member: Newcomer }
   | { readonly type: 'promote' | 'demote' | 'remove'; readonly member: string }

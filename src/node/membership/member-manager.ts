@@ -9,6 +9,7 @@ import type { PeerEvent } from '../../transport/types.ts';
 import type { RemovedMember } from '../../machine/types.ts';
 import { RequestHandler } from '../api/request-handler.ts';
 import type { ClusterMap } from '../platform/cluster-map.ts';
+import type { MemberPart } from '../types/member-part.ts';
 import { ForeignAddressCheck } from './foreign-address-check.ts';
 import { JoinServer } from './join-server.ts';
 import type { NodeContext } from '../peers/node-context.ts';
@@ -48,7 +49,7 @@ export interface MemberManagerOptions extends NodeContext {
 const REMOVED_STOP_DELAY_MS = 500;
 const POLL_INTERVAL_MS = 50;
 
-export class MemberManager {
+export class MemberManager implements MemberPart {
   readonly #options: MemberManagerOptions;
   readonly #membership: MemberChangeHandler;
   readonly #joinServer: JoinServer;
@@ -116,8 +117,7 @@ export class MemberManager {
     return this.#connections.has(id);
   }
 
-  /** Called periodically. */
-  tick(): void {
+  fastTick(): void {
     const { replica } = this.#options;
     if (!replica.loading) this.#keeper.tick(replica.leaderTerm);
   }
@@ -135,12 +135,16 @@ export class MemberManager {
     if (removed !== undefined) this.#stopRemoved(removed);
   }
 
-  /**
-   * Handles frames about membership. Returns false for all other frames, and throws for malformed
-   * ones.
-   */
-  frame(from: NodeId, bytes: Uint8Array): boolean {
-    return this.#membership.frame(from, bytes) || this.#joinServer.frame(from, bytes);
+  callFrame(from: NodeId, bytes: Uint8Array): void {
+    this.#membership.callFrame(from, bytes);
+  }
+
+  resultFrame(from: NodeId, bytes: Uint8Array): void {
+    this.#membership.resultFrame(from, bytes);
+  }
+
+  joinFrame(from: NodeId, bytes: Uint8Array): void {
+    this.#joinServer.frame(from, bytes);
   }
 
   peerUp(): void {
@@ -161,7 +165,8 @@ export class MemberManager {
     this.#membership.peerDown(peer);
   }
 
-  close(error: KvorumError): void {
+  /** Rejects the pending changes with `error`, and stops dialling the members. */
+  abort(error: KvorumError): void {
     this.#cancelStop?.();
     this.#connections.close();
     this.#foreign.close();

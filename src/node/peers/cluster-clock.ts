@@ -73,13 +73,11 @@ export class ClusterClock {
     this.#sent.set(id, { offsetMs: this.#offsetMs, atMs });
   }
 
-  /** Returns false for a frame of another kind. Throws for a malformed one. */
-  frame(from: NodeId, bytes: Uint8Array): boolean {
-    if (bytes[0] !== FRAME.clock) return false;
+  /** Throws for a malformed frame. */
+  frame(from: NodeId, bytes: Uint8Array): void {
     const [clockMs] = unpackBody(bytes, 'clock');
     if (!isCount(clockMs)) throw malformedFrame('clock');
     if (this.#offsets.has(from)) this.#offsets.set(from, clockMs - this.#env.now());
-    return true;
   }
 
   /** Called before the group runs, and then several times a second. */

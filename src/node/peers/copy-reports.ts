@@ -39,14 +39,12 @@ export class CopyReports {
     for (const [member, startId] of this.#options.history.copies()) this.#sendReport(peer, member, startId);
   }
 
-  /** Returns true for a frame of this kind. */
-  frame(bytes: Uint8Array): boolean {
-    if (bytes[0] !== FRAME.copy) return false;
+  /** Throws for a malformed frame. */
+  frame(bytes: Uint8Array): void {
     const [member, startId] = unpackBody(bytes, 'copy');
     if (typeof member !== 'string' || !isStartId(startId)) throw malformedFrame('copy');
     this.#options.history.noteCopy(member, startId);
     this.#options.noted();
-    return true;
   }
 
   #sendReport({ id, hello }: Peer, member: NodeId, startId: string): void {

@@ -5,7 +5,7 @@
 import { ERRORS, KvorumError, type ErrorCode } from '../../errors.ts';
 import { pack, unpack } from '../../base/msgpack.ts';
 
-/** First byte of a frame on the `client` channel. */
+/** First byte of a frame on the `client` channel. frame-table.ts has the handlers. */
 export const FRAME = {
   propose: 1,
   proposeResult: 2,

@@ -73,10 +73,9 @@ export class SecretUpdates {
     }
   }
 
-  /** Handles a new secret from a member. Returns false for all other frames. */
-  frame(from: string, isMember: (id: string) => boolean, bytes: Uint8Array): boolean {
-    if (bytes[0] !== FRAME.secret) return false;
-    if (!isMember(from)) return true;
+  /** Takes a new secret, if a member has sent it. Throws for a malformed frame. */
+  frame(isFromMember: boolean, bytes: Uint8Array): void {
+    if (!isFromMember) return;
     const [secrets, agentKeys] = unpackBody(bytes, 'secret');
     const { credentials, staged } = this.#options;
     if (areSecrets(secrets)) {
@@ -84,7 +83,6 @@ export class SecretUpdates {
     } else if (areSecrets(agentKeys) && agentKeys.every((key) => !key.includes('\n'))) {
       if (credentials.receive({ agentKeys })) staged();
     } else throw malformedFrame('secret');
-    return true;
   }
 }
 

@@ -13,6 +13,7 @@
  */
 import type { NodeId } from '../../raft/types.ts';
 import type { Channel } from '../../transport/types.ts';
+import type { MemberPart } from '../types/member-part.ts';
 import { encodeStored, type StoredFrame } from './forwarding.ts';
 import type { PeerHistory } from '../peers/peer-history.ts';
 import type { Replica } from './replica.ts';
@@ -21,9 +22,11 @@ export interface AckedIndexRecorderOptions {
   readonly replica: Replica;
   readonly history: PeerHistory;
   readonly send: (to: NodeId, channel: Channel, parts: readonly Uint8Array[]) => boolean;
+  /** Something was staged for the next commit of the store, which need not be synced. */
+  readonly staged: () => void;
 }
 
-export class AckedIndexRecorder {
+export class AckedIndexRecorder implements MemberPart {
   readonly #options: AckedIndexRecorderOptions;
   /** Last index of this node's log that was sent to each peer over the current link. */
   readonly #sentIndexes = new Map<NodeId, number>();
@@ -39,9 +42,8 @@ export class AckedIndexRecorder {
     this.#sentIndexes.delete(peer);
   }
 
-  /** Called periodically. Returns true if records were staged for the store's next write. */
-  tick(now: number): boolean {
-    const { replica, history, send } = this.#options;
+  tick(nowMs: number): void {
+    const { replica, history, send, staged } = this.#options;
     const { group } = replica;
     if (replica.softState.role === 'leader') {
       const { progress, commit, persistedIndex } = replica.core.status();
@@ -53,7 +55,7 @@ export class AckedIndexRecorder {
         if (send(id, 'client', encodeStored({ group, index: stored }))) this.#sentIndexes.set(id, stored);
       }
     }
-    return history.stage(now);
+    if (history.stage(nowMs)) staged();
   }
 
   /** A leader has announced the last index on its own disk. */

@@ -12,7 +12,8 @@ import { isCount } from '../../base/count.ts';
 import type { Machine } from '../../machine/machine.ts';
 import type { NodeId } from '../../raft/types.ts';
 import { FRAME, malformedFrame, packFrame, unpackBody } from '../peers/frame-kinds.ts';
-import { REPAIR_PROTOCOL } from './repair/repairer.ts';
+import type { Messenger } from '../peers/messenger.ts';
+import type { MemberPart } from '../types/member-part.ts';
 
 /** Earlier releases take digests only at the multiples of this index. */
 export const COMPARE_EVERY = 4096;
@@ -20,8 +21,8 @@ export const COMPARE_EVERY = 4096;
 export const COMPARE_EVERY_MS = 5000;
 /** Interval at which a member at rest repeats its digest, which a broken link may have lost. */
 const REPEAT_MS = 60_000;
-/** First version of the protocol between peers with these frames. */
-const DIGEST_PROTOCOL = 2;
+/** First version of the protocol in which members take digests at other indexes too. */
+const ANY_INDEX_PROTOCOL = 4;
 /** Changes with the way in which a digest is made. Only digests of one format are compared. */
 const DIGEST_FORMAT = 1;
 /** Digests kept of each member. A member that is further behind is not compared. */
@@ -42,9 +43,9 @@ export interface ReplicaComparisonOptions {
   readonly members: () => { readonly voters: readonly NodeId[]; readonly learners: readonly NodeId[] };
   /** Returns the own state; null while it is marked, is being replaced, or is within an entry. */
   readonly state: () => ComparedState | null;
-  /** Version of the protocol with a peer; null if it is not linked. */
-  readonly protocolOf: (id: NodeId) => number | null;
-  readonly send: (to: NodeId, parts: readonly Uint8Array[]) => void;
+  /** This member has applied what the leader has committed. */
+  readonly isCaughtUp: () => boolean;
+  readonly messenger: Pick<Messenger, 'protocolOf' | 'send'>;
   /** Called when states begin to differ, and again when a majority shows which ones are wrong. */
   readonly differs: (difference: ReplicaDifference) => void;
   /** The state of this node differs from that of a majority. */
@@ -59,7 +60,7 @@ export interface ReplicaDifference {
   readonly wrong: readonly NodeId[] | null;
 }
 
-export class ReplicaComparison {
+export class ReplicaComparison implements MemberPart {
   readonly #options: ReplicaComparisonOptions;
   /** Digests by member and index, oldest first. */
   readonly #digests = new Map<NodeId, Map<number, Digests>>();
@@ -95,9 +96,8 @@ export class ReplicaComparison {
     if (isDue) this.#hasCompared = this.#share(false);
   }
 
-  /** Called periodically, while this member has caught up. */
   tick(nowMs: number): void {
-    if (nowMs - this.#lookedMs < COMPARE_EVERY_MS) return;
+    if (!this.#options.isCaughtUp() || nowMs - this.#lookedMs < COMPARE_EVERY_MS) return;
     const hasNews = !this.#hasCompared && this.#options.state()?.appliedIndex !== this.#sharedIndex;
     if (hasNews || nowMs - this.#askedMs >= REPEAT_MS) {
       if (!this.#share(true)) return;
@@ -130,7 +130,7 @@ export class ReplicaComparison {
 
   /** Sends the digests of the own state. Returns false if it has none now. */
   #share(wantsAnswer: boolean): boolean {
-    const { id, protocolOf, send, state } = this.#options;
+    const { id, messenger, state } = this.#options;
     const own = state();
     if (own === null || own.appliedIndex === 0) return false;
     const { appliedIndex: index } = own;
@@ -138,24 +138,23 @@ export class ReplicaComparison {
     this.#sharedIndex = index;
     this.#keep(id, index, { digest, sum });
     const frame = packFrame(FRAME.digest, [DIGEST_FORMAT, index, digest, sum, wantsAnswer]);
-    const needed = index % COMPARE_EVERY === 0 ? DIGEST_PROTOCOL : REPAIR_PROTOCOL;
-    for (const other of this.#members()) if (other !== id && (protocolOf(other) ?? 0) >= needed) send(other, frame);
+    const comparesHere = (other: NodeId): boolean =>
+      index % COMPARE_EVERY === 0 || (messenger.protocolOf(other) ?? 0) >= ANY_INDEX_PROTOCOL;
+    for (const other of this.#members()) if (other !== id && comparesHere(other)) messenger.send(other, frame);
     this.#compare(index);
     return true;
   }
 
-  /** Returns false for a frame of another kind. Throws for a malformed one. */
-  frame(from: NodeId, bytes: Uint8Array): boolean {
-    if (bytes[0] !== FRAME.digest) return false;
+  /** Throws for a malformed frame. */
+  frame(from: NodeId, bytes: Uint8Array): void {
     const [format, index, digest, sum, wantsAnswer] = unpackBody(bytes, 'digest');
-    if (format !== DIGEST_FORMAT) return true;
+    if (format !== DIGEST_FORMAT) return;
     const isValid = isCount(index) && typeof digest === 'string' && digest.length <= MAX_DIGEST_LENGTH;
     if (!isValid || (sum !== undefined && !isCount(sum))) throw malformedFrame('digest');
-    if (!this.#members().includes(from)) return true;
+    if (!this.#members().includes(from)) return;
     this.#keep(from, index, { digest, sum });
     this.#compare(index);
     if (wantsAnswer === true) this.#share(false);
-    return true;
   }
 
   #members(): readonly NodeId[] {

@@ -11,6 +11,7 @@
  */
 import type { Machine } from '../../machine/machine.ts';
 import type { NodeRecords } from '../../storage/types.ts';
+import type { MemberPart } from '../types/member-part.ts';
 
 const RECORD = 'clock/stateLeadMs';
 /** Difference that counts as none. Times of revisions are exact to a second. */
@@ -38,7 +39,7 @@ export function loadStateLead(records: NodeRecords): number {
   return typeof stored === 'number' ? stored : 0;
 }
 
-export class StateLead {
+export class StateLead implements MemberPart {
   readonly #options: StateLeadOptions;
   #leadMs: number;
   #storedMs: number;

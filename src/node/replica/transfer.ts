@@ -6,8 +6,8 @@ import { KvorumError } from '../../errors.ts';
 import type { NodeId } from '../../raft/types.ts';
 import type { Channel } from '../../transport/types.ts';
 import type { Environment } from '../platform/env.ts';
+import type { MemberPart } from '../types/member-part.ts';
 import { decodeTransfer, decodeTransferResult, encodeTransfer, encodeTransferResult } from './forwarding.ts';
-import { FRAME } from '../peers/frame-kinds.ts';
 import type { HostMonitor } from './hosts/host-monitor.ts';
 import type { Replica } from './replica.ts';
 import type { VoterView } from './voter-view.ts';
@@ -24,7 +24,7 @@ export interface TransferOptions {
   send(to: NodeId, channel: Channel, parts: readonly Uint8Array[]): boolean;
 }
 
-export class Transfer {
+export class Transfer implements MemberPart {
   readonly #options: TransferOptions;
   readonly #asked = new Map<number, { to: NodeId; answer: (error: KvorumError | null) => void }>();
   #nextRequest = 1;
@@ -112,30 +112,27 @@ export class Transfer {
     });
   }
 
-  /** Returns true for a frame of a transfer. */
-  frame(from: NodeId, bytes: Uint8Array): boolean {
+  /** Another node asks this one to transfer its leadership. Throws for a malformed frame. */
+  requestFrame(from: NodeId, bytes: Uint8Array): void {
     const { replica } = this.#options;
-    if (bytes[0] === FRAME.transfer) {
-      const { group, bootEpoch, request, to } = decodeTransfer(bytes);
-      let error: KvorumError | null = null;
-      try {
-        if (replica.softState.role !== 'leader') throw new KvorumError('ERR_NO_LEADER', 'the node asked does not lead');
-        this.#begin(to);
-      } catch (caught) {
-        if (!KvorumError.is(caught)) throw caught;
-        error = caught;
-      }
-      this.#options.send(from, 'client', encodeTransferResult({ group, bootEpoch, request, error }));
-      return true;
+    const { group, bootEpoch, request, to } = decodeTransfer(bytes);
+    let error: KvorumError | null = null;
+    try {
+      if (replica.softState.role !== 'leader') throw new KvorumError('ERR_NO_LEADER', 'the node asked does not lead');
+      this.#begin(to);
+    } catch (caught) {
+      if (!KvorumError.is(caught)) throw caught;
+      error = caught;
     }
-    if (bytes[0] === FRAME.transferResult) {
-      const { bootEpoch, request, error } = decodeTransferResult(bytes);
-      if (bootEpoch !== this.#options.bootEpoch) return true;
-      const asked = this.#asked.get(request);
-      if (asked?.to === from) asked.answer(error);
-      return true;
-    }
-    return false;
+    this.#options.send(from, 'client', encodeTransferResult({ group, bootEpoch, request, error }));
+  }
+
+  /** The leader answers a request of this node. Throws for a malformed frame. */
+  resultFrame(from: NodeId, bytes: Uint8Array): void {
+    const { bootEpoch, request, error } = decodeTransferResult(bytes);
+    if (bootEpoch !== this.#options.bootEpoch) return;
+    const asked = this.#asked.get(request);
+    if (asked?.to === from) asked.answer(error);
   }
 
   /** The link to `peer` closed, so no answer will come. */

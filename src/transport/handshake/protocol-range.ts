@@ -7,14 +7,7 @@ import type { Hello } from '../types.ts';
 
 export type ProtocolRange = readonly [oldest: number, newest: number];
 
-/**
- * Versions that this release supports. Version 2 adds the reports of load
- * (`node/inspect/stats-frames.ts`) and the digests of replicas
- * (`node/replica/replica-comparison.ts`), version 3 the loads of shards
- * (`node/inspect/load-frames.ts`), version 4 the repair of a state
- * (`node/replica/repair/repairer.ts`), the times of hosts (`node/replica/hosts/host-frames.ts`)
- * and the vitals of members (`node/health/vitals-frames.ts`).
- */
+/** Versions that this release supports. `node/frame-table.ts` has the frames that each adds. */
 export const PROTOCOL_RANGE: ProtocolRange = [1, 4];
 
 /**

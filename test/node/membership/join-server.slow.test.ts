@@ -68,7 +68,7 @@ function desk(
   const ask = async (role: JoinRole, isAgain = false): Promise<JoinedFrame | undefined> => {
     if (!isAgain) request++;
     const bytes = Buffer.concat(encodeJoin({ bootEpoch: 1, request, timeoutMs: 1000, role, replaces: null }));
-    expect(made.frame(linked.id, bytes)).toBe(true);
+    made.frame(linked.id, bytes);
     await new Promise(setImmediate);
     return answers.at(-1);
   };

@@ -5,6 +5,7 @@
 import { AccessRules, type AccessRecord } from '../../../machine/access/policy.ts';
 import type { NodeRecords } from '../../../storage/types.ts';
 import type { Replica } from '../../replica/replica.ts';
+import type { MemberPart } from '../../types/member-part.ts';
 
 const RECORD = 'access/kept';
 
@@ -21,7 +22,7 @@ export interface KeptPolicyOptions {
   readonly staged: () => void;
 }
 
-export class KeptPolicy {
+export class KeptPolicy implements MemberPart {
   readonly #options: KeptPolicyOptions;
   #kept: Kept | undefined;
   #rules: AccessRules | null = null;

@@ -7,9 +7,6 @@ import type { LastHandover } from './handover-limiter.ts';
 import type { HostReport } from './leader-choice.ts';
 import type { Spread } from './worst-times.ts';
 
-/** First version of the protocol between peers with these frames. */
-export const HOSTS_PROTOCOL = 4;
-
 export type HostMessage =
   /** `asksAll`: the sender has noticed something, so the receiver must send probes too. */
   | { readonly type: 'probe'; readonly sentMs: number; readonly asksAll: boolean }

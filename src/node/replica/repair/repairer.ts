@@ -15,13 +15,12 @@ import { KvorumError, messageOf } from '../../../errors.ts';
 import { members } from '../../../raft/configuration.ts';
 import type { NodeId } from '../../../raft/types.ts';
 import { FRAME, malformedFrame, packFrame, unpackBody } from '../../peers/frame-kinds.ts';
+import type { Messenger } from '../../peers/messenger.ts';
+import type { MemberPart } from '../../types/member-part.ts';
 import type { Replica } from '../replica.ts';
 import { isStoring } from '../voter-fitness.ts';
 import type { VoterView } from '../voter-view.ts';
 import { TRUST_LEVELS, type TrustLevel } from './state-trust.ts';
-
-/** First version of the protocol between peers with this frame, and with sums in digests. */
-export const REPAIR_PROTOCOL = 4;
 
 /**
  * Age from which the trust level of a member is unknown. Marked members repeat theirs each tick.
@@ -46,9 +45,7 @@ export interface RepairerOptions {
   readonly replica: Replica;
   readonly voters: Pick<VoterView, 'candidates' | 'successor'>;
   readonly now: () => number;
-  /** Version of the protocol with a peer; null if it is not linked. */
-  readonly protocolOf: (id: NodeId) => number | null;
-  readonly send: (to: NodeId, parts: readonly Uint8Array[]) => void;
+  readonly messenger: Messenger;
   /** Stops the node. */
   readonly fail: (error: KvorumError) => void;
 }
@@ -59,7 +56,7 @@ interface PeerTrust {
   readonly atMs: number;
 }
 
-export class Repairer {
+export class Repairer implements MemberPart {
   readonly #options: RepairerOptions;
   readonly #peers = new Map<NodeId, PeerTrust>();
   /** Times since this member is marked; null while it is trusted. */
@@ -119,6 +116,10 @@ export class Repairer {
     if (this.#marked !== null) for (const id of this.#others()) this.#sendTrust(id, null);
   }
 
+  configurationChanged(): void {
+    this.announce();
+  }
+
   #trusted(): void {
     // The only voter of a cluster never withdraws, not even until the next tick.
     this.#options.replica.trust.setLacksDonor(this.#otherVoters().length === 0);
@@ -136,21 +137,19 @@ export class Repairer {
     logger.warn({ node: name, err: error }, `a repair failed, retrying in ${nextMs / 1000} s: ${messageOf(error)}`);
   }
 
-  /** Returns false for a frame of another kind. Throws for a malformed one. */
-  frame(from: NodeId, bytes: Uint8Array): boolean {
-    if (bytes[0] !== FRAME.trust) return false;
+  /** Throws for a malformed frame. */
+  frame(from: NodeId, bytes: Uint8Array): void {
     const [code, appliedIndex, wanted] = unpackBody(bytes, 'trust');
     const level = isCount(code) ? TRUST_LEVELS[code] : undefined;
     if (level === undefined || !isCount(appliedIndex) || (wanted !== null && !isCount(wanted))) {
       throw malformedFrame('trust');
     }
     const { now, replica } = this.#options;
-    if (!this.#others().includes(from)) return true;
+    if (!this.#others().includes(from)) return;
     this.#peers.set(from, { level, appliedIndex, atMs: now() });
-    if (level === 'trusted' || replica.trust.mark !== null) return true;
+    if (level === 'trusted' || replica.trust.mark !== null) return;
     this.#sendTrust(from, null);
     if (wanted !== null) replica.donate(from, wanted);
-    return true;
   }
 
   #others(): readonly NodeId[] {
@@ -176,9 +175,8 @@ export class Repairer {
    * member of an earlier release can, although it is no donor.
    */
   #isHealthy(id: NodeId): boolean {
-    const { protocolOf, replica } = this.#options;
-    const protocol = protocolOf(id);
-    if (protocol === null || protocol < REPAIR_PROTOCOL) return protocol !== null;
+    const { messenger, replica } = this.#options;
+    if (!messenger.canSend(id, FRAME.trust)) return messenger.isLinked(id);
     const peer = this.#freshTrustOf(id);
     return peer?.level === 'trusted' && peer.appliedIndex >= replica.core.status().firstIndex - 1;
   }
@@ -193,9 +191,9 @@ export class Repairer {
 
   /** Returns the donor whose link has stalled. Another donor would begin the copy anew. */
   #stalledDonor(): NodeId | null {
-    const { protocolOf, replica } = this.#options;
+    const { messenger, replica } = this.#options;
     const id = replica.stalledDonor;
-    return id !== null && protocolOf(id) !== null && this.trustLevelOf(id) === 'trusted' ? id : null;
+    return id !== null && messenger.isLinked(id) && this.trustLevelOf(id) === 'trusted' ? id : null;
   }
 
   /** Returns true if this member leads, and has asked another one to take over. */
@@ -219,9 +217,11 @@ export class Repairer {
   }
 
   #sendTrust(to: NodeId, wanted: number | null): void {
-    const { protocolOf, replica, send } = this.#options;
-    if ((protocolOf(to) ?? 0) < REPAIR_PROTOCOL) return;
-    send(to, packFrame(FRAME.trust, [TRUST_LEVELS.indexOf(replica.trust.level), replica.repairIndex, wanted]));
+    const { messenger, replica } = this.#options;
+    messenger.send(
+      to,
+      packFrame(FRAME.trust, [TRUST_LEVELS.indexOf(replica.trust.level), replica.repairIndex, wanted]),
+    );
   }
 
   #logMissingDonor(healthy: readonly NodeId[]): void {

@@ -9,6 +9,7 @@
 import type { Logger } from '../../api/kvorum-node.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Replica } from '../replica/replica.ts';
+import type { MemberPart } from '../types/member-part.ts';
 
 /** Election time-outs without a leader that end the streams. They suffice for a split vote. */
 const LEADERLESS_ELECTIONS = 3;
@@ -24,7 +25,7 @@ export interface LeaderlessMonitorOptions {
   readonly wakeStreams: () => void;
 }
 
-export class LeaderlessMonitor {
+export class LeaderlessMonitor implements MemberPart {
   readonly #options: LeaderlessMonitorOptions;
   /** Time until the streams end; null while there is a leader. */
   #leftMs: number | null = null;

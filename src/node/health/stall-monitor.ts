@@ -10,6 +10,7 @@ import type { Logger } from '../../api/kvorum-node.ts';
 import { STALL_REASONS, type StallReason } from '../../api/replica-status.ts';
 import type { Store } from '../../storage/types.ts';
 import type { Replica } from '../replica/replica.ts';
+import type { MemberPart } from '../types/member-part.ts';
 
 /** Time for which a cause may keep a member from applying while the others go on. */
 const BEHIND_MS = 5000;
@@ -32,7 +33,7 @@ export interface StallMonitorOptions {
   readonly stalled: () => void;
 }
 
-export class StallMonitor {
+export class StallMonitor implements MemberPart {
   readonly #options: StallMonitorOptions;
   #reason: StallReason | null = null;
   /** Time for which the oldest pending write has been observed. */

@@ -1,0 +1,89 @@
+/** The ordered list of the parts of a member, and the parts that are too small for a class. */
+import { isMember, type JoinedNode } from './joined-node.ts';
+import type { PeerRuntime } from './peers/peer-runtime.ts';
+import { ClockWatch } from './platform/clock-watch.ts';
+import { permitFormatOf } from './platform/data-format.ts';
+import type { Replica } from './replica/replica.ts';
+import type { MemberPart } from './types/member-part.ts';
+
+/** `staged`: something was staged for the next commit of the store, which need not be synced. */
+export function listParts(joined: JoinedNode, runtime: PeerRuntime, staged: () => void): readonly MemberPart[] {
+  const { replica } = joined;
+  return [
+    // It stops first, so that watchers continue at another node without delay.
+    joined.services,
+    joined.transfer,
+    joined.members,
+    joined.ackedIndexes,
+    joined.keptPolicy,
+    joined.inspector,
+    joined.health,
+    joined.stalls,
+    joined.leaderless,
+    joined.hosts,
+    joined.repairer,
+    joined.discovery,
+    joined.exporter,
+    joined.diskChecker,
+    joined.comparison,
+    // The next two parts read the clock of the cluster, so it ticks before them.
+    clockPart(runtime, replica),
+    joined.stateLead,
+    ...(joined.backups === null ? [] : [joined.backups]),
+    budgetPart(runtime),
+    secretsPart(joined),
+    dataFormatPart(runtime, replica, staged),
+  ];
+}
+
+/** Gives the clock of the cluster the current voters and the time of the state. */
+export function tickClock({ clock, identity }: PeerRuntime, { core, machine }: Replica): void {
+  const otherVoters = core.status().configuration.voters.filter((id) => id !== identity.id);
+  clock.tick({ otherVoters, time: machine.time });
+}
+
+/** Drives the clock of the cluster, and warns if the clock of this machine jumps or differs. */
+function clockPart(runtime: PeerRuntime, replica: Replica): MemberPart {
+  const { clock, env, options } = runtime;
+  const watch = new ClockWatch();
+  return {
+    tick: () => {
+      tickClock(runtime, replica);
+      // The time of the state alone would blame the clock for entries that are applied late.
+      const warning = watch.check(env.now(), env.wallTime(), Math.max(clock.now(), replica.machine.time));
+      if (warning !== null) options.logger.warn({ node: options.name }, warning);
+    },
+  };
+}
+
+/** Warns once if the keys need more memory than the budget has. */
+function budgetPart({ budget, options }: PeerRuntime): MemberPart {
+  let hasWarned = false;
+  return {
+    tick: () => {
+      if (hasWarned || !budget.isOutgrown) return;
+      hasWarned = true;
+      const message = 'the stored keys have outgrown the memory budget: raise it with --memory-budget, or delete keys';
+      options.logger.warn({ node: options.name, budgetBytes: budget.bytes }, message);
+    },
+  };
+}
+
+/** Passes on a new secret, and closes the connections that were made with a former secret. */
+function secretsPart({ replica, secrets }: JoinedNode): MemberPart {
+  return {
+    tick: (nowMs) => {
+      secrets.tick(nowMs);
+      secrets.hangUpFormer(nowMs, (id) => isMember(replica, id));
+    },
+  };
+}
+
+/** Lets the store use a newer format once the feature level of the cluster permits it. */
+function dataFormatPart({ store }: PeerRuntime, replica: Replica, staged: () => void): MemberPart {
+  return {
+    tick: () => {
+      if (permitFormatOf(replica.machine.featureLevel, store)) staged();
+    },
+  };
+}
