@@ -1,6 +1,7 @@
 /** Call on a stream of HTTP/2. */
 import { constants, type IncomingHttpHeaders, type ServerHttp2Stream } from 'node:http2';
 import type { Socket } from 'node:net';
+import { setImmediate } from 'node:timers';
 
 import type { BlockWriter } from '../../base/block-writer.ts';
 import type { Pace, Sink } from '../../base/outflow.ts';
@@ -10,15 +11,12 @@ import { protobufOf } from '../long-message.ts';
 import { ServerCall, tokenOf } from '../serving/server-call.ts';
 import type { Endpoint, ServerState } from '../serving/server-state.ts';
 import { FRAME_HEAD_BYTES, FrameReader } from './frame-reader.ts';
-import { RESPONSE_HEADERS } from './metadata.ts';
-import { endWithMessage, endWithoutResponse, endWithStatus } from './response-end.ts';
+import { RESPONSE_HEADERS, trailersOf } from './metadata.ts';
 
 /** Part of a connection that its calls use. */
 export interface CallConnection {
   readonly server: ServerState;
   readonly socket: Socket;
-  /** Sum of the bytes that `holdUnread` counts. */
-  readonly unreadBytes: number;
   /** Notes that the client has sent something. */
   touch(): void;
   /** Counts the unread bytes of an ended call until its stream closes. */
@@ -31,6 +29,7 @@ export interface CallConnection {
 const MAX_MESSAGE_BYTES = 2 ** 31 - 1;
 
 const WITH_TRAILERS = { waitForTrailers: true, sendDate: false };
+const WITHOUT_BODY = { endStream: true, sendDate: false };
 
 export class GrpcCall extends ServerCall {
   readonly #connection: CallConnection;
@@ -78,7 +77,7 @@ export class GrpcCall extends ServerCall {
     const frame = this.encodeNext(response);
     this.#connection.holdUnread(stream, frame.length);
     stream.respond(RESPONSE_HEADERS, WITH_TRAILERS);
-    endWithMessage(stream, frame, this.#connection.unreadBytes);
+    stream.on('wantTrailers', sendSuccess).end(frame);
   }
 
   protected encodeNext(response: object): Uint8Array {
@@ -148,6 +147,35 @@ function withLength(frame: Uint8Array, length: number): Uint8Array {
   frame[3] = length >>> 8;
   frame[4] = length;
   return frame;
+}
+
+/** Ends a call that has sent nothing: its status goes into the headers. */
+export function endWithoutResponse(stream: ServerHttp2Stream, error: EtcdError | null): void {
+  stream.respond({ ...RESPONSE_HEADERS, ...trailersOf(error) }, WITHOUT_BODY);
+  closeAfterResponse(stream);
+}
+
+/** Ends a call whose headers are sent; null: with success. */
+function endWithStatus(stream: ServerHttp2Stream, error: EtcdError | null): void {
+  stream.on('wantTrailers', () => sendStatus(stream, error)).end();
+}
+
+function sendStatus(stream: ServerHttp2Stream, error: EtcdError | null): void {
+  stream.sendTrailers(trailersOf(error));
+  closeAfterResponse(stream);
+}
+
+/** Listener that all unary calls share, so that a stream does not lead to its call. */
+function sendSuccess(this: ServerHttp2Stream): void {
+  sendStatus(this, null);
+}
+
+/** Closes a stream whose client may still send, once the end of the response is on its way. */
+function closeAfterResponse(stream: ServerHttp2Stream): void {
+  if (stream.readableEnded) return;
+  stream.resume();
+  // Node.js submits trailers in the next turn of the event loop, and a reset would overtake them.
+  setImmediate(() => setImmediate(() => stream.close()));
 }
 
 export function isClosed(stream: ServerHttp2Stream): boolean {

@@ -11,9 +11,8 @@ import { SMALL_ANSWER_BYTES, type Hold } from '../../base/budget.ts';
 import { EtcdError } from '../errors.ts';
 import { METHODS, type MethodName } from '../methods.ts';
 import type { Endpoint, ServerState, Supervised } from '../serving/server-state.ts';
-import { GrpcCall, isClosed, type CallConnection } from './grpc-call.ts';
+import { endWithoutResponse, GrpcCall, isClosed, type CallConnection } from './grpc-call.ts';
 import { isGrpcType, parseTimeout } from './metadata.ts';
-import { endWithoutResponse } from './response-end.ts';
 
 /** Limits the calls of a connection, beside its streams and the calls that only wait. */
 export const MAX_STREAMS = 1000;
@@ -101,10 +100,6 @@ export class GrpcConnection implements CallConnection, Supervised {
       server.gate.logger?.debug({ address: socket.remoteAddress, error: error.message }, 'HTTP/2 connection failed');
     });
     socket.once('close', () => server.forget(this));
-  }
-
-  get unreadBytes(): number {
-    return this.#unreadBytes;
   }
 
   touch(): void {

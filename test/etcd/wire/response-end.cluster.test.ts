@@ -1,50 +1,22 @@
-/** A unary call gets its whole message and then its status, also on the shortcut for short ones. */
+/** A unary call gets its whole message and then its status. */
 import assert from 'node:assert/strict';
 
 import { expect, test } from 'vitest';
 
 import { budgetOf } from '../../../src/base/budget.ts';
-import { allowsShortcut, MAX_SHORTCUT_BYTES } from '../../../src/etcd/grpc/response-end.ts';
 import { eventually, Wire } from '../../http/wire.ts';
 import * as fc from '../../support/property.ts';
-import { callHeaders, frame, http2Frame, OPENING, TYPE, typesIn } from './frames.ts';
+import { callHeaders, frame, http2Frame, OPENING, TYPE } from './frames.ts';
 import { connect, RawCall, serveEtcd, type ServedEtcd } from './served.ts';
 
 const RANGE = '/etcdserverpb.KV/Range';
 const END_STREAM = 1;
 const WINDOW_UPDATE = 8;
 
-/** Answers a range with a value of `limit` bytes. The first call shows the server its shortcut. */
-async function serveSizes(): Promise<ServedEtcd> {
-  const served = await serveEtcd({ Range: ({ limit }) => ({ kvs: [{ value: Buffer.alloc(limit, 'v') }] }) });
-  await served.call('Range', frame('RangeRequest'));
-  return served;
+/** Answers a range with a value of `limit` bytes. */
+function serveSizes(): Promise<ServedEtcd> {
+  return serveEtcd({ Range: ({ limit }) => ({ kvs: [{ value: Buffer.alloc(limit, 'v') }] }) });
 }
-
-test.each([
-  [{ node: '22.18.0' }, true],
-  [{ node: '26.1.0' }, true],
-  [{ node: '25.0.0' }, false],
-  [{ node: '28.0.0' }, false],
-  [{ node: '24.3.0', bun: '1.5.0' }, false],
-  [{ node: '24.3.0', deno: '2.9.6' }, false],
-])('the shortcut is taken only on tested versions of Node.js: %j', (versions, isAllowed) => {
-  expect(allowsShortcut({ versions })).toBe(isAllowed);
-});
-
-test('a short response arrives in one piece with its headers and trailers', async () => {
-  const wire = new Wire((await serveSizes()).port);
-  wire.write(OPENING);
-  await wire.until(({ received }) => typesIn(received).filter((type) => type === TYPE.settings).length === 2);
-  const pieces: number[][] = [];
-  wire.socket.on('data', (piece: Buffer) => pieces.push(typesIn(piece.toString('latin1'))));
-
-  wire.write(callHeaders(1, RANGE));
-  wire.write(http2Frame(TYPE.data, END_STREAM, 1, frame('RangeRequest', { limit: 100 })));
-  await wire.until(({ received }) => typesIn(received).filter((type) => type === TYPE.headers).length === 2);
-
-  expect(pieces.at(-1)).toEqual([TYPE.headers, TYPE.data, TYPE.headers]);
-});
 
 test('short responses count against the budget while a client with a huge window reads nothing', async () => {
   const { port, node, untilIdle } = await serveSizes();
@@ -67,13 +39,13 @@ test('short responses count against the budget while a client with a huge window
   // All responses go into one write, which is larger than the buffers of the sockets.
   wire.write(Buffer.concat([http2Frame(WINDOW_UPDATE, 0, 0, Buffer.of(0x40, 0, 0, 0)), streamWindow(2 ** 30)]));
   const before = budgetOf(node).usedBytes;
-  await eventually(() => budgetOf(node).usedBytes < before);
+  await eventually(() => wire.socket.bytesRead > 2 * bytes);
 
-  expect(budgetOf(node).usedBytes).toBeGreaterThanOrEqual(before - MAX_SHORTCUT_BYTES);
+  expect(budgetOf(node).usedBytes).toBe(before);
 });
 
 const call = fc.record({
-  bytes: fc.oneof(fc.nat(300), fc.nat(300), fc.nat(MAX_SHORTCUT_BYTES + 1000)),
+  bytes: fc.oneof(fc.nat(300), fc.nat(300), fc.nat(70_000)),
   /** `open`: the client never closes its side. `cancel`: it resets the call at the headers. */
   end: fc.constantFrom('end', 'end', 'open', 'cancel'),
 });

@@ -92,11 +92,7 @@ async function check(isQuick: boolean, only: string | undefined): Promise<void> 
   run(join(bin, 'attw'), [tarball, '--profile', 'esm-only'], root);
   run(join(bin, 'attw'), [tarball, '--entrypoints', 'client', 'lab'], root);
 
-  for (const node of [installNode(OLDEST_NODE), installNode(NEWEST_NODE)]) {
-    tryOn(node, project);
-    step("gRPC's shortcut through the internals of that Node");
-    runTests(node, 'test/etcd/wire/response-end');
-  }
+  for (const node of [installNode(OLDEST_NODE), installNode(NEWEST_NODE)]) tryOn(node, project);
   refuseOn(installNode(REFUSED_NODE), project);
 
   tryOnOtherRuntimes(project);
@@ -256,10 +252,7 @@ function tryOnOtherRuntimes(project: string): void {
     const obstacle = command === null ? `${name} is not in the PATH, nor has .ci/setup got it` : null;
     if (canRun({ name, obstacle })) step(`the client, the kit and a node on ${name}`);
   }
-  runTests(process.execPath, 'test/integration/runtimes', { KVORUM_TEST_PROJECT: project });
-}
-
-function runTests(node: string, files: string, variables: NodeJS.ProcessEnv = {}): void {
-  const env = { ...process.env, ...variables, PATH: `${dirname(node)}${delimiter}${process.env['PATH'] ?? ''}` };
-  run(join(bin, 'vitest'), ['run', files], root, env);
+  const path = `${dirname(process.execPath)}${delimiter}${process.env['PATH'] ?? ''}`;
+  const env = { ...process.env, KVORUM_TEST_PROJECT: project, PATH: path };
+  run(join(bin, 'vitest'), ['run', 'test/integration/runtimes'], root, env);
 }
