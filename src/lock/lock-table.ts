@@ -397,7 +397,7 @@ export class LockTable {
     }
     lock.record = {
       ...record,
-      floor: Math.max(token, waitId),
+      floor: floorAfter(record, token, waitId),
       holders: shared ? NO_HOLDERS : [holder],
       value: record.kind === 'election' ? value : null,
     };
@@ -409,7 +409,7 @@ export class LockTable {
    */
   #openBarrier(lock: LockState, waitId: number, at: At): number {
     const token = this.#nextToken(lock, at);
-    lock.record = { ...lock.record, floor: Math.max(token, waitId) };
+    lock.record = { ...lock.record, floor: floorAfter(lock.record, token, waitId) };
     for (let next = lock.next; next !== undefined; next = lock.next) {
       this.#leaveQueue(lock, next);
       this.#effects.push({ type: 'granted', name: lock.name, lease: next.lease, token, waitId: next.waitId });
@@ -513,4 +513,10 @@ function covers(has: LockMode, wanted: LockMode): boolean {
 /** Orders waiters by wait id, and shared holders by token. */
 function compareContenders(left: Contender, right: Contender): number {
   return left.token - right.token || left.waitId - right.waitId;
+}
+
+/** Returns the floor of a name after a grant. It only grows, so it covers all earlier grants. */
+function floorAfter({ floor }: LockRecord, token: number, waitId: number): number {
+  invariant(token > floor, 'a fencing token is larger than all earlier tokens of its name');
+  return Math.max(token, waitId);
 }

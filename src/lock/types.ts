@@ -71,7 +71,7 @@ export interface LockRecord {
    * open it.
    */
   readonly limit: number;
-  /** Invariant: token <= floor and waitId <= floor for every grant of this name. */
+  /** `token <= floor` and `waitId <= floor` for every grant of this name. */
   readonly floor: number;
   /**
    * Lock delay in milliseconds: after an involuntary loss (the lease ended, or an operator broke

@@ -176,8 +176,8 @@ export class Machine {
   }
 
   /**
-   * Number of the last entry. Invariant: lease ids, wait ids and fencing tokens in this state are
-   * not larger.
+   * Number of the last entry. New lease ids, wait ids and fencing tokens begin at the number of
+   * their entry. A token can be larger, as when one release grants a lock to several readers.
    */
   get appliedNumber(): number {
     return this.#appliedIndex + this.#numberOffset;

@@ -3,6 +3,7 @@
  * memory: the store keeps no time with a version. The time of a revision is exact to a second for
  * five minutes, and to a minute for a day. The revision of a whole second is exact.
  */
+import { invariant } from '../errors.ts';
 import { TimeSamples } from './time-samples.ts';
 
 const STEP_MS = 1000;
@@ -13,7 +14,7 @@ const DROPPED_AT_ONCE = 3600;
 export class RevisionTimes {
   /** Revisions above that of a sample were written at its time or later. */
   #samples = new TimeSamples();
-  /** Invariant: each second in (seconds[i-1], seconds[i]] began with revisions[i]. */
+  /** Each second in (seconds[i-1], seconds[i]] began with revisions[i]. */
   #seconds: number[] = [];
   #revisions: number[] = [];
   /** Last second whose revision is not known. */
@@ -46,6 +47,7 @@ export class RevisionTimes {
   }
 
   #beginSecond(second: number, revision: number): void {
+    invariant(this.#seconds.length === this.#revisions.length, 'each remembered second has its revision');
     if (revision === this.#revisions.at(-1)) this.#seconds.pop();
     else this.#revisions.push(revision);
     if (this.#seconds.push(second) < KEPT_SECONDS + DROPPED_AT_ONCE) return;

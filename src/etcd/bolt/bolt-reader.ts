@@ -3,7 +3,7 @@
  * It trusts no number in the file: damage gives ERR_CORRUPT, after work in proportion to the size.
  */
 import { createHash } from 'node:crypto';
-import { KvorumError } from '../../errors.ts';
+import { invariant, KvorumError } from '../../errors.ts';
 import { BUCKET_BYTES, BUCKET_FLAG, ELEMENT_BYTES, MAGIC, META, metaChecksum } from './bolt-format.ts';
 import { PAGE_HEADER_BYTES, PAGE_TYPE, SHA256_BYTES, VERSION, type BoltEntry } from './bolt-format.ts';
 
@@ -18,7 +18,7 @@ const HASH_PART_BYTES = 1024 * 1024;
 
 export interface ByteSource {
   readonly size: number;
-  /** Resolves with exactly these bytes. Invariant: offset + length <= size. */
+  /** Resolves with exactly these bytes. */
   read(offset: number, length: number): Promise<Buffer>;
 }
 
@@ -115,13 +115,13 @@ export class BoltReader {
   async #readPage(id: number, walk: Walk): Promise<Buffer> {
     const { pageBytes, pages } = this.#meta;
     if (id < 2 || id >= pages) throw corrupt(`a tree names page ${id} of ${pages}`);
-    const first = await this.#source.read(id * pageBytes, pageBytes);
+    const first = await readBytes(this.#source, id * pageBytes, pageBytes);
     const length = first.readUInt32LE(12) + 1;
     if (first.readBigUInt64LE(0) !== BigInt(id)) throw corrupt(`page ${id} has another id`);
     if (id + length > pages || length * pageBytes > MAX_NODE_BYTES) throw corrupt(`page ${id} is too long`);
     walk.pagesLeft -= length;
     if (walk.pagesLeft < 0) throw corrupt(`page ${id} is part of a cycle`);
-    return length === 1 ? first : await this.#source.read(id * pageBytes, length * pageBytes);
+    return length === 1 ? first : await readBytes(this.#source, id * pageBytes, length * pageBytes);
   }
 }
 
@@ -158,7 +158,7 @@ async function readMeta(source: ByteSource): Promise<Meta> {
 
 async function readMetaAt(source: ByteSource, offset: number): Promise<Meta> {
   if (offset + META.end > source.size) throw corrupt(`it ends after ${source.size} bytes`);
-  const page = await source.read(offset, META.end);
+  const page = await readBytes(source, offset, META.end);
   if (!isBoltFile(page) || page.readBigUInt64LE(META.checksum) !== metaChecksum(page)) {
     throw corrupt(`the meta page at byte ${offset} fails its checksum`);
   }
@@ -182,9 +182,14 @@ async function checkSha256(source: ByteSource): Promise<void> {
   const end = source.size - SHA256_BYTES;
   const hash = createHash('sha256');
   for (let offset = 0; offset < end; offset += HASH_PART_BYTES) {
-    hash.update(await source.read(offset, Math.min(HASH_PART_BYTES, end - offset)));
+    hash.update(await readBytes(source, offset, Math.min(HASH_PART_BYTES, end - offset)));
   }
-  if (!hash.digest().equals(await source.read(end, SHA256_BYTES))) throw corrupt('it fails its SHA-256');
+  if (!hash.digest().equals(await readBytes(source, end, SHA256_BYTES))) throw corrupt('it fails its SHA-256');
+}
+
+function readBytes(source: ByteSource, offset: number, length: number): Promise<Buffer> {
+  invariant(offset + length <= source.size, 'a read of a bbolt file ends within the file');
+  return source.read(offset, length);
 }
 
 export function corrupt(reason: string): KvorumError {

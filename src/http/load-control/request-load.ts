@@ -3,13 +3,14 @@
  * and its connection. If a bound is reached, the request waits in the queue of that bound. It is
  * refused only if its time is over, or the queue is full.
  *
- * Invariant: a request that waits for memory holds none of it. So bodies that have partly arrived
- * never wait for each other in a circle.
+ * A request that waits for memory holds none of it. So bodies that have partly arrived never wait
+ * for each other in a circle.
  */
 import type { IncomingHttpHeaders } from 'node:http';
 import { clearTimeout, setTimeout } from 'node:timers';
 
 import { headerBytesOf, type Applicant } from '../../api/api-gate.ts';
+import { invariant } from '../../errors.ts';
 import type { Connection } from '../connection.ts';
 import type { RouteRules } from '../request/route-rules.ts';
 import type { Demand, Pool } from './pool.ts';
@@ -173,6 +174,10 @@ export class RequestLoad {
   }
 
   #enqueue(pool: Pool, amount: number): false {
+    invariant(
+      pool !== this.#lane?.bodyBytes || this.#reservedBytes === 0,
+      'a request that waits for memory holds none',
+    );
     const wait = (this.#wait ??= {
       pool,
       amount: 0,

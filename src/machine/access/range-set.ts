@@ -2,7 +2,7 @@
 import type { ByteKey, KeyRange } from '../../kv/types.ts';
 
 export class RangeSet {
-  /** Sorted. Invariant: ranges[i].end < ranges[i + 1].start. */
+  /** Sorted, with gaps between them: `ranges[i].end < ranges[i + 1].start`. */
   readonly #ranges: readonly KeyRange[];
 
   constructor(ranges: readonly KeyRange[]) {
