@@ -19,15 +19,16 @@ function untilFollowerDue(state: RaftState): number {
 }
 
 function untilLeaderDue(state: RaftState, leadership: Leadership): number {
-  const { configuration, commit, log, options, ticks } = state;
+  const { configuration, commit, options, ticks } = state;
   if (leadership.transferTo !== null || leadership.retiring || isJoint(configuration)) return 1;
-  if (log.persisted < log.lastIndex) return 1;
   for (const progress of leadership.progress.values()) {
     const isNoticeDue = progress.state === 'replicate' && progress.sentCommit < commit;
     if (isNoticeDue || progress.removedIndex > 0) return 1;
   }
   const silentTicks = ticks - Math.max(lastQuorumContact(state, leadership), leadership.quorumSinceTick);
-  return Math.min(options.heartbeatTicks - leadership.heartbeatElapsed, untilHalfTimeout(state, silentTicks));
+  // After half a timeout without an answer or without a finished write, the leader looks closer.
+  const waitedTicks = Math.max(silentTicks, state.writes.stalledTicks(ticks));
+  return Math.min(options.heartbeatTicks - leadership.heartbeatElapsed, untilHalfTimeout(state, waitedTicks));
 }
 
 /**

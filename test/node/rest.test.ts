@@ -88,6 +88,22 @@ describe('a member at rest', () => {
     }
   });
 
+  it('runs hardly more timers at ten writes a second', async () => {
+    const { leader } = await startAtRest({ seed: 1 });
+    // n3 has the data format of the first release, whose flush is due after 50 ms.
+    const measured = cluster.nodes.filter(({ name }) => name !== 'n3');
+    expect(measured).toContain(leader);
+    const began = cluster.now;
+    for (let count = 0; count < 100; count++) {
+      await cluster.run(cluster.nodes[count % 3]!.call((node) => node.put('a', `${count}`)));
+      await cluster.advance(60 + ((count * 37) % 70));
+    }
+    const seconds = (cluster.now - began) / 1000;
+    for (const node of measured) {
+      expect(countsOf(node).timers / seconds).toBeLessThanOrEqual(node === leader ? 15 : 9);
+    }
+  });
+
   it('gives a frozen leader up one to two election timeouts after its last heartbeat', async () => {
     const silences: number[] = [];
     const { leader } = await startAtRest({ seed: 2 });
@@ -129,6 +145,20 @@ describe('a member at rest', () => {
       const read = cluster.run(followers[0]!.call((node) => node.get('a', { timeoutMs: 30 })));
       await expect(read).rejects.toMatchObject({ code: 'ERR_TIMEOUT' });
       expect(cluster.now - began).toBeLessThanOrEqual(60);
+    }
+  });
+
+  it.each([30, 190, 210, 260])('ends a write at its deadline of %i ms', async (timeoutMs) => {
+    const { leader, followers } = await startAtRest({ seed: 6 });
+    for (let round = 0; round < 8; round++) {
+      await cluster.advance(1000 + 23 * round);
+      const [caller, paused] = round % 2 === 0 ? [followers[0]!, [leader]] : [leader, followers];
+      for (const node of paused) node.pause();
+      const began = cluster.now;
+      const write = cluster.run(caller.call((node) => node.put('a', '2', { timeoutMs })));
+      await expect(write).rejects.toMatchObject({ code: 'ERR_TIMEOUT' });
+      expect(cluster.now - began).toBeLessThanOrEqual(timeoutMs + 30);
+      for (const node of paused) node.resume();
     }
   });
 });

@@ -83,7 +83,7 @@ export class RequestLimiter {
     this.logins = lane(SMALL_PART);
     this.waiters = new Pool(limits.maxWaiters, 0, wake);
     this.connections = new ConnectionTable(limits.maxConnections, () => void shed('connections'));
-    this.#delay = new LoopDelay(limits.maxEventLoopDelayMs, () =>
+    this.#delay = new LoopDelay(limits.maxEventLoopDelayMs, STARTS_WHILE_LATE, () =>
       this.ordinary.requests.allow(this.#delay.late ? STARTS_WHILE_LATE : Infinity),
     );
   }

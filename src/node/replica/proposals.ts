@@ -73,6 +73,7 @@ export class Proposals {
   /** Term of the last applied entry. */
   #appliedTerm = 0;
   #nextRequest = 1;
+  #firstDeadline = Infinity;
 
   constructor(limits: ProposalLimits) {
     this.#limits = limits;
@@ -91,6 +92,11 @@ export class Proposals {
     return this.#queue.length + this.#waiting.size + this.#forwardedCount;
   }
 
+  /** No pending proposal has an earlier deadline. */
+  get firstDeadline(): number {
+    return this.#firstDeadline;
+  }
+
   /**
    * Queues a proposal, or ends it at once with ERR_OVERLOADED. Renewals of leases have twice the
    * room: an overload must not end the locks and shards of clients that are alive, whose return
@@ -106,6 +112,7 @@ export class Proposals {
       proposal.done(new KvorumError('ERR_OVERLOADED', 'too many writes are waiting on this node'), null);
       return;
     }
+    this.#firstDeadline = Math.min(proposal.deadline, this.pending === 0 ? Infinity : this.#firstDeadline);
     this.#queue.push(proposal);
     this.#queuedBytes += proposal.data.length;
   }

@@ -41,6 +41,7 @@ import type { StateTrust } from './repair/state-trust.ts';
 import { describeDamage } from './repair/verified-snapshot.ts';
 import { SnapshotInstaller } from './snapshot-installer.ts';
 import { ProposalPipeline } from './proposal-pipeline.ts';
+import { MAX_SLEEP_MS } from './ticker.ts';
 import { clusterIdBytes, decodeMessage, MessageEncoder } from './wire.ts';
 
 /**
@@ -98,6 +99,8 @@ export class Replica {
   /** This member has asked for a repair, which must not be older than its state. */
   #awaitsRepair = false;
   #lastSweep = 0;
+  /** Proposals were pending at the last tick, or the leader has changed since. */
+  #watchesProposals = false;
   #unreachable = new Set<NodeId>();
   #term: number;
   /** A read was confirmed since this node last lost its leader or its state. */
@@ -486,10 +489,20 @@ export class Replica {
 
   // The loop.
 
-  /** Number of ticks up to the first one that may have an effect: 1 while anything is pending. */
+  /** Number of ticks up to the first one that may have an effect: 1 while anything waits. */
   ticksUntilDue(): number {
-    const isQuiet = this.idle && this.#caughtUp && this.#applier.pending === 0 && this.#flusher.isQuiet;
-    return isQuiet ? this.#core.ticksUntilDue() : 1;
+    const isQuiet = this.pendingReads === 0 && this.#caughtUp && this.#applier.pending === 0 && this.#flusher.isQuiet;
+    return isQuiet && !this.#proposalsNeedTicks() ? this.#core.ticksUntilDue() : 1;
+  }
+
+  /**
+   * Most writes are answered within milliseconds, and a tick for each would be a wasted wake-up. So
+   * a proposal on its way does not shorten the loop's sleep, unless its deadline may fall into it.
+   */
+  #proposalsNeedTicks(): boolean {
+    const { pending, queued, firstDeadline } = this.#proposals;
+    if (pending === 0) return false;
+    return queued > 0 || this.#watchesProposals || firstDeadline <= this.#env.now() + MAX_SLEEP_MS;
   }
 
   tick(): void {
@@ -497,6 +510,7 @@ export class Replica {
     this.#core.clock(now);
     this.#core.tick();
     this.#snapshots.tick();
+    this.#watchesProposals = this.#proposals.pending > 0;
     const { failure } = this.#store.state;
     if (failure !== null && this.trust.isUsable && !this.loading) this.trust.lost(describeDamage(failure));
     if (now - this.#lastSweep >= SWEEP_EVERY_MS) {
@@ -639,6 +653,7 @@ export class Replica {
   #changeRole(next: SoftState): void {
     const before = this.#soft;
     this.#soft = next;
+    this.#watchesProposals = true;
     if (next.leader === null) this.#caughtUp = false;
     else {
       this.#hasHadLeader = true;

@@ -8,6 +8,11 @@ import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
 
 /** Duration of a write after which the pool is checked. Most disks need less. */
 const SLOW_WRITE_MS = 20;
+/**
+ * The same duration if the write before was quick. The timer wakes the process even after its write
+ * has ended, so a short one would add a wake-up to each write of a lightly loaded node.
+ */
+const FIRST_SLOW_WRITE_MS = 500;
 /** Time in which a free thread of the pool reads the status of a file many times. */
 const STATUS_MS = 10;
 /** If a timer is later than this, the processor is busy, which says nothing about the pool. */
@@ -20,7 +25,9 @@ const MAX_MISSES = 4;
 
 export class PoolCheck {
   readonly #onBusy: () => void;
-  readonly #timer: NodeJS.Timeout;
+  #timer: NodeJS.Timeout;
+  #beganMs = 0;
+  #wasSlow = false;
   /** File of the write in progress; null between writes. */
   #descriptor: number | null = null;
   #misses = 0;
@@ -29,7 +36,7 @@ export class PoolCheck {
 
   constructor(onBusy: () => void) {
     this.#onBusy = onBusy;
-    this.#timer = setTimeout(() => this.#check(), SLOW_WRITE_MS).unref();
+    this.#timer = this.#newTimer();
   }
 
   /** Call before a write. */
@@ -37,19 +44,30 @@ export class PoolCheck {
     if (this.#isStopped) return;
     this.#descriptor = descriptor;
     this.#missesBeforeWrite = this.#misses;
+    this.#beganMs = performance.now();
     this.#timer.refresh();
   }
 
   /** Call after the write. */
   end(): void {
+    if (this.#descriptor === null) return;
     this.#descriptor = null;
     if (this.#misses === this.#missesBeforeWrite) this.#misses = 0;
+    const wasSlow = performance.now() - this.#beganMs >= SLOW_WRITE_MS;
+    if (wasSlow === this.#wasSlow) return;
+    this.#wasSlow = wasSlow;
+    clearTimeout(this.#timer);
+    this.#timer = this.#newTimer();
   }
 
   stop(): void {
     this.#isStopped = true;
     this.#descriptor = null;
     clearTimeout(this.#timer);
+  }
+
+  #newTimer(): NodeJS.Timeout {
+    return setTimeout(() => this.#check(), this.#wasSlow ? SLOW_WRITE_MS : FIRST_SLOW_WRITE_MS).unref();
   }
 
   /** A slow disk delays the write only, a busy pool also delays the status. */

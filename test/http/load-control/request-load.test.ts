@@ -159,7 +159,7 @@ test('while the event loop is late, a few requests start, and the others wait fo
     now += ms;
     vi.advanceTimersByTime(51);
   };
-  new Request(limiter).end();
+  for (let count = 0; count < 32; count++) new Request(limiter).end();
   sampleAfter(750);
   for (let count = 0; count < 500; count++) void new Request(limiter);
   expect(limiter.inflightRequests).toBe(32);
@@ -169,4 +169,17 @@ test('while the event loop is late, a few requests start, and the others wait fo
   sampleAfter(50);
   sampleAfter(50);
   expect(limiter.ordinary.requests.used).toBe(500);
+});
+
+test('a few requests a second do not make the samples of the event loop frequent', () => {
+  fakeNodeTimers('setTimeout', 'clearTimeout');
+  const clock = vi.spyOn(performance, 'now').mockReturnValue(0);
+  onTestFinished(() => clock.mockRestore());
+  const limiter = limiterOf({});
+  const samples = vi.spyOn(limiter.ordinary.requests, 'allow');
+  for (let count = 0; count < 100; count++) {
+    new Request(limiter).end();
+    vi.advanceTimersByTime(100);
+  }
+  expect(samples).toHaveBeenCalledTimes(5);
 });
