@@ -19,12 +19,13 @@ async function run(program: string, flags: readonly string[] = []): Promise<stri
 }
 
 /** Returns the size of a heap with this many MiB of live objects, and its limit, in MiB. */
-async function heapWith(liveMiB: number): Promise<{ size: number; limit: number }> {
+async function heapWith(liveMiB: number, before = ''): Promise<{ size: number; limit: number }> {
   const program = `
     import { limitOldGeneration } from ${MODULE};
     globalThis.live = Array.from({ length: ${liveMiB * 128} }, () => new Array(1024).fill(0.5));
     gc();
     limitOldGeneration();
+    ${before}
     gc();
   `;
   const trace = await run(program, ['--expose-gc', '--trace-gc-verbose', '--max-semi-space-size=1']);
@@ -38,6 +39,16 @@ describe('the old generation of the heap', () => {
     const { size, limit } = await heapWith(24);
     expect(limit - size).toBeGreaterThan(56);
     expect(limit - size).toBeLessThan(72);
+  });
+
+  it('grows less while the process has little to do, and as before once it works', async () => {
+    const pause = (ms: number): string => `await new Promise((resolve) => setTimeout(resolve, ${ms}));`;
+    const observed = `gc({ type: 'minor' }); ${pause(50)}`;
+    const rest = `${pause(2100)} ${observed}`;
+    const work = `for (const from = process.cpuUsage(); process.cpuUsage(from).user < 600_000; ); ${observed}`;
+    const [quiet, busy] = await Promise.all([heapWith(24, rest), heapWith(24, rest + work)]);
+    expect(quiet.limit - quiet.size).toBeLessThan(20);
+    expect(busy.limit - busy.size).toBeGreaterThan(56);
   });
 
   it('is not collected for buffers that die young', async () => {
