@@ -170,6 +170,20 @@ test.each([
   expect((kept.mock.lastCall![0] as net.Socket).timeout).toBe(idleMs);
 });
 
+test('an abort whose reason has no message leaves the reason as it is', async () => {
+  const server = http.createServer();
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  onTestFinished(() => void server.close());
+  await using client = connect(`http://127.0.0.1:${(server.address() as AddressInfo).port}`);
+  const controller = new AbortController();
+  const reading = client.get('a', { signal: controller.signal }).catch((error: unknown) => error);
+  const [request] = (await once(server, 'request')) as [http.IncomingMessage];
+  const reason = new DOMException();
+  controller.abort(reason);
+  await once(request.socket, 'close');
+  expect(await reading).toBe(reason);
+});
+
 test('an attempt whose TLS handshake hangs ends after 10 s, and was not sent', async () => {
   const server = net.createServer();
   await once(server.listen(0, '127.0.0.1'), 'listening');

@@ -75,7 +75,7 @@ export function nodeFetch(endpoint: string, { ca, lookup }: { ca?: Authorities; 
       });
       request.on('error', (error: NodeJS.ErrnoException) => {
         // The error has no message if several addresses of a name have failed.
-        reject(error.message === '' ? Object.assign(error, { message: error.code }) : error);
+        reject(error.message === '' ? new Error(error.code, { cause: error }) : error);
       });
       request.on('response', (incoming) => {
         isAnswered = true;
