@@ -115,7 +115,7 @@ export interface ClusterEvent {
   readonly kind: EventKind;
   /** Name of the leader, member or lock, or SERVICE/INSTANCE. */
   readonly subject: string;
-  /** `change` says what happened; the other fields depend on it (docs/http-api.md). */
+  /** `change` says what happened; the other fields depend on it (docs/api/http.md). */
   readonly detail: Readonly<Record<string, unknown>> & { readonly change: string };
 }
 

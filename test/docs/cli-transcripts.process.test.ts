@@ -4,9 +4,7 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import { z } from 'zod';
 
-import { NonRetryableError, service, topic, type Service } from '../../src/kit/index.ts';
 import { until } from '../integration/until.ts';
 import { needs, program } from '../support/needs.ts';
 import { builtCommand } from '../support/processes/built-command.ts';
@@ -14,8 +12,6 @@ import { readPage } from './pages.ts';
 import { ADVICE, Terminal, type Stage } from './transcripts.ts';
 
 const PAGE = 'docs/cli.md';
-const DURATIONS = /\b[\d.]+ ?(?:ms|s|m)\b/gu;
-const VERSION = /\b\d+\.\d+\.\d+\S*/gu;
 
 /** The first block of the page in a language that has this text. */
 function blockWith(language: string, text: string): string {
@@ -46,39 +42,11 @@ async function serveStatus(terminal: Terminal, shown: string, status: number): P
   terminal.alias(shown, `127.0.0.1:${(server.address() as AddressInfo).port}`);
 }
 
-/** Starts `orders` with a failed, a waiting and a retrying run, and `billing` with a dead event. */
-async function startServices({ cluster }: Terminal): Promise<Service[]> {
-  const events = topic('orders', { paid: z.object({ order: z.string() }) }, { key: 'order' });
-  const onError = (): void => undefined; // the failures are the subject of the page
-  const billing = service('billing', { cluster: cluster.first.client(), onError });
-  billing.on(events.paid, () => Promise.reject(new Error('the bank is closed')), { attempts: 1 });
-  const orders = service('orders', { cluster: cluster.first.client(), onError, publishes: [events] });
-  orders.setting('rules', z.object({ vat: z.number() }), { vat: 19 });
-  const checkout = orders.flow('checkout', async (run, { total }: { item: string; total: number }) => {
-    await run.step('reserve', () => ({ shelf: 7 }), { undo: () => undefined });
-    const charge = (): void => {
-      if (run.id === '42') throw new NonRetryableError('the card was declined');
-      if (run.id === '51') throw new Error('no connection');
-    };
-    await run.step('charge', () => (charge(), { charged: total }), { attempts: 1000 });
-    await run.waitFor('packed', { timeout: '1d' });
-  });
-  const services = [billing, orders];
-  onTestFinished(async () => void (await Promise.all(services.map((each) => each.close()))));
-  await Promise.all(services.map((each) => each.start({ version: '4f2a9c1' })));
-  const cup = { item: 'cup', total: 1290 };
-  for (const id of ['51', '52']) await orders.startRun(checkout, id, cup);
-  await expect(orders.execute(checkout, '42', cup)).rejects.toThrow('declined');
-  for (let count = 0; count < 2; count++) await orders.publish(events.paid, { order: '42' });
-  return services;
-}
-
 function stagesOf(terminal: Terminal): Stage[] {
   const node = terminal.cluster.first;
   const client = node.client();
   const waitFor = async (what: string, condition: () => Promise<boolean>): Promise<void> =>
     void (await until(condition, { what }));
-  let services: Service[] = [];
   return [
     {
       command: /^kvorum watch /u,
@@ -110,8 +78,6 @@ function stagesOf(terminal: Terminal): Stage[] {
         await printed(/\nno leader\n/u);
       },
     },
-    { command: /^kvorum lease get/u, varies: DURATIONS },
-    { command: /^kvorum lease list/u, varies: DURATIONS, awaits: /^.*\n.*$/u },
     {
       command: /^kvorum service register/u,
       before: async () => {
@@ -120,12 +86,11 @@ function stagesOf(terminal: Terminal): Stage[] {
       },
     },
     {
-      command: /^kvorum service list$/u,
+      command: /^kvorum service list/u,
       before: () =>
         waitFor('both instances', async () => (await client.services.list('payments')).instances.length === 2),
-      awaits: /payments +2 +1/u,
+      awaits: /passing[^]*503/u,
     },
-    { command: /^kvorum service list payments/u, awaits: /503/u },
     {
       command: /^kvorum shards run .*shop-2/u,
       before: () => waitFor('shop-1 has joined', async () => (await node.shards.get('orders')).instances.length === 1),
@@ -139,62 +104,6 @@ function stagesOf(terminal: Terminal): Stage[] {
         }),
       awaits: /(?: 32 +0 [^]*){2}/u,
     },
-    { command: /^kvorum shards owner/u, varies: /shop-\d|10\.0\.0\.\d/gu },
-    {
-      command: /^kvorum kit subscribers/u,
-      before: async () => {
-        // The shard space `orders` is not that of the kit.
-        await terminal.startAgain();
-        services = await startServices(terminal);
-      },
-      awaits: /billing +0/u,
-    },
-    { command: /^kvorum kit parked/u, awaits: /dead +1/u },
-    {
-      command: /^kvorum kit runs/u,
-      varies: new RegExp(`${DURATIONS.source}|attempts: \\d+`, 'gu'),
-      awaits: /no connection/u,
-    },
-    { command: /^kvorum kit run /u, varies: DURATIONS },
-    { command: /^kvorum kit set /u, awaits: /accepted/u },
-    {
-      command: /^kvorum barrier /u,
-      before: async () => {
-        await Promise.all(services.map((each) => each.close()));
-        const { barriers, leases } = terminal.cluster.first;
-        const { id } = await leases.grant({ ttlMs: 600_000 });
-        const entered = barriers.enter('deploy', { parties: 2, lease: id, keepPlace: true, waitMs: 1 });
-        await expect(entered).rejects.toMatchObject({ code: 'ERR_LOCK_HELD' });
-      },
-    },
-    {
-      command: /^kvorum member demote/u,
-      before: async () => {
-        await terminal.cluster.add('voter');
-        await terminal.cluster.add('learner');
-      },
-    },
-    {
-      command: /^kvorum access check/u,
-      before: async () => {
-        await terminal.startAgain();
-        const body = JSON.stringify({ principals: { orders: { write: ['orders/'] } } });
-        const headers = { 'content-type': 'application/json' };
-        const response = await fetch(`${terminal.cluster.first.url!}/v1/access`, { method: 'PUT', headers, body });
-        expect(response.status, await response.text()).toBe(200);
-      },
-    },
-    { command: /^kvorum upgrade/u, varies: VERSION, awaits: /^(?![^]* - )/u },
-    { command: /^kvorum dht put/u, awaits: /3 nodes/u },
-    // The order of the nodes in the DHT depends on their random keys.
-    { command: /^kvorum dht get greeting/u, varies: /\bn\d\b|[\d.]+/gu, awaits: /2 requests/u },
-    {
-      command: /^kvorum dht lookup/u,
-      before: (command) => Promise.resolve(command.replace(/\d{12,}/u, terminal.cluster.nodes[1]!.id)),
-      varies: DURATIONS,
-      awaits: /2 requests/u,
-    },
-    { command: /^kvorum dht get nothing/u, awaits: /2 requests/u },
   ];
 }
 

@@ -39,7 +39,7 @@ const EXPECTED: Readonly<Record<string, string>> = {
   'instances of one space': count(machine.MAX_INSTANCES),
   'members, learners included': count(MAX_MEMBERS),
   'metadata of a node': `${LIMITS.metadataBytes} bytes`,
-  'members known to gossip, agents and dead ones included': count(DEFAULT_SETTINGS.maxMembers),
+  'nodes known to gossip, agents included': count(DEFAULT_SETTINGS.maxMembers),
   'members that a node probes and gossips to': `about ${DEFAULT_SETTINGS.neighbours}`,
   'writes and reads that wait for their answer': count(DEFAULT_LIMITS.maxPending),
   'proposed and not yet committed': size(DEFAULT_LIMITS.maxUncommittedBytes),
@@ -56,8 +56,8 @@ const EXPECTED: Readonly<Record<string, string>> = {
   'requests of one search': String(DEFAULT_TUNING.maxRequestsPerQuery),
 };
 
-test('the numbers in docs/limits.md are those of the code', () => {
-  const rows = tableRows(readPage('docs/limits.md'), 4);
+test('the numbers on the pages of limits are those of the code', () => {
+  const rows = [...tableRows(readPage('docs/limits.md'), 2), ...tableRows(readPage('docs/internals/limits.md'), 4)];
   const listed = new Map(rows.map(([name = '', value = '']) => [name, value]));
   for (const [name, value] of Object.entries(EXPECTED)) {
     expect(listed.get(name)?.startsWith(value), `${name}: ${value}`).toBe(true);

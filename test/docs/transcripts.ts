@@ -18,20 +18,14 @@ const BLOCK = /(?<=^```console\n).*?(?=^```$)/gmsu;
 /** Tokens, ids and times: later commands of the page may repeat them. */
 const LONG_NUMBER = /\b\d{12,}\b/gu;
 /** Parts of any output that differ from run to run. */
-const VARYING = [
-  /\b12D3KooW\w+/gu,
-  /\b[\da-f]{16,}\b/gu,
-  LONG_NUMBER,
-  /\d{4}-\d\d-\d\dT[\d:.]+Z/gu,
-  /(?<=^Date: ).*/gmu,
-];
+const VARYING = [LONG_NUMBER, /\d{4}-\d\d-\d\dT[\d:.]+Z/gu];
 
 /** Surroundings of a command that the page leaves out. */
 export interface Stage {
   /** Matches the command. The stage applies to the first such command after the previous stage. */
   readonly command: RegExp;
-  /** Prepares the cluster. It may return another command to run. */
-  readonly before?: (command: string) => Promise<string | void>;
+  /** Prepares the cluster. */
+  readonly before?: () => Promise<void>;
   /** Works beside a command that runs until Ctrl-C, which follows when this function ends. */
   readonly during?: (printed: (text: RegExp) => Promise<void>) => Promise<void>;
   /** The command shows a state that comes by itself. It is repeated until its output has this. */
@@ -58,7 +52,8 @@ interface Job {
 export class Terminal {
   /** Variables of the shell. */
   readonly environment = cleanEnvironment();
-  #cluster = new ExampleCluster();
+  /** Its directory is the working directory. */
+  readonly cluster = new ExampleCluster();
   /** Address on the page → address of the test's own server. */
   readonly #servers = new Map<string, string>();
   /** Number on the page → the number that this run has got in its place. */
@@ -75,18 +70,6 @@ export class Terminal {
     });
     await terminal.cluster.start();
     return terminal;
-  }
-
-  /** Its directory is the working directory. */
-  get cluster(): ExampleCluster {
-    return this.#cluster;
-  }
-
-  /** Continues with a new cluster, and an empty working directory. */
-  async startAgain(): Promise<void> {
-    await this.#cluster.close();
-    this.#cluster = new ExampleCluster();
-    await this.#cluster.start();
   }
 
   /** Lets `shown` on the page stand for a server of the test. Both are HOST:PORT. */
@@ -124,8 +107,8 @@ export class Terminal {
 
   /** Returns the command and its output, as the page would show them. */
   async #exchange(shown: string, documented: string, stage: Stage): Promise<string> {
-    const renumbered = shown.replaceAll(LONG_NUMBER, (number) => this.#numbers.get(number) ?? number);
-    const command = (await stage.before?.(renumbered)) ?? renumbered;
+    const command = shown.replaceAll(LONG_NUMBER, (number) => this.#numbers.get(number) ?? number);
+    await stage.before?.();
     const shapeOf = (text: string): string =>
       [...VARYING, stage.varies ?? /(?!)/gu]
         .reduce((rest, varying) => rest.replaceAll(varying, '…'), text)
@@ -165,9 +148,8 @@ export class Terminal {
       this.#background.push(this.#start(`exec ${local.slice(0, -2)}`));
       return '';
     }
-    const [, variable, substituted] = /^(\w+)=\$\((.*)\)$/u.exec(local) ?? [];
     // curl shows its progress if its output is no terminal.
-    const job = this.#start(substituted ?? local.replace(/^curl /u, 'curl -sS '));
+    const job = this.#start(local.replace(/^curl /u, 'curl -sS '));
     this.#background.push(job);
     if (during !== undefined) {
       await during(async (text) => {
@@ -177,7 +159,7 @@ export class Terminal {
     }
     await job.ended;
     const shownAs = new Map(Array.from(addresses, ([shown, address]) => [address, shown]));
-    const output = job
+    return job
       .output()
       .replaceAll('\r', '')
       .replaceAll(/(127\.0\.0\.1:\d+)( {2})?/gu, (cell: string, address: string, gap?: string) =>
@@ -185,9 +167,6 @@ export class Terminal {
         (shownAs.get(address) ?? address).padEnd(gap === undefined ? 0 : cell.length),
       )
       .trimEnd();
-    if (variable === undefined) return output;
-    this.environment[variable] = output;
-    return '';
   }
 
   #start(line: string): Job {

@@ -21,7 +21,7 @@ function roundsOf(options: Partial<LoadOptions> = {}): Round[] {
 const sum = (numbers: readonly number[]): number => numbers.reduce((a, b) => a + b, 0);
 const actionsOf = (round: Round): Action[] => round.flatMap(({ actions }) => actions);
 
-/** Examined keys, as docs/limits.md counts them. A sort visits each key twice. */
+/** Examined keys, as docs/internals/limits.md counts them. A sort visits each key twice. */
 function workOf(operation: Operation): number {
   const { count, valueBytes } = operation.keys;
   const isSorted = operation.type === 'range' && operation.sort !== undefined;
