@@ -6,9 +6,9 @@ import type { HttpOptions, KvorumNode, Limits, NodeOptions, StoreOptions, Timing
 import { readVariable } from '../../src/base/outside-text.ts';
 import { KvorumError, messageOf } from '../../src/errors.ts';
 import { BACKUP_OPTIONS, backupOptions } from '../backup-options.ts';
-import { cellList } from '../cells-option.ts';
 import { CONFIG_OPTION, type CommandDeclaration, type Invocation } from '../command.ts';
 import { EXIT, exitCodeOfNode, reportError, UsageError, type ExitCode } from '../exit.ts';
+import { HTTP_OPTIONS } from '../http-options.ts';
 import { JOIN_OPTIONS, joinOptions } from '../join-options.ts';
 import { parseJsonFile } from '../json-reader.ts';
 import { flagName, option, type Options, type Values } from '../options.ts';
@@ -17,17 +17,13 @@ import {
   duration,
   filePath,
   flag,
-  hostNames,
   hostPort,
   integer,
   members,
   metadata,
   nodeName,
   oneOf,
-  reachableUrl,
   showHostPort,
-  text,
-  type HostPort,
   type Parse,
   type ParseContext,
 } from '../parse.ts';
@@ -49,16 +45,6 @@ const filePathOrLog: Parse<string> = Object.assign(
   { files: true as const },
 );
 
-const httpAddress: Parse<HostPort | 'off'> = (value, context) => {
-  if (value === 'off') return 'off';
-  try {
-    return hostPort({ minPort: 0 })(value, context);
-  } catch (error) {
-    throw new Error(`${(error as Error).message}, or off`, { cause: error });
-  }
-};
-
-const HTTP = 'HTTP API:';
 const PROCESS = 'Logging and process:';
 const STORE = 'Store (the same on every node):';
 const LIMITS = 'Limits:';
@@ -86,14 +72,7 @@ const OPTIONS = {
     fallback: undefined,
     shown: 'its own in --initial-cluster, else as before, else 127.0.0.1 and a free port',
   }),
-  http: option({
-    flags: '--http <host:port>',
-    description: 'address of the HTTP API, or off',
-    parse: httpAddress,
-    fallback: { host: '127.0.0.1', port: 7101 } as const,
-    shown: '127.0.0.1:7101',
-    group: HTTP,
-  }),
+  ...HTTP_OPTIONS,
   auditLog: option({
     flags: '--audit-log <file>',
     description: 'file for refused calls, and for changes of access, members and locks, as JSON lines; -: the log',
@@ -107,44 +86,6 @@ const OPTIONS = {
     parse: oneOf('changes', 'writes'),
     fallback: undefined,
     shown: 'changes',
-  }),
-  https: option({
-    flags: '--https <host:port>',
-    description: 'address at which the HTTP API is also served with TLS; with --http off, only there',
-    parse: hostPort({ minPort: 0 }),
-    fallback: undefined,
-    shown: 'none',
-    group: HTTP,
-  }),
-  tlsCert: option({
-    flags: '--tls-cert <file>',
-    description: 'certificate for --https (PEM), with those of its issuers; read again every 10 s',
-    parse: filePath,
-    fallback: undefined,
-    group: HTTP,
-  }),
-  tlsKey: option({
-    flags: '--tls-key <file>',
-    description: 'private key of the certificate (PEM)',
-    parse: filePath,
-    fallback: undefined,
-    group: HTTP,
-  }),
-  tlsClientCa: option({
-    flags: '--tls-client-ca <file>',
-    description: 'CAs (PEM) whose certificate each client of --https needs; its common name is the principal',
-    parse: filePath,
-    fallback: undefined,
-    shown: 'no certificate is required',
-    group: HTTP,
-  }),
-  httpAdvertise: option({
-    flags: '--http-advertise <url>',
-    description: 'URL under which clients reach the HTTP API, if it differs from --http',
-    parse: reachableUrl,
-    fallback: undefined,
-    shown: '--http, unless that is a loopback address',
-    group: HTTP,
   }),
   initialCluster: option({
     flags: '--initial-cluster <members>',
@@ -175,55 +116,6 @@ const OPTIONS = {
     parse: filePath,
     fallback: undefined,
     shown: 'none',
-  }),
-  httpTokenFile: option({
-    flags: '--http-token-file <file>',
-    description:
-      'file with the bearer token that HTTP requests must carry, or with several; the token may be in KVORUM_HTTP_TOKEN',
-    parse: filePath,
-    fallback: undefined,
-    shown: 'no token is required',
-    group: HTTP,
-  }),
-  corsOrigin: option({
-    flags: '--cors-origin <origin>',
-    description: 'origin whose web pages may call the HTTP API; *: any',
-    parse: text,
-    fallback: undefined,
-    shown: 'none',
-    group: HTTP,
-  }),
-  httpHost: option({
-    flags: '--http-host <name,...>',
-    description: 'without a token: further host names under which browsers on this machine may use the HTTP API',
-    parse: hostNames,
-    fallback: undefined,
-    shown: 'its host name and localhost',
-    group: HTTP,
-  }),
-  console: option({
-    flags: '--console <on|off>',
-    description: 'whether the HTTP API also serves the web console',
-    parse: oneOf('on', 'off'),
-    fallback: undefined,
-    shown: 'on',
-    group: HTTP,
-  }),
-  cells: option({
-    flags: '--cells <endpoints>',
-    description: 'HTTP endpoints of all cells, whose state the web console then shows; ";" separates cells',
-    parse: cellList,
-    fallback: undefined,
-    shown: 'none',
-    group: HTTP,
-  }),
-  watchProgress: option({
-    flags: '--watch-progress <duration>',
-    description: "interval at which a quiet watch of etcd's API gets the current revision, if it asks for progress",
-    parse: duration(100, 86_400_000),
-    fallback: undefined,
-    shown: '5s',
-    group: HTTP,
   }),
   drainTimeout: option({
     flags: '--drain-timeout <duration>',

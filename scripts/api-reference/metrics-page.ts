@@ -67,7 +67,11 @@ export async function metricsPageOfNewNode(): Promise<string> {
   try {
     const backup = { to: path.join(directory, 'backups') };
     const node = await startNode({ dataDir: path.join(directory, 'n1'), http: { port: 0 }, backup });
-    return await metricsPage(node).finally(() => node.close());
+    try {
+      return await metricsPage(node);
+    } finally {
+      await node.close();
+    }
   } finally {
     rmSync(directory, { recursive: true, force: true });
   }
