@@ -72,6 +72,11 @@ const MAX_BUDGET = 5;
  * calls are hedged. If the whole cluster has stalled, the nodes resume at nearly the same time.
  */
 const SILENCE_MS = 50;
+/**
+ * A renewal is not overdue before this multiple of the time that the last renewal took. Otherwise
+ * a slow cluster would get each renewal twice, and stay slow for that reason.
+ */
+const OVERDUE_FACTOR = 1.5;
 
 /**
  * Errors that settle the outcome of a write, however often it was sent. Some are answers of the
@@ -108,6 +113,8 @@ export class Hedging {
    * call has timed out at its first node while its hedge was late too. Null: no sign of slowness.
    */
   slow: RaceTarget | 'all' | null = null;
+  /** Time that the latest answer to a renewal took, beyond its `extraMs`. */
+  renewalMs = 0;
   /** The usual latency: the shortest among the recent answers. */
   #usualMs = FIRST_LATE_MS / LATE_FACTOR;
   #answeredAt: number;
@@ -222,7 +229,7 @@ export class Race<R extends RaceTarget, T> {
     this.#hedging = hedging;
     this.#call = call;
     this.last = first;
-    this.#untilOverdueMs = call.overdueMs ?? Infinity;
+    this.#untilOverdueMs = Math.max(call.overdueMs ?? Infinity, OVERDUE_FACTOR * hedging.renewalMs);
     this.#lateMs = Math.round(Math.min(this.#untilOverdueMs, hedging.lateMs + (call.extraMs ?? 0)));
   }
 
@@ -283,7 +290,10 @@ export class Race<R extends RaceTarget, T> {
     run.target.overtakenAt = Infinity;
     if (this.isOver) return;
     hedging.answered(run.sentAt);
-    if (this.#call.isRepeatable) hedging.slow = hedging.clock.now() - run.sentAt >= this.#lateMs ? run.target : null;
+    const tookMs = hedging.clock.now() - run.sentAt;
+    const { isRepeatable, overdueMs, extraMs = 0 } = this.#call;
+    if (isRepeatable) hedging.slow = tookMs >= this.#lateMs ? run.target : null;
+    if (overdueMs !== undefined) hedging.renewalMs = tookMs - extraMs;
     if (first.state !== 'ended' && first.target !== run.target) {
       // Marking the node lets all its late calls be hedged on credit. No node is marked while the
       // budget is negative, which bounds the debt.

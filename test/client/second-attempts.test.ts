@@ -79,6 +79,19 @@ describe('a late call', () => {
     expect([await put(2000), await put(5000)]).toEqual([2, 1]);
   });
 
+  test('is not repeated at its usual time limit if its node has given a late answer meanwhile', async () => {
+    const made = await warm();
+    const { client, nodes, node, time } = made;
+    for (const each of nodes) each.always('put', never);
+    node.next(
+      'put',
+      delayed(time, () => 2000),
+      delayed(time, () => 5000),
+    );
+    await time.until(Promise.all([client.put('a', '2'), client.put('b', '2')]));
+    expect(node.of('put').map(({ attempt }) => attempt.signal.aborted)).toEqual([false, false]);
+  });
+
   test.each([
     ['without a number', { once: false }, 'x'],
     ['with a large value', {}, 'x'.repeat(1_000_000)],
@@ -166,6 +179,26 @@ describe('the second attempt', () => {
     await time.pass(3200);
     expect(count(made, 'put')).toEqual([1, 1, 0, 0, 0]);
     expect(count(made, 'leaseRenew')).toEqual([1, 1, 0, 0, 0]);
+  });
+
+  test('is not made for each renewal of a slow cluster, but for one that takes longer still', async () => {
+    const made = await warm(2);
+    const { client, node, nodes, time } = made;
+    const granted = gives({ id: '5', ttlMs: 10_000 });
+    node.always('leaseGrant', granted);
+    const { signal } = await time.until(client.lease({ ttl: '10s' }));
+    for (const each of nodes) {
+      each.always(
+        'leaseRenew',
+        delayed(time, () => 3400, granted),
+      );
+    }
+    await time.pass(18_000);
+    expect(count(made, 'leaseRenew')).toEqual([5, 1]);
+    node.always('leaseRenew', never);
+    nodes[1]!.always('leaseRenew', granted);
+    await time.pass(20_000);
+    expect(signal.aborted).toBe(false);
   });
 
   test('is not made from savings after a late answer, until an answer comes in time', async () => {

@@ -95,6 +95,8 @@ class PendingAttempt implements Attempt {
   inflow: Inflow | undefined = undefined;
   /** Time up to which an answer that is arriving extends the limit of the attempt. */
   deadline = 0;
+  /** Called at the limit of the attempt. Returns the time by which the limit is extended. */
+  extraMs: (() => number) | null = null;
   fail!: (error: Error) => void;
   /** Position among the pending attempts. */
   at = 0;
@@ -239,8 +241,10 @@ export class Caller {
               leave = null;
               const waitLeftMs = waitMs === 0 ? 0 : Math.max(0, started + waitMs - this.environment.now());
               // A slow cluster still works on the attempt, and a retry would only queue behind it.
-              const graceMs = this.#hedging.isSlow(to) ? attemptMs + GRACE_MS : GRACE_MS;
-              const budgetMs = Math.min(attemptMs + graceMs + waitLeftMs, deadline - this.environment.now());
+              const leftMs = deadline - this.environment.now();
+              const limitMs = (isSlow: boolean): number =>
+                Math.min(attemptMs + (isSlow ? attemptMs : 0) + GRACE_MS + waitLeftMs, leftMs);
+              const budgetMs = limitMs(this.#hedging.isSlow(to));
               const attempt = new PendingAttempt(
                 attemptMs,
                 key ?? numbered?.once() ?? null,
@@ -248,6 +252,8 @@ export class Caller {
                 race,
               );
               attempt.deadline = deadline;
+              // The late answer to another call may come after this attempt was sent.
+              attempt.extraMs = () => limitMs(this.#hedging.slow === to) - budgetMs;
               raced.progress = attempt;
               if (kind === 'read') {
                 raced.cancel = () => {
@@ -553,7 +559,10 @@ export class Caller {
       };
       const onTime = (): void => {
         // For the same reason, the deadline of a call that has its answer aborts nothing.
-        const leftMs = attempt.race?.isOver === true ? this.options.attemptTimeoutMs + GRACE_MS - budgetMs : 0;
+        const leftMs =
+          attempt.race?.isOver === true
+            ? this.options.attemptTimeoutMs + GRACE_MS - budgetMs
+            : (attempt.extraMs?.() ?? 0);
         if (leftMs > 0) cancel = this.environment.after(leftMs, failUnlessArriving);
         else failUnlessArriving();
       };
