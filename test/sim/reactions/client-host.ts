@@ -18,12 +18,21 @@ import { Processor } from './processor.ts';
 const CLIENT_REQUEST_MS = 0.15;
 /** CPU time of a TLS handshake, at each end. */
 const HANDSHAKE_MS = 4;
+/** Time within which a call must leave a member that hangs. */
+const LATE_MS = 250;
 
 export interface Server {
   readonly node: SimNode;
   readonly processor: Processor;
   /** CPU time of a request. */
   readonly requestMs: number;
+}
+
+/** The connections of a client to a member. */
+interface Link {
+  readonly server: Server;
+  /** Number of open connections without a request. */
+  idle: number;
 }
 
 export class ClientHost {
@@ -35,6 +44,7 @@ export class ClientHost {
   /** Most connections that short calls have had at once. A stream's connection is not counted. */
   mostConnections = 0;
   #connections = 0;
+  #lastLink: Link | null = null;
 
   constructor(time: VirtualTime, random: Random, servers: readonly Server[], hasHedging: boolean) {
     this.processor = new Processor(time);
@@ -50,9 +60,10 @@ export class ClientHost {
         };
       },
     };
-    const transports = servers.map((server) => this.#connect(server));
+    const links = servers.map((server) => ({ server, idle: 0 }));
+    const transports = links.map((link) => this.#connect(link));
     const context = createContext(transports, { environment: this.environment });
-    if (!hasHedging) neverHedge(context);
+    if (!hasHedging) this.#neverHedge(context, links);
     this.client = new Client(context, text);
   }
 
@@ -60,21 +71,43 @@ export class ClientHost {
     return new Promise((resolve) => void this.environment.after(delayMs, resolve));
   }
 
-  #connect(server: Server): ClientTransport {
-    const pool = { idle: 0 };
-    return new Proxy(new SimTransport(server.node), {
+  /**
+   * Gives no call a second attempt, but pays for the one that no client can avoid. At its first
+   * late call, a client has seen the same whether its member hangs or all members starve, and in
+   * the first case it must ask another member. So the next member gets one request, without effect.
+   */
+  #neverHedge({ caller }: ClientContext, links: readonly Link[]): void {
+    const run = caller.run.bind(caller);
+    let hasPaid = false;
+    const pay = (): void => {
+      if (hasPaid) return;
+      hasPaid = true;
+      const next = links[(links.findIndex((link) => link === this.#lastLink) + 1) % links.length]!;
+      void this.#request(next, new AbortController(), ignore);
+    };
+    caller.run = (kind, options, send) => {
+      const cancel = options.once === false ? ignore : this.environment.after(LATE_MS + (options.extraMs ?? 0), pay);
+      // A call that may take endlessly long is never late.
+      return run(kind, { ...options, extraMs: Infinity, overdueMs: undefined }, send).finally(cancel);
+    };
+  }
+
+  #connect(link: Link): ClientTransport {
+    return new Proxy(new SimTransport(link.server.node), {
       get: (target, name) => {
         const member: unknown = Reflect.get(target, name, target);
         if (typeof member !== 'function' || name === 'close') return member;
         return (...args: unknown[]) =>
-          this.#request(server, pool, args.at(-1) as Attempt, () => Reflect.apply(member, target, args) as unknown);
+          this.#request(link, args.at(-1) as Attempt, () => Reflect.apply(member, target, args) as unknown);
       },
     });
   }
 
-  async #request(server: Server, pool: { idle: number }, { signal }: Attempt, send: () => unknown): Promise<unknown> {
-    const handshakeMs = pool.idle > 0 ? 0 : HANDSHAKE_MS;
-    if (pool.idle > 0) pool.idle--;
+  async #request(link: Link, { signal }: Pick<Attempt, 'signal'>, send: () => unknown): Promise<unknown> {
+    const { server } = link;
+    this.#lastLink = link;
+    const handshakeMs = link.idle > 0 ? 0 : HANDSHAKE_MS;
+    if (link.idle > 0) link.idle--;
     if (server.node.alive) this.requests++;
     this.mostConnections = Math.max(this.mostConnections, ++this.#connections);
     const aborted = Promise.withResolvers<never>();
@@ -93,11 +126,11 @@ export class ClientHost {
     try {
       const value = await Promise.race([answer, aborted.promise]);
       // A stream keeps its connection.
-      if (!isStream(value)) pool.idle++;
+      if (!isStream(value)) link.idle++;
       return value;
     } catch (error) {
       if (signal.aborted) void answer.then((late) => isStream(late) && late.close(), ignore);
-      else if (server.node.alive) pool.idle++;
+      else if (server.node.alive) link.idle++;
       throw error;
     } finally {
       this.#connections--;
@@ -106,15 +139,9 @@ export class ClientHost {
   }
 }
 
-/** A call that may take endlessly long is never late, so it gets no second attempt. */
-function neverHedge({ caller }: ClientContext): void {
-  const run = caller.run.bind(caller);
-  caller.run = (kind, options, send) => run(kind, { ...options, extraMs: Infinity, overdueMs: undefined }, send);
-}
-
 function isStream(value: unknown): value is Stream<unknown> {
   return typeof value === 'object' && value !== null && 'next' in value && 'close' in value;
 }
 
-/** The caller has the error of the abort. */
+/** Stands for a result that nobody needs, such as the late error of an aborted request. */
 function ignore(): void {}
