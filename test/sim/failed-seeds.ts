@@ -5,6 +5,6 @@
 import type { Layer } from './batch.ts';
 
 export const FAILED_SEEDS: Readonly<Partial<Record<Layer, readonly number[]>>> = {
-  reactions: [8, 186, 406, 2003],
-  flows: [48, 102],
+  reactions: [8, 186, 406, 2003, 3039, 3046],
+  flows: [48, 102, 8019],
 };

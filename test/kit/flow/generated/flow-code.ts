@@ -1,17 +1,9 @@
 /** Turns a program into the function of a flow, as a person would write it. */
 import { currentTrace, NonRetryableError } from '../../../../src/kit/index.ts';
-import type {
-  Flow,
-  KitEnvironment,
-  Run,
-  StepAttempt,
-  StepChanges,
-  Transaction,
-  UndoAttempt,
-} from '../../../../src/kit/index.ts';
+import type { Flow, Run, StepAttempt, StepChanges, Transaction, UndoAttempt } from '../../../../src/kit/index.ts';
 import { HOUR_MS, receiptOf } from './books.ts';
 import type { Books } from './books.ts';
-import type { Watch } from './deadlines.ts';
+import type { Host, Watch } from './deadlines.ts';
 import { BUSY_HOURS, CHILD_HOURS, isCounted } from './programs.ts';
 import type { ChildKind, Program, ProgramNode, SleepNode, StepNode, WaitNode } from './programs.ts';
 
@@ -29,8 +21,7 @@ export interface ChildOrder extends Order {
   readonly kind?: ChildKind | undefined;
 }
 
-export interface Surroundings {
-  readonly environment: KitEnvironment;
+export interface Surroundings extends Host {
   readonly booksOf: (id: string, life: number) => Books;
   readonly executeChild: (id: string, order: ChildOrder) => Promise<string>;
   /** Notes that a step of the run is under way until `call` ends. */
@@ -81,7 +72,7 @@ export function flowOf(
       if (error === RETURNED) return;
       if (error === CONTINUED) run.continueAsNew({ life, round: round + 1 });
       books.hasThrown = true;
-      books.deadlines.renew(surroundings.environment);
+      books.deadlines.renew(surroundings);
       execution.thrownAt = surroundings.environment.wallNow();
       throw error;
     }
@@ -141,7 +132,7 @@ class Execution {
     this.#books = books;
     this.#surroundings = surroundings;
     this.#isReplay = books.calls++ > 0;
-    this.#watch = books.deadlines.renew(surroundings.environment);
+    this.#watch = books.deadlines.renew(surroundings);
   }
 
   async all(nodes: Program): Promise<void> {

@@ -92,6 +92,8 @@ class World {
   readonly #db: DatabaseSync;
   /** Of the newest process. */
   #link: DatabaseLink = { delayMs: 0 };
+  /** Database links of the processes that have lost the cluster. */
+  readonly #cutOff = new Set<DatabaseLink>();
   /** Time since which the processes have `keepRuns: 0`. */
   #switchedOffAt: number | null = null;
   readonly #costs = new Costs();
@@ -204,6 +206,7 @@ class World {
         });
         const surroundings: Surroundings = {
           environment: own,
+          isConnected: () => !this.#cutOff.has(link),
           booksOf: (id, life) => this.#booksOf(id, life),
           executeChild: (id, order) => orders.execute(child, id, order),
           during: this.#watchSlots(),
@@ -391,6 +394,7 @@ class World {
       await this.#cluster.advance(random.between(0, 100));
       const [app, link] = [this.#apps.pop()!, this.#link];
       app.disconnect();
+      this.#cutOff.add(link);
       await this.#cluster.advance(random.between(0, 10));
       link.delayMs = random.between(0, 20_000);
       await this.#start(this.#code);
