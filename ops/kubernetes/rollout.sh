@@ -23,14 +23,25 @@ esac
 # Without its budget, all pods could be evicted at once.
 namespace=$(kubectl get poddisruptionbudget "$name" --output 'jsonpath={.metadata.namespace}')
 
-# The budget knows only pods. A member whose pod was scaled away still counts for the majority.
-# $1: a ready pod.
+# The budget knows only pods, and lets one that is not ready go. But such a pod may still vote, and
+# a member whose pod was scaled away still counts for the majority. So this asks the cluster.
+# $1: the pod to evict, $2: the names of all ready pods, at least one.
 check_voters() {
-  members=$(kubectl exec "$1" -- kvorum member list) || return
-  echo "$members" | awk '
+  members=$(kubectl exec "${2%% *}" -- kvorum member list --output text) || return
+  echo "$members" | awk -v name="$name" -v pod="$1" -v ready=" $2" '
     NR == 1 { for (i = 1; i <= NF; i++) column[$i] = i }
-    $column["ROLE"] == "voter" && $column["HEALTH"] != "alive" { print "the voter " $1 " is " $column["HEALTH"]; down = 1 }
-    END { exit down }'
+    $column["ROLE"] != "voter" { next }
+    { voters++; health = $column["HEALTH"]; is_ready = index(ready, " " $1 " ") }
+    $1 == pod { votes = 1; if (!is_ready) { is_gone = health == "unreachable"; next } }
+    health != "alive" { obstacle = "the voter " $1 " is " health; next }
+    # A member counts as alive while its pod ends, and for some seconds after that.
+    !is_ready && $1 ~ "^" name "-[0-9]+$" { obstacle = "the voter " $1 " has no ready pod" }
+    END {
+      if (is_gone) exit
+      if (voters == 0) obstacle = "kvorum member list shows no voter"
+      else if (votes && voters < 3) obstacle = "the cluster has no majority without " pod
+      if (obstacle != "") { print obstacle; exit 1 }
+    }'
 }
 
 # $1: pod, $2: its uid, so that its successor of the same name stays.
@@ -54,7 +65,8 @@ END
   obstacle='Kubernetes has not seen the change yet'
   [ "$generation" = "$observed" ] || return
 
-  ready=$(echo "$pods" | awk '$4 == "True" && $5 == "<none>"' | wc -l)
+  ready_pods=$(echo "$pods" | awk '$4 == "True" && $5 == "<none>" { printf "%s ", $1 }')
+  ready=$(echo "$ready_pods" | wc -w)
   # A pod that is not ready comes first: the change may be its cure.
   read -r is_ready pod uid <<END
 $(echo "$pods" | awk -v revision="$revision" '$3 != revision && $5 == "<none>" { print ($4 == "True"), $1, $2 }' |
@@ -65,10 +77,9 @@ END
     [ "$ready" -eq "$replicas" ]
     return
   fi
-  if [ "$is_ready" = 1 ]; then
-    [ "$ready" -eq "$replicas" ] || return
-    obstacle=$(check_voters "$pod" 2>&1) || return
-  fi
+  [ "$is_ready" = 0 ] || [ "$ready" -eq "$replicas" ] || return
+  # Without a ready pod there is no majority to lose.
+  [ "$ready" -eq 0 ] || obstacle=$(check_voters "$pod" "$ready_pods" 2>&1) || return
   obstacle=$(evict "$pod" "$uid" 2>&1) || return
   echo "restarting $pod"
   deadline=$(($(date +%s) + patience))
