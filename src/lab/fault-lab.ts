@@ -69,6 +69,8 @@ class ServiceLab implements Api.FaultLab {
   readonly #services: Service[] = [];
   readonly #names = new Set<string>();
   readonly #instances: Instance[] = [];
+  /** Instances of the calls of `service` that are under way. */
+  readonly #starting = new Set<Instance>();
   readonly #links: Link[] = [];
   readonly #faults = new FaultLog();
   readonly #scope: Scope;
@@ -129,13 +131,18 @@ class ServiceLab implements Api.FaultLab {
         const spec = { command, cwd, env, ready, port, front, links, logFile, startTimeoutMs, stopTimeoutMs, signal };
         instances.push(new Instance({ ...spec, name: own }));
       }
-      for (const instance of instances) instance.start();
+      for (const instance of instances) {
+        this.#starting.add(instance);
+        instance.start();
+      }
       await Promise.all(instances.map((instance) => instance.ready()));
       signal.throwIfAborted();
     } catch (error) {
       await Promise.all(instances.map((instance) => instance.kill()));
       this.#names.delete(name);
       throw error;
+    } finally {
+      for (const instance of instances) this.#starting.delete(instance);
     }
     this.#instances.push(...instances);
     const service = new Service(name, instances);
@@ -233,12 +240,14 @@ class ServiceLab implements Api.FaultLab {
     // Under a fault, an instance may have a good reason not to exit in time.
     const isCalm = this.#running === null && !this.#faults.hasActive && plain.probeSignals() === null;
     this.#lab.abort(new KvorumError('ERR_CLOSED', 'the lab is closed'));
-    const stops = await Promise.allSettled(this.#instances.map((each) => (isCalm ? each.stop() : each.kill())));
+    const stops = await Promise.allSettled([
+      ...this.#instances.map((each) => (isCalm ? each.stop() : each.kill())),
+      ...Array.from(this.#starting, (each) => each.kill()),
+    ]);
     // Healing ends the timers of the faults. It starts no process any more.
     await Promise.allSettled([this.#running, this.#faults.healAll()]);
     for (const link of this.#links) link.close();
-    await this.#lab.dispose();
-    this.#lab.cluster.ports.release();
+    await this.#lab.dispose().finally(() => this.#lab.cluster.ports.release());
     for (const stop of stops) if (stop.status === 'rejected') throw stop.reason;
   }
 

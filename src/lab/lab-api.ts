@@ -40,7 +40,7 @@ export interface LabServiceOptions {
   readonly cwd?: string | undefined;
   /**
    * A path such as `/readyz` that answers with 2xx once an instance is ready, or false for a worker
-   * without a port. Default: an instance is ready when its port accepts connections.
+   * without a port, which must run for a second. Default: ready when the port accepts connections.
    */
   readonly ready?: string | false | undefined;
   /** Time for an instance to become ready. Default 30 s. */
@@ -90,7 +90,7 @@ export interface LabRunOptions {
   readonly model?: ModelName | Model | undefined;
   /** Value of each key of the model at the start. */
   readonly init?: unknown;
-  /** Runs after all faults have healed and the clients have stopped. An error is a violation. */
+  /** Runs at the end, when all faults have healed. An error or false is a violation. */
   readonly check?: ((operations: readonly Operation[]) => unknown) | undefined;
   /** Kinds of faults, or a function that calls the fault methods of the lab. Default: all. */
   readonly faults?: readonly FaultName[] | (() => Promise<unknown>) | undefined;
@@ -126,7 +126,8 @@ export interface LabClient {
   readonly index: number;
   /**
    * A key such as `k7` that all clients share, and that changes before each fault. An operation
-   * with an unknown outcome then excuses a wrong answer only during its own fault.
+   * with an unknown outcome then excuses a wrong answer only during its own fault. Each lab begins
+   * with `k1`, so a database of your own must be empty at its start.
    */
   readonly key: string;
   /** Random numbers that the seed repeats. */

@@ -71,7 +71,8 @@ export function checkRun(
   checkNames(options, RUN_OPTIONS);
   const { model, check, faults, time } = options;
   if (typeof act !== 'function') throw invalid('run needs a function that the clients call, after the options');
-  if (model === undefined && typeof check !== 'function')
+  if (check !== undefined && typeof check !== 'function') throw invalid('check must be a function');
+  if (model === undefined && check === undefined)
     throw invalid('run needs a model or a check, or it could find nothing');
   if (
     model !== undefined &&

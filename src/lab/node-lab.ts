@@ -86,7 +86,11 @@ export class NodeLab implements Lab {
   /** Kills the nodes, and removes everything that the lab has made. */
   async dispose(): Promise<void> {
     this.abort(new Error('the lab is closed'));
-    await this.cluster.destroy();
-    await this.network.close();
+    try {
+      await this.cluster.destroy();
+    } finally {
+      // If a file cannot be removed, the network must still not keep this process alive.
+      await this.network.close();
+    }
   }
 }

@@ -85,6 +85,8 @@ describe('the fault lab', { ...needs('linux'), timeout: 240_000 }, () => {
       [() => lab.run({ model: 'counter' }, (client) => client.record({ op: 'add' }, async () => 'x')), /not fit/u],
       [() => lab.service(['no-such-program']), /could not be started[^]*ENOENT/u],
       [() => lab.service(['sh', '-c', 'echo no database; exit 3']), /exited with code 3[^]*no database/u],
+      [() => lab.service(['sh', '-c', 'exit 4'], { ready: false }), /exited with code 4 before it was ready/u],
+      [() => lab.run({ model: 'counter', check: true as never }, act), /check must be a function/u],
       [() => lab.service(['sh', '-c', 'sleep 600 & wait'], { startTimeout: 100 }), /did not listen.*PORT/u],
     ] as const) {
       await expect(call()).rejects.toMatchObject({
@@ -128,6 +130,28 @@ describe('the fault lab', { ...needs('linux'), timeout: 240_000 }, () => {
       verdict: 'void',
       skipped: { 'pause-holder': 'nothing to aim at' },
     });
+    const refused = await lab.run({ check: () => false, faults: async () => {}, rate: 100 }, pay);
+    expect(refused).toMatchObject({ verdict: 'violation', summary: expect.stringContaining('returned false') });
+  });
+
+  test('an instance that has crashed stays down when it is killed, and close kills one that starts', async () => {
+    const { lab, left } = await start(1);
+    const shop = await lab.service(server('() => process.exit(7)'), { instances: 1 });
+    const instance = shop.instances[0]!;
+    await expect(shop.call('POST', '/')).rejects.toThrow('fetch failed');
+    await until(() => !instance.alive, { what: 'the crash', pollMs: 1 });
+    await lab.kill(instance);
+
+    // The request for its readiness gets no answer, and takes longer than `close`.
+    const mute = lab.service(server('() => console.log("asked")'), { name: 'mute', instances: 1, ready: '/' });
+    const outcome = mute.catch((error: unknown) => error);
+    await until(() => readFileSync(path.join(lab.directory, 'mute-1.log'), 'utf8').includes('asked'), {
+      what: 'the request',
+    });
+    expect(instance.alive).toBe(false);
+    await lab.close();
+    expect(left().filter((each) => each.includes('createServer'))).toEqual([]);
+    expect(await outcome).toMatchObject({ code: 'ERR_CLOSED' });
   });
 
   test.each(['SIGINT', 'SIGKILL'] as const)(

@@ -127,6 +127,8 @@ export class Pipe {
         this.#queuedBytes -= head.bytes.length;
         if (this.#target.writable) this.#target.write(head.bytes);
       } else if (head.type === 'end') this.#target.end();
+      // Node cannot reset a socket that is shutting down: it stays open, and the exit hangs.
+      else if (this.#target.writableEnded) this.#target.destroy();
       else this.#target.resetAndDestroy();
     }
     this.#flow();

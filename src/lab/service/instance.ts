@@ -15,6 +15,8 @@ import type { Mark } from '../types.ts';
 const POLL_MS = 25;
 const PROBE_TIMEOUT_MS = 2000;
 const RESTART_DELAY_MS = 250;
+/** A program without a port is ready after this time. Otherwise one that cannot start would be. */
+const SETTLE_MS = 1000;
 
 export interface InstanceSpec {
   readonly name: string;
@@ -43,6 +45,9 @@ export class Instance extends LabProcess {
   #isReady = false;
   #wasEverReady = false;
   #ignoresSigterm = false;
+  #startedAt = 0;
+  /** False from a kill to the next start, even if the program had already exited by itself. */
+  #isWanted = false;
 
   constructor(spec: InstanceSpec) {
     super(spec.name, spec.logFile);
@@ -63,6 +68,8 @@ export class Instance extends LabProcess {
     const { command, cwd, signal } = this.#spec;
     signal.throwIfAborted();
     this.#isReady = false;
+    this.#isWanted = true;
+    this.#startedAt = performance.now();
     this.launch({ command, cwd, hasPipes: false, hasOwnGroup: true });
     void this.exited.then((exit) => this.#supervise(exit));
   }
@@ -79,7 +86,7 @@ export class Instance extends LabProcess {
           `${this.name} ${how} before it was ready: ${command.join(' ')}\n${this.logTail()}`,
         );
       }
-      if (performance.now() > deadline) {
+      if (ready !== false && performance.now() > deadline) {
         const what = ready === undefined ? 'listen on' : `answer GET ${ready} with 2xx at`;
         const message = `${this.name} did not ${what} 127.0.0.1:${port} within ${showDuration(startTimeoutMs)}. It must use the variable PORT; see also the options ready and startTimeout`;
         throw new KvorumError('ERR_TIMEOUT', `${message}\n${this.logTail()}`);
@@ -89,9 +96,13 @@ export class Instance extends LabProcess {
     this.#isReady = this.#wasEverReady = true;
   }
 
+  override kill(signal?: NodeJS.Signals): Promise<Exit> {
+    this.#isWanted = false;
+    return super.kill(signal);
+  }
+
   /** Sends SIGTERM. If the program ignores it, kills the program; and rejects the first time. */
   async stop(): Promise<void> {
-    if (!this.alive) return;
     const { stopTimeoutMs } = this.#spec;
     const wasReported = this.#ignoresSigterm;
     const timer = setTimeout(
@@ -110,7 +121,7 @@ export class Instance extends LabProcess {
 
   async #answers(): Promise<boolean> {
     const { port, ready } = this.#spec;
-    if (ready === false) return true;
+    if (ready === false) return performance.now() - this.#startedAt >= SETTLE_MS;
     const signal = AbortSignal.timeout(PROBE_TIMEOUT_MS);
     try {
       if (ready === undefined) {
@@ -132,6 +143,7 @@ export class Instance extends LabProcess {
     this.crashes.push({ target: this.name, at: performance.now(), text: `${this.name} ${exitText(exit)} by itself` });
     try {
       await delay(RESTART_DELAY_MS, undefined, { signal });
+      if (!this.#isWanted) return;
       if (!this.alive) this.start();
       await this.ready();
     } catch {

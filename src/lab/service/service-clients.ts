@@ -31,7 +31,8 @@ export class ServiceClients implements ActingWorkload {
   readonly succeededAt = new Map<number, number>();
   lastError: string | null = null;
   readonly #perform: (client: LabClient) => Promise<unknown>;
-  readonly #isRefusal: (error: unknown) => boolean;
+  /** Only true counts. The promise of an async function would turn every error into a refusal. */
+  readonly #isRefusal: (error: unknown) => unknown;
   readonly #timeoutMs: number;
   readonly #nextKey: () => string;
   #key: string;
@@ -111,7 +112,7 @@ export class ServiceClients implements ActingWorkload {
       const { cause } = Object(error) as { readonly cause?: unknown };
       failure = cause === undefined ? messageOf(error) : `${messageOf(error)}: ${messageOf(cause)}`;
       this.lastError = failure;
-      operation = !signal.aborted && this.#isRefusal(error) ? { ...begun, fail: true } : begun;
+      operation = !signal.aborted && this.#isRefusal(error) === true ? { ...begun, fail: true } : begun;
     } finally {
       clearTimeout(timer);
       scene.giveUp.removeEventListener('abort', giveUp);

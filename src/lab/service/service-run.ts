@@ -193,7 +193,8 @@ export class ServiceRun {
   async #checkEnd(): Promise<void> {
     const { signal } = this.#scope.lab;
     try {
-      await unlessAborted(this.#plan.options.check?.(this.#clients.operations), signal);
+      const answer = await unlessAborted(this.#plan.options.check?.(this.#clients.operations), signal);
+      if (answer === false) this.#run.violations.push('The final check returned false.');
     } catch (error) {
       signal.throwIfAborted();
       this.#run.violations.push(`The final check failed: ${messageOf(error)}`);
