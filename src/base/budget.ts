@@ -1,6 +1,8 @@
 /**
- * Budget shares the memory and the event loop of a node among its callers (ADR 0041). Work whose
- * size a caller chooses waits here, so the limits of single requests do not add up.
+ * Budget shares the memory and the event loop of a node among its callers (ADR 0041).
+ *
+ * A limit on one request does not bound the sum of many: 1000 reads of 8 MiB would exhaust the
+ * memory, and delay the heartbeats of Raft. So work whose size a caller chooses waits here.
  *
  * - Time: a long task works in steps of a few milliseconds, and awaits `turn` before each step.
  * - Memory: a step that creates a large answer awaits `room` instead. The part of the node that
@@ -8,11 +10,12 @@
  * - An answer that is collected over many steps takes its whole size first, with `reserve`. Two
  *   half-collected answers could otherwise wait for each other.
  *
- * Small answers never wait, so renewals and releases pass a node that is full.
+ * Small answers never wait, so a full node still renews leases and releases locks.
  *
- * Work passes a reservation that waits, but only with memory that the reservation does not need.
- * That is always a part of the capacity, since no reservation needs all of it. So small answers go
- * on, and the oldest reservation starts at the latest when the answers before it are read.
+ * In a strict queue, one large reservation that waits would block all work behind it. If all work
+ * could pass (overtake) it, it would starve. So later work passes only with memory that the
+ * reservation does not need. Some is always left, since a reservation counts for at most 3/4 of the
+ * capacity. The oldest reservation starts at the latest when the answers before it are read.
  */
 import { invariant, KvorumError } from '../errors.ts';
 
@@ -82,7 +85,7 @@ interface Blocked {
   laterBytes: number;
 }
 
-/** Returns the budget of a member or an agent, which may be guarded. */
+/** Returns the budget of a member or an agent, also through the wrapper of `guardNode`. */
 export function budgetOf(node: object): Budget {
   if ('budget' in node) return node.budget as Budget;
   throw new TypeError('this node has no budget');
@@ -157,7 +160,7 @@ export class Budget {
     return this.#heldBytes > OVERRUN * this.capacity;
   }
 
-  /** The index of the stored keys leaves less memory for callers than they need. */
+  /** `BASE_BYTES` and the index of the stored keys alone exceed the budget. */
   get isOutgrown(): boolean {
     return BASE_BYTES + this.#storedBytes() > this.bytes;
   }
@@ -167,7 +170,7 @@ export class Budget {
     return this.#forRoom.size + this.#forReservation.size;
   }
 
-  /** Counts memory that its owner measures itself, such as the overlay or the queues of links. */
+  /** Counts memory that its owner measures itself, such as unflushed writes or send queues. */
   count(gauge: () => number): void {
     this.#gauges.push(gauge);
   }
@@ -359,7 +362,7 @@ export class Budget {
     const { capacity, usedBytes } = this;
     if (usedBytes >= (1 - left) * capacity) return false;
     if (this.#blocked === null) return true;
-    // A reservation below the largest size leaves more.
+    // Passing answers may also use the reservable bytes that the waiting reservation does not need.
     const unneededBytes = Math.max(0, RESERVABLE * capacity - this.#blocked.waiter.bytes);
     const passedBytes = Math.min(this.#blocked.laterBytes, this.#unreservedBytes - unneededBytes);
     return passedBytes < (PASSING_ANSWERS - left) * capacity;

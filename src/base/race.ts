@@ -12,7 +12,8 @@
  * - A call is late if its node has been silent for `Hedging.lateMs`. An answer that is arriving in
  *   parts is not silence.
  * - A call has at most two attempts at a time, and a node at most one canary.
- * - Hedges are paid from one budget, which answers refill. Only an overdue renewal is exempt.
+ * - Hedges are paid from one budget, which answers refill. Only the overdue renewal of a lease is
+ *   exempt: see `RaceTiming.overdueMs`.
  */
 import { KvorumError, type ErrorCode } from '../errors.ts';
 
@@ -235,8 +236,8 @@ export class Race<R extends RaceTarget, T> {
 
   /**
    * Settles with the first answer or definite error. Rejects as soon as the first node cannot serve
-   * the call, so that a retry comes no later than without a race. The outcome of the error covers
-   * all attempts.
+   * the call, so that a retry comes no later than without a race. The `outcome` of the error is
+   * `none` only if no attempt can have taken effect.
    */
   run(): Promise<T> {
     return new Promise((resolve, reject) => {

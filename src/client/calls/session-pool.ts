@@ -4,10 +4,10 @@
  * when it is lost.
  *
  * Each write carries the lowest number that has no answer yet, and the cluster keeps every answer
- * from that number on. So one slow write makes the cluster keep all answers after it. The client
- * therefore has two pools. Quick writes share one session, and wait when its window is full. Writes
- * that may wait in a queue for a minute have sessions of their own, which are replaced when their
- * window is full.
+ * from that number on, up to a limit: the window. So one slow write can fill the window, and block
+ * all later writes of its session. The client therefore has two pools. Quick writes share one
+ * session (`maxSessions: 1`), and wait when its window is full. Writes that may wait for a minute,
+ * as in the queue of a lock, use the other pool, which opens a new session when a window is full.
  */
 import { reasonOf } from '../../base/environment.ts';
 import type { ClientEnvironment } from '../../base/environment.ts';
@@ -212,8 +212,8 @@ export class SessionPool {
   #usable(): WriteSession | null {
     const current = this.#current;
     if (current !== null) {
-      // The cluster may have ended the session. Finding out would cost an attempt and change
-      // nothing.
+      // Past its deadline, the cluster may have ended the session. Open a new one rather than
+      // spend an attempt of a write to find out.
       if (this.#environment.now() >= current.deadline) this.#forget(current);
       else if (current.span < this.#options.window) return current;
       else if (this.#sessions.size >= this.#options.maxSessions) return null;

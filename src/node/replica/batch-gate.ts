@@ -6,11 +6,11 @@
  * are in flight, at short gaps (ADR 0051).
  *
  * That alone splits the callers into two groups. Take 64 callers that write again as soon as they
- * are answered: the 32 of one batch return just after the other 32 have left, so each write waits
- * for two batches. Therefore, when the last batch in flight is applied, the gate waits until 90 %
- * as many proposals have arrived as that batch has answered (ADR 0021). A proposal waits at most as
- * long as that batch took, and at most 3 ms. After a batch of fewer than four callers the gate does
- * not wait, unless the batch has granted a lock to a waiter.
+ * are answered: the 32 of one batch return just after the batch of the other 32 was appended, so
+ * each write waits for two batches. Therefore, when the last batch in flight is applied, the gate
+ * waits until 90 % as many proposals have arrived as that batch has answered (ADR 0021). A proposal
+ * waits at most as long as that batch took, and at most 3 ms. After a batch of fewer than four
+ * callers the gate does not wait, unless the batch has granted a lock to a waiter.
  */
 import { delayBehind } from '../../raft/round-trip.ts';
 
@@ -77,7 +77,7 @@ export class BatchGate {
     if (callers < MIN_CALLERS && waiters.granted === 0) return;
     this.#wanted = queued + callers * RETURNING;
     this.#waitMs = Math.min(MAX_WAIT_MS, now - last.appendedAt);
-    // If the first proposal comes later than this, the callers of the last batch have left.
+    // If the first proposal comes later than this, the last batch's callers have stopped writing.
     this.#waitUntil = now + 2 * this.#waitMs;
   }
 

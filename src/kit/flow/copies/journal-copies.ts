@@ -1,5 +1,6 @@
 /**
- * JournalCopies writes each commit of a run's journal to the database too (ADR 0053).
+ * JournalCopies writes each commit of a run's journal to the service's SQL database too, into the
+ * table kit_journals (ADR 0053).
  *
  * A restore takes the cluster back to a snapshot, but not the outside world. Suppose that a run has
  * got the message `packed` since the snapshot, and has shipped its order. After the restore, the
@@ -35,8 +36,9 @@ export interface CopyRequest {
    * has lost the commit by then, the request changes nothing.
    */
   readonly commit?: CopiedCommit | { readonly stamp: VersionStamp; readonly parts?: undefined };
-  /** See `CopyChange`. */
+  /** Names of the copies to delete. One run id can have several: see `VersionStamp.copy`. */
   readonly dropped?: readonly string[];
+  /** Ids of messages to mark as taken, so that no later run gets them again. */
   readonly taken?: readonly string[];
 }
 
@@ -78,7 +80,7 @@ const TIMEOUT_MS = 30_000;
 /** Longest wait of a statement for a locked table while the copies are behind. */
 const LOCK_TIMEOUT_MS = 5000;
 const BACKOFF = { baseMs: 200, maxMs: 5000 };
-/** Pause after the database has refused the table. */
+/** Pause after a statement has failed because the table is missing, or access to it is denied. */
 const REFUSED_MS = 60_000;
 
 export class JournalCopies {

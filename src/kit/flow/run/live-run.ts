@@ -11,8 +11,9 @@
  * the function is "quiet", which means that all its microtasks have run, LiveRun gives the machine
  * the facts of the run, and performs the effect that the machine returns.
  *
- * Invariant: as long as a run does more than wait, one of its timers in the cluster is due. So the
- * next owner of the shard continues the run, and need not read the runs that wait.
+ * A new owner of the shard finds its work by timers: keys in the cluster that say when a run is
+ * due. Invariant: as long as a run does more than wait, one of its timers is due. So the next owner
+ * continues the run, and need not read the runs that wait.
  */
 import type { Shard } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
@@ -97,7 +98,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
   #farRequests = 0;
   /** Null until the function has returned or thrown. */
   #returned: { readonly outcome: Outcome; readonly handle: RunHandle } | null = null;
-  /** Error with which the run has failed. Null if an earlier owner had it. */
+  /** Error with which the run has failed. Null if the run failed under an earlier owner. */
   #error: unknown = null;
 
   constructor(owner: RunOwner, resident: Resident, loaded: LoadedRun) {
@@ -233,9 +234,10 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     return !this.replay.isComplete && this.replay.mismatch === null && !this.hasOpenStep && !this.hasOpenWait;
   }
 
-  /** Calls the function of the flow, or ends the run as it is recorded. */
+  /** Calls the function of the flow, or only finishes a run whose end is recorded already. */
   begin({ recorded }: LoadedRun): void {
     const { journal } = this;
+    // A restarted run of `oneAtATime` first executes a stand-in function, which waits for its turn.
     const standIn = waitForTurn(this.#owner, this);
     const { version, work } = standIn === null ? this.#code : { version: 1, work: standIn };
     if (recorded !== null) {

@@ -2,6 +2,11 @@
  * RunMachine has the phase of a run, and decides what the run does next. It is pure: LiveRun gives
  * it inputs and facts, and performs its effects.
  *
+ * A cancel, a failure, a handoff of the shard and changed code can meet in one run, and their
+ * order matters. Say a run is cancelled while its new owner replays it. The undo of `charge` may
+ * read a variable that the replay has not set yet, so the undo must wait. `decide` therefore ranks
+ * all cases in one place. The usual transitions:
+ *
  *     replaying ⇄ held
  *         │        │
  *         ▼        ▼
@@ -11,8 +16,9 @@
  *               undoing → left
  *
  * Invariant: no effect ends a wait of the journal, fails the run or finishes it while the replay is
- * incomplete. No undo begins while the function lacks a stored result. No undo begins, and no run
- * ends, while a child is open. `checkEffect` of run-invariants.ts checks each effect for this.
+ * incomplete, except that a run that has failed already may be undone and finished. No undo begins
+ * while the function lacks a stored result. No undo begins, and no run ends, while a child is open.
+ * `checkEffect` of run-invariants.ts checks each effect for this.
  */
 
 /**
@@ -27,7 +33,7 @@
 export type RunPhase = 'replaying' | 'held' | 'running' | 'draining' | 'ending' | 'undoing' | 'left';
 
 export interface ReplayFacts {
-  /** The function has asked for all positions, and has got their results. */
+  /** The function has repeated all calls of the journal ("positions"), and has their results. */
   readonly isComplete: boolean;
   /** No stored result can come before a new result any more. */
   readonly takesNewResults: boolean;
@@ -35,7 +41,10 @@ export interface ReplayFacts {
   readonly isStill: boolean;
   /** The function lacks a stored result, so its variables may not be those of the run. */
   readonly owesResults: boolean;
-  /** The replay has skipped an added call that the run turns out not to have reached. */
+  /**
+   * The replay has skipped a call that newer code has added (`added: 'skip'`), because the run
+   * seemed to be past it. That has turned out to be wrong.
+   */
   readonly isMisled: boolean;
   /** Why an incomplete replay cannot continue. Null while it may. */
   readonly mismatch: string | null;
@@ -66,7 +75,8 @@ export interface RunFacts {
 
 /**
  * - `advance`: ends the waits whose message or time has come, and stores the journal.
- * - `advanceAdded`: like `advance`, but the run keeps a due timer. Other code may lack these waits.
+ * - `advanceAdded`: like `advance`, for waits with `added: 'run'` during a replay. The run keeps a
+ *   due timer, since the next owner may have code without these waits.
  * - `advanceInner`: like `advance`, only for the waits that open steps have called.
  * - `closeChildren`: waits for the open children, and cancels them if the run has failed.
  * - `replayAgain`: stores what the replay has found out, and calls the function anew.
@@ -85,7 +95,7 @@ export type RunEffect =
 export class RunMachine {
   #phase: RunPhase = 'replaying';
   #hasReturned = false;
-  /** Reason for a hold if the function has thrown a bug. */
+  /** Reason for a hold if the function has thrown an error such as a TypeError: see `isBug`. */
   #bug: string | null = null;
 
   get phase(): RunPhase {
@@ -116,7 +126,7 @@ export class RunMachine {
     this.#phase = 'held';
   }
 
-  /** The database has recorded the end of the run. The function is not called. */
+  /** The database or the journal has recorded the end of the run. The function is not called. */
   loadedAsEnded(): void {
     this.#phase = 'ending';
   }
@@ -165,7 +175,10 @@ export class RunMachine {
     return replay.mismatch === null || hasOpenStep ? null : this.#hold(replay.mismatch);
   }
 
-  /** Code that never fits again must be able to end a failed run. Only undos need the results. */
+  /**
+   * A failed run must be able to end even if the code never fits its journal again. So a mismatch
+   * holds it only if it has undos to run, and the function lacks results that they may read.
+   */
   #replayFailed(facts: RunFacts): RunEffect | null {
     const { mismatch, owesResults } = facts.replay;
     if (mismatch === null || facts.hasOpenStep) return null;

@@ -4,11 +4,12 @@
  *
  * Raft replaces a silent leader, but not a slow one. If the leader's disk takes 400 ms, so does
  * each write, although two healthy followers could commit in 5 ms. Yet a needless transfer pauses
- * all writes. So the leader's best commit latency (`Spread.low`) is compared with the candidate's
- * worst (`Spread.high`). An unknown time counts as 0 for the leader, and as infinite for the
- * candidate. A candidate qualifies in one of two ways:
+ * all writes. So the leader's best commit latency of the last six seconds (`Spread.low`) is
+ * compared with the candidate's worst of the last minute (`Spread.high`), both without outliers. An
+ * unknown time counts as 0 for the leader, and as infinite for the candidate. A candidate qualifies
+ * in one of two ways:
  *
- * - It commits at least three times as fast, and at least 20 ms faster.
+ * - It is much faster: it commits at least three times as fast, and at least 20 ms faster.
  * - It is not much slower, and reaches more voters than the leader.
  *
  * Of those that qualify and are not much slower than the fastest, the candidate that reaches the

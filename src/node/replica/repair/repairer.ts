@@ -1,13 +1,22 @@
 /**
- * Repairer gets a marked member healthy again. It hands over the lead, finds a donor among the
- * other members, and asks it for its state. Unless a trusted voter can lead meanwhile, the member
- * serves what it can verify instead.
+ * Repairer replaces the bad state of this member by the state of another, the donor (ADR 0046).
+ *
+ * A member is "marked" if its stored state is damaged, or differs from that of a majority (see
+ * state-trust.ts). Say the leader n1 reads a record with a wrong checksum. It withdraws: it still
+ * votes and appends, but answers no call from its state. It hands the leadership to n2, and asks
+ * the follower n3 for a snapshot. Once that is verified and installed, n1 is trusted again.
+ *
+ * If no trusted voter can lead meanwhile, withdrawing would stop the cluster. So a member that has
+ * only unreadable records then begins no repair, and serves the intact records (`degraded`). A
+ * member whose state machine is incomplete or has diverged stays withdrawn.
  *
  * ```
  * marked member                                   other member
  *   trust {level, applied, wanted}, each tick  ──▶  if trusted, and `wanted` is an index,
  *                                              ◀──  trust; and a snapshot (snapshots.ts)
  * ```
+ *
+ * `wanted` is the log index that the snapshot must have reached. Only the chosen donor gets one.
  */
 import type { Logger } from '../../../api/kvorum-node.ts';
 import { isCount } from '../../../base/count.ts';
@@ -59,7 +68,7 @@ interface PeerTrust {
 export class Repairer implements MemberPart {
   readonly #options: RepairerOptions;
   readonly #peers = new Map<NodeId, PeerTrust>();
-  /** Times since this member is marked; null while it is trusted. */
+  /** When the mark was noticed, a donor last seen, and its lack last logged. Null if trusted. */
   #marked: { readonly sinceMs: number; donorSeenMs: number; remindedMs: number } | null = null;
   #asked: { readonly id: NodeId; readonly sinceMs: number } | null = null;
   #pause = { untilMs: 0, nextMs: FIRST_PAUSE_MS };
@@ -111,7 +120,10 @@ export class Repairer implements MemberPart {
     for (const id of others) this.#sendTrust(id, id === donor ? replica.repairIndex : null);
   }
 
-  /** Called for a new link or member. By the next tick, the leader may have trusted the silence. */
+  /**
+   * Sends the trust level at once, for a new link or member. A member that has sent none counts as
+   * trusted, so the leader might rely on this member before the next tick.
+   */
   announce(): void {
     if (this.#marked !== null) for (const id of this.#others()) this.#sendTrust(id, null);
   }
