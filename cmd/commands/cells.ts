@@ -65,7 +65,7 @@ const status: CommandDeclaration<typeof OPTIONS> = {
   name: 'status',
   summary: 'show all cells, the worst first',
   description:
-    'Ask each endpoint of each cell, also while some are down.\n' +
+    'Ask each endpoint of each cell, even while some are down.\n' +
     'Exit code 5 if a cell is down or has no leader, 2 if a cell is missing or refused, 0 otherwise.',
   args: [ENDPOINTS],
   options: OPTIONS,

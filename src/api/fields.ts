@@ -38,7 +38,7 @@ export type FieldType =
   | { readonly type: 'integer'; readonly least: number; readonly most?: number; readonly preset?: number }
   | { readonly type: 'integerChoice'; readonly choices: readonly [number, ...number[]]; readonly preset: number }
   | { readonly type: 'ratio'; readonly preset: number }
-  | { readonly type: 'duration'; readonly least: number; readonly most: number; readonly preset: number };
+  | { readonly type: 'duration'; readonly least: number; readonly most: number; readonly preset?: number };
 
 export type Field<T> = FieldType & {
   readonly description: string;
@@ -82,8 +82,8 @@ function integer(description: string, range: { least: number; most?: number; pre
   return { type: 'integer', description, ...range };
 }
 
-function duration(description: string, least: number, most: number, preset: number): Field<number> {
-  return { type: 'duration', description, least, most, preset };
+function duration(description: string, least: number, most: number, preset?: number): Field<number> {
+  return { type: 'duration', description, least, most, ...(preset !== undefined && { preset }) };
 }
 
 function required<T>(field: Field<T>): Field<T> & IsRequired {
@@ -108,7 +108,12 @@ const GRANT = {
 const ACQUIRE = {
   lease: id('Id of an existing lease. Default: a new lease, which ends with the release'),
   ttlMs: duration('Time to live of the new lease; not together with lease', MIN_TTL_MS, MAX_TTL_MS, DEFAULT_TTL_MS),
-  waitMs: duration('How long to wait in the queue; 0 answers at once. At most 60s', 0, MAX_WAIT_MS, 0),
+  waitMs: duration(
+    'How long to wait in the queue, in addition to timeout; 0 answers at once. At most 60s',
+    0,
+    MAX_WAIT_MS,
+    0,
+  ),
   keepPlace: flag(
     'With lease: keep the place in the queue after the wait, as long as the lease lives. The next request continues to wait there',
   ),
@@ -155,12 +160,13 @@ const maxMovingRatio: Field<number> = {
   preset: DEFAULT_SETTINGS.maxMovingRatio,
 };
 
-function drainTimeout(description: string): Field<number> {
-  return duration(description, 0, MAX_SHARD_DURATION_MS, DEFAULT_SETTINGS.drainTimeoutMs);
-}
-
 const SHARD_SETTINGS = {
-  drainTimeoutMs: drainTimeout('Longest time for the release of a shard'),
+  drainTimeoutMs: duration(
+    'Longest time for the release of a shard',
+    0,
+    MAX_SHARD_DURATION_MS,
+    DEFAULT_SETTINGS.drainTimeoutMs,
+  ),
   stabilizationMs: {
     ...duration(
       'Time that an instance must be in the space before it gets shards, and that balancing waits for',
@@ -182,7 +188,11 @@ const SHARDS_JOIN = {
   appVersion: text('Application version, for example a commit hash', 1, MAX_INSTANCE_BYTES),
   weight: integer('Share of the shards, relative to the other instances', { least: 1, most: MAX_WEIGHT, preset: 1 }),
   ttlMs: duration('TTL of the lease of the instance', MIN_TTL_MS, MAX_TTL_MS, DEFAULT_INSTANCE_TTL_MS),
-  drainTimeoutMs: drainTimeout('Overrides the drain timeout of the space for this instance'),
+  drainTimeoutMs: duration(
+    'Longest time for this instance to release a shard; by default, that of the space',
+    0,
+    MAX_SHARD_DURATION_MS,
+  ),
   shards,
 } satisfies FieldsOf<ShardJoinOptions>;
 

@@ -125,7 +125,7 @@ export interface JoinTokenOptions extends CallOptions {
 export interface JoinToken {
   /** Text for the option `joinToken`. Its bearer can join the cluster until the token expires. */
   readonly token: string;
-  /** Expiry by the wall clock of the node that made the token, milliseconds since the epoch. */
+  /** Expiry by the clock of the cluster, milliseconds since the epoch. */
   readonly expiresMs: number;
 }
 

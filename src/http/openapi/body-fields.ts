@@ -66,6 +66,7 @@ function bodyField(field: Field<unknown>): BodyField<unknown> {
     case 'ratio':
       return ratioField(description, 1, field.preset);
     case 'duration':
+      if (field.preset === undefined) return durationField(description, field.least, field.most);
       return durationField(
         description,
         field.least,

@@ -105,5 +105,5 @@ export const RemovedAnswer = Type.Object({
 
 export const JoinToken = Type.Object({
   token: Type.String({ description: 'Any node that has the token can join until it expires' }),
-  expiresMs: count('Expiry: milliseconds since the epoch, by the clock of the node that created the token'),
+  expiresMs: count('Expiry: milliseconds since the epoch, by the clock of the cluster'),
 });

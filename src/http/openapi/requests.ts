@@ -144,7 +144,7 @@ export const TXN_GET = { key, keyEncoding };
 /** The prefix must not be empty, so that an empty variable in a script does not delete all keys. */
 export const TXN_DELETE = {
   key: textField('One key'),
-  prefix: textField('All keys with this prefix', { minBytes: 1 }),
+  prefix: textField('All keys with this prefix, which must not be empty', { minBytes: 1 }),
   start: textField('Start of the range, inclusive; empty: the first key'),
   end,
   keyEncoding,

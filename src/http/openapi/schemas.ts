@@ -280,7 +280,7 @@ export const Lease = Type.Object({
   id: lease,
   ttlMs,
   remainingMs: count('Time until the lease expires, as far as this node knows'),
-  owner,
+  owner: Type.Unknown({ description: 'As given, null for none. Of a shard instance: {"shardSpace","instance"}' }),
   principal: leasePrincipal,
   keys: Type.Array(
     Type.Union([Type.String(), Type.Object({ key: Type.String(), keyEncoding: Type.Literal('base64url') })]),

@@ -225,12 +225,12 @@ export function durationField(
   description: string,
   minimumMs: number,
   maximumMs: number,
-  standard: string,
+  standard?: string,
 ): Field<number> {
   return {
     schema: Type.Union([Type.Number({ minimum: minimumMs, maximum: maximumMs }), Type.String()], {
       description: `${description}. Milliseconds, or text such as "250ms", "15s", "5m", "1h"`,
-      default: standard,
+      ...(standard !== undefined && { default: standard }),
     }),
     required: false,
     parse(value, path) {
