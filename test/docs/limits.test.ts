@@ -32,7 +32,7 @@ const EXPECTED: Readonly<Record<string, string>> = {
   counters: count(machine.MAX_COUNTERS),
   'idempotency keys': count(DEDUP_LIMITS.maxKeys),
   'memory of keys and sessions: about 240 bytes a key, 440 an unanswered write': size(DEDUP_LIMITS.maxBytes),
-  'time for which a key is kept': `${KEEP_KEYS_MS / HOUR_MS} h`,
+  'time for which an idempotency key is kept': `${KEEP_KEYS_MS / HOUR_MS} h`,
   'unanswered writes of one session': count(DEDUP_LIMITS.maxWindow),
   'shard spaces': count(machine.MAX_SPACES),
   'shards of all spaces': count(machine.MAX_SHARDS_OF_ALL),
