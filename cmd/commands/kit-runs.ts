@@ -63,6 +63,7 @@ export const runs: CommandDeclaration<typeof RUNS_OPTIONS> = {
   notes:
     'FOR is the time since the last step has ended, or since the wait has begun. DUE is the end of the wait.\n' +
     'The cluster has about 100,000 ended runs at most. Older ones are in the table kit_runs.\n' +
+    'With --state, the command reads all unfinished or all ended runs, 1,000 keys with each request.\n' +
     'With -o json, hasMore tells whether there are more runs than --limit.',
   run: async ({ args: [service = ''], values, given }) => {
     if (values.versions) {

@@ -64,7 +64,8 @@ export const set: CommandDeclaration<typeof SET_OPTIONS> = {
     'Each running instance that reads the setting checks the value with its own schema, whatever its version ' +
     'or service.\n' +
     'For one that does not answer within 3 s, its stored JSON Schema decides, with a warning.\n' +
-    'Services whose keys you may not read are not asked. A file may have comments.',
+    'Services whose keys you may not read are not asked.\n' +
+    'The value may have comments, and a file or standard input may be in UTF-16.',
   run: async ({ args: [service = '', name = '', json], values, given }) => {
     if (json !== undefined && values.file !== undefined) throw new UsageError('give JSON or --file, not both');
     const value = await parseValue(await readValue(json, values.file), json, values.file);

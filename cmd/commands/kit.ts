@@ -281,6 +281,7 @@ export const kit: CommandGroup = {
     '  commands for one run or key         need only the cell of that run or key\n' +
     '  settings, set                       need only cell 0\n' +
     '  all others                          need all cells; if one is down: exit code 5 before any change\n' +
+    'With -o json, a list names the cells that are down in missingCells.\n' +
     'Only the lists take the --endpoints of one cell. No transaction spans cells: if a cell fails during a ' +
     'change, the\n' +
     'error names the cells that are done, and you repeat the command. A service that still uses one cell ' +

@@ -5,6 +5,7 @@ import type { AddressInfo } from 'node:net';
 import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
+import { NonRetryableError, service } from '../../src/kit/index.ts';
 import { until } from '../integration/until.ts';
 import { needs, program } from '../support/needs.ts';
 import { builtCommand } from '../support/processes/built-command.ts';
@@ -12,6 +13,7 @@ import { readPage } from './pages.ts';
 import { ADVICE, Terminal, type Stage } from './transcripts.ts';
 
 const PAGE = 'docs/cli.md';
+const DURATIONS = /\b[\d.]+ ?(?:ms|s|m)\b/gu;
 
 /** The first block of the page in a language that has this text. */
 function blockWith(language: string, text: string): string {
@@ -40,6 +42,27 @@ async function serveStatus(terminal: Terminal, shown: string, status: number): P
   onTestFinished(() => void server.close());
   await once(server.listen(0, '127.0.0.1'), 'listening');
   terminal.alias(shown, `127.0.0.1:${(server.address() as AddressInfo).port}`);
+}
+
+/** Starts the service `orders` with a failed, a retrying and a waiting run. */
+async function startOrders({ cluster }: Terminal): Promise<void> {
+  const onError = (): void => undefined; // the failures are the subject of the page
+  const orders = service('orders', { cluster: cluster.first.client(), onError });
+  const checkout = orders.flow('checkout', async (run, { total }: { item: string; total: number }) => {
+    await run.step('reserve', () => ({ shelf: 7 }), { undo: () => undefined });
+    const charge = (): number => {
+      if (run.id === '50') throw new NonRetryableError('the card was declined');
+      if (run.id === '51') throw new Error('no connection');
+      return total;
+    };
+    await run.step('charge', charge, { retryFor: '1h', maxPause: '1s' });
+    await run.waitFor('packed', { timeout: '1d' });
+  });
+  onTestFinished(() => orders.close());
+  await orders.start({ version: '4f2a9c1' });
+  const cup = { item: 'cup', total: 1290 };
+  for (const id of ['51', '52']) await orders.startRun(checkout, id, cup);
+  await expect(orders.execute(checkout, '50', cup)).rejects.toThrow('declined');
 }
 
 function stagesOf(terminal: Terminal): Stage[] {
@@ -114,5 +137,24 @@ test(
     const terminal = await Terminal.open();
     await install(terminal);
     expect(await terminal.follow(PAGE, stagesOf(terminal)), ADVICE).toEqual([]);
+  },
+);
+
+test(
+  'the built command gives the output of docs/kit-operation.md',
+  { ...needs('posix'), timeout: 400_000 },
+  async () => {
+    const terminal = await Terminal.open();
+    await install(terminal);
+    await startOrders(terminal);
+    const stages = [
+      {
+        command: /^kvorum kit runs /u,
+        varies: new RegExp(`${DURATIONS.source}|attempts: \\d+`, 'gu'),
+        awaits: /no connection/u,
+      },
+      { command: /^kvorum kit run /u, varies: DURATIONS },
+    ];
+    expect(await terminal.follow('docs/kit-operation.md', stages), ADVICE).toEqual([]);
   },
 );
