@@ -4,7 +4,7 @@
  */
 
 /** Frames of the check itself, and of calls that pass on the options of their caller. */
-const PASSES_ON = /\/src\/(?:client\/|checked-node\.ts|index\.ts)|\(node:|^\s*at node:/u;
+const PASSES_ON = /\/src\/(?:client\/|base\/warning\.ts|checked-node\.ts|index\.ts)|\(node:|^\s*at node:/u;
 const ROOT = new URL('../..', import.meta.url).href;
 
 /** Returns the place in the product that has passed the unknown option of a warning, or null. */
