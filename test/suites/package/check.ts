@@ -7,7 +7,7 @@
  * measures the size of the installation. Needs the npm registry, and takes some minutes.
  *
  * It does the like for `kvorum-client` (small-client.ts), and runs the samples for frameworks with
- * both packages (samples.ts), and the fault lab as a user without root (lab.ts).
+ * both packages (samples.ts).
  *
  * With `--quick`, as in `.ci/run`, it only packs, installs with npm, runs on this Node, and runs
  * publint and attw. With the argument `samples` or `types`, it only packs and runs that step.
@@ -20,7 +20,6 @@ import { parseArgs } from 'node:util';
 import { BUN, DENO } from '../../integration/runtimes/runtimes.ts';
 import { canRun } from '../../support/needs.ts';
 import { checkGeneratedClient } from './generated-client.ts';
-import { checkLab } from './lab.ts';
 import { checkNewestLibp2p } from './newest-libp2p.ts';
 import { checkSamples } from './samples.ts';
 import { checkSmallClient, packClient } from './small-client.ts';
@@ -99,7 +98,6 @@ async function check(isQuick: boolean, only: string | undefined): Promise<void> 
 
   checkTypes(tarball, clientTarball);
   await checkSamples(tarball, clientTarball);
-  await checkLab(tarball);
   checkNewestLibp2p(tarball);
   checkGeneratedClient(tarball);
 

@@ -53,7 +53,7 @@ test('the wallet survives a pause of the holder', async () => {
 }, 120_000);
 `;
 
-export async function checkLab(tarball: string, seeds: readonly number[] = TEN_SEEDS, parallel = 3): Promise<void> {
+async function checkLab(tarball: string, seeds: readonly number[], parallel: number): Promise<void> {
   step('install the lab, Jest and Vitest');
   const project = makeProject('lab-project');
   run('npm', ['install', '--no-audit', '--no-fund', '--ignore-scripts', tarball, 'jest', 'vitest'], project);
