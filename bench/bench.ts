@@ -376,7 +376,9 @@ async function main(name: CaseName, flags: Flags): Promise<void> {
             medians: { kvorum: medians(rounds, figures, 'kvorum'), other: medians(rounds, figures, 'other') },
             ratios: ratios(rounds, figures),
           };
-    console.log(JSON.stringify({ case: name, options: chosen, machine, skipped, rounds, vs: flags.vs ?? null, ...summary }));
+    console.log(
+      JSON.stringify({ case: name, options: chosen, machine, skipped, rounds, vs: flags.vs ?? null, ...summary }),
+    );
   } else if (name === 'shapes') {
     console.log(`\n${shapeTable(summarizeShapes(rounds))}`);
   } else {

@@ -80,8 +80,8 @@ export interface ConnectOptions {
   readonly tracer?: Tracer | undefined;
   /**
    * Function that sends all HTTP requests. The default is the global `fetch`. On Node.js it is the
-   * faster `node:http`, with the certificates of its global agent, unless the program has replaced
-   * `fetch`, or has given it a proxy, a dispatcher or an instrumentation.
+   * faster `node:http`, unless the program has replaced `fetch`, or has given it a proxy, a
+   * dispatcher or an instrumentation.
    */
   readonly fetch?: Fetch | undefined;
   /** Clock, timers and random numbers, for tests. Default: the real ones. */

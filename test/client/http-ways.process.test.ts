@@ -146,15 +146,15 @@ test('an IPv6 address is reached', needs({ name: 'kernel', obstacle: hasIpv6 ? n
   expect(requests[0]!.headers.host).toBe(`[::1]:${port}`);
 });
 
-test('the certificates of the global agent are trusted', needs(program('openssl')), async () => {
+test('like fetch, it checks certificates even if the global agent does not', needs(program('openssl')), async () => {
   const authority = new Authority(testDirectory());
   const { certFile, keyFile } = authority.issue('n1');
   const { port } = await serve(https.createServer({ cert: readFileSync(certFile), key: readFileSync(keyFile) }));
   await expect(put(`https://127.0.0.1:${port}`)).rejects.toThrow(/certificate/u);
   const usual = https.globalAgent;
   onTestFinished(() => void (https.globalAgent = usual));
-  https.globalAgent = new https.Agent({ ca: authority.certificate });
-  await put(`https://127.0.0.1:${port}`);
+  https.globalAgent = new https.Agent({ rejectUnauthorized: false });
+  await expect(put(`https://127.0.0.1:${port}`)).rejects.toThrow(/certificate/u);
 });
 
 test.each([

@@ -14,11 +14,14 @@ const REFRESH_MS = 60_000;
 /** `isName`: the host of the endpoint is a DNS name of another machine. */
 export function defaultFetch(endpoint: string, ca: Authorities, isName: boolean): SendRequest {
   if (ca !== undefined) return nodeFetch(endpoint, { ca }).fetch;
-  let opened: SendRequest | undefined;
-  const direct: SendRequest = (url, init) => (opened ??= nodeFetch(endpoint, {}).fetch)(url, init);
+  const lazily = (options: Parameters<typeof nodeFetch>[1]): SendRequest => {
+    let opened: SendRequest | undefined;
+    return (url, init) => (opened ??= nodeFetch(endpoint, options).fetch)(url, init);
+  };
+  const direct = lazily({});
   const global: SendRequest =
     isName && builtin('node:dns') !== undefined
-      ? nameFetch(new URL(endpoint).hostname, direct)
+      ? nameFetch(new URL(endpoint).hostname, lazily({ lookup: NAMES.lookup }))
       : (url, init) => fetch(url, init);
   return (url, init) => (isFetchUnchanged() ? direct : global)(url, init);
 }

@@ -9,19 +9,22 @@ const IDLE_MS = 4000;
 const MAX_IDLE_MS = 600_000;
 const TCP_PROBE_AFTER_MS = 60_000;
 
-/** By the global agent whose options they have. A program may replace that agent. */
-const sharedAgents = new WeakMap<Http.Agent, Http.Agent>();
+const sharedAgents = new Map<typeof Http, Http.Agent>();
 
-/** Returns the agent that all clients share: a program may create a client for each request. */
+/**
+ * Returns the agent that all clients share: a program may create a client for each request. It
+ * stands in for `fetch`, so it ignores the global agent too, which may switch TLS checks off.
+ */
 export function sharedAgent(http: typeof Http): Http.Agent {
-  const { globalAgent } = http;
-  if (!sharedAgents.has(globalAgent)) sharedAgents.set(globalAgent, agentOf(http, MAX_IDLE_MS, undefined));
-  return sharedAgents.get(globalAgent)!;
+  if (!sharedAgents.has(http)) sharedAgents.set(http, agentOf(http, MAX_IDLE_MS, {}));
+  return sharedAgents.get(http)!;
 }
 
 /** Returns an agent for one endpoint. Its idle connections do not outlast the client for long. */
 export function createAgent(http: typeof Http, ca: string | undefined): Http.Agent {
-  return agentOf(http, IDLE_MS, ca);
+  // The global agent has the proxy and the certificates of the process.
+  const { options } = http.globalAgent as { readonly options?: Http.AgentOptions };
+  return agentOf(http, IDLE_MS, { ...options, ...(ca !== undefined && { secureContext: contextOf(ca) }) });
 }
 
 /** The last context: loading the authorities of the process blocks for tens of milliseconds. */
@@ -38,7 +41,7 @@ function contextOf(ca: string): Tls.SecureContext {
 }
 
 /** An idle connection stays as long as the header `Keep-Alive` permits, up to `maxIdleMs`. */
-function agentOf(http: typeof Http, maxIdleMs: number, ca: string | undefined): Http.Agent {
+function agentOf(http: typeof Http, maxIdleMs: number, options: Http.AgentOptions): Http.Agent {
   class Agent extends http.Agent {
     override keepSocketAlive(socket: Socket): unknown {
       const isKept: unknown = super.keepSocketAlive(socket);
@@ -47,11 +50,8 @@ function agentOf(http: typeof Http, maxIdleMs: number, ca: string | undefined): 
       return isKept;
     }
   }
-  // The global agent has the proxy and the certificates of the process.
-  const { options } = http.globalAgent as { readonly options?: Http.AgentOptions };
   return new Agent({
     ...options,
-    ...(ca !== undefined && { secureContext: contextOf(ca) }),
     keepAlive: true,
     keepAliveMsecs: TCP_PROBE_AFTER_MS,
     timeout: maxIdleMs,
