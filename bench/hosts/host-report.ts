@@ -80,12 +80,6 @@ const TABLES: readonly Table[] = [
   },
 ];
 
-/** Anchors of the rows to which the README links. */
-const ANCHORS: Readonly<Record<string, string>> = {
-  'leader-vanishes kvorum 1': 'vanished',
-  'leader-vanishes etcd 1': 'vanished-etcd',
-};
-
 /** Returns a summary for each case, scale and system, in this order. */
 export function summarize(measurements: readonly Measurement[]): Summary[] {
   const scales = [...new Set(measurements.map(({ scale }) => scale))].toSorted((a, b) => a - b);
@@ -120,11 +114,10 @@ export function hostTables(summaries: readonly Summary[], format: 'text' | 'mark
   }).join('\n\n');
 }
 
-function labelOf({ case: name, system, scale }: Summary, isRepeated: boolean, format: 'text' | 'markdown'): string {
-  if (format === 'text') return isRepeated ? '' : `${name}${scale === 1 ? '' : ` × ${scale}`}`;
-  const anchor = ANCHORS[`${name} ${system} ${scale}`];
-  const label = isRepeated ? '' : `\`${name}\`: ${HOST_CASES[name].title(scale)}`;
-  return anchor === undefined ? label : `<a id="${anchor}"></a>${label}`;
+function labelOf({ case: name, scale }: Summary, isRepeated: boolean, format: 'text' | 'markdown'): string {
+  if (isRepeated) return '';
+  if (format === 'text') return `${name}${scale === 1 ? '' : ` × ${scale}`}`;
+  return `\`${name}\`: ${HOST_CASES[name].title(scale)}`;
 }
 
 function cellOf(spread: Spread | undefined, unit: string): string {

@@ -1,6 +1,6 @@
 /**
  * `npm run bench -- hosts`: measures members on hosts of their own, with distance between them, and
- * with one host that is sick but not dead. See docs/benchmarks.md.
+ * with one host that is sick but not dead. See docs/internals/benchmarks.md.
  */
 import { spawnSync } from 'node:child_process';
 import { copyFileSync, readFileSync, symlinkSync } from 'node:fs';

@@ -60,8 +60,8 @@ describe('tables', () => {
   it('shows the median and the range, and counts "never" as the longest time', () => {
     const rounds = [round(1900, null), round(1200.4, 1100), round(8.25, null), round(2000, null, { system: 'etcd' })];
     expect(hostTables(summarize(rounds), 'markdown').split('\n').slice(4)).toEqual([
-      '| <a id="vanished"></a>`leader-vanishes`: the leader\'s host vanishes | kvorum | 3 | - | - | - | - | - | - | 0 | 1,200 ms (8.3 to 1,900) | never (1,100 to never) | - |',
-      '| <a id="vanished-etcd"></a> | etcd | 1 | - | - | - | - | - | - | 0 | 2,000 ms | never | - |',
+      "| `leader-vanishes`: the leader's host vanishes | kvorum | 3 | - | - | - | - | - | - | 0 | 1,200 ms (8.3 to 1,900) | never (1,100 to never) | - |",
+      '| | etcd | 1 | - | - | - | - | - | - | 0 | 2,000 ms | never | - |',
     ]);
   });
 

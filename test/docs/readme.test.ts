@@ -1,5 +1,7 @@
+import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 
+import { charts } from '../../bench/charts/charts.ts';
 import { readPage } from './pages.ts';
 
 const README = readPage('README.md').replaceAll(/\s+/gu, ' ');
@@ -35,4 +37,10 @@ test('each measured figure of the README is that of the row to which it links, r
 
 test('the README has no factor without a link to its row', () => {
   expect(README.replaceAll(FIGURE, '').match(/\d times/gu)).toBeNull();
+});
+
+test('the charts show the stored outputs of the benchmarks', () => {
+  for (const [path, svg] of Object.entries(charts())) {
+    expect(readFileSync(path, 'utf8'), 'run `node bench/charts/charts.ts`').toBe(svg);
+  }
 });

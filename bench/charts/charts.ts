@@ -1,0 +1,71 @@
+/**
+ * `node bench/charts/charts.ts` draws the charts of docs/images from the outputs of the benchmarks
+ * in results/. docs/internals/benchmarks.md has the commands that write those.
+ */
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import type { Summary } from '../hosts/host-report.ts';
+import { median, type Round } from '../result.ts';
+import { pairedBars, ratioDots, type Pair, type Ratios } from './drawings.ts';
+
+type Values = Pick<Pair, 'kvorum' | 'etcd'>;
+
+const IMAGES = join(import.meta.dirname, '..', '..', 'docs', 'images');
+
+const duration = (ms: number): string =>
+  ms >= 1000 ? `${Number((ms / 1000).toPrecision(2))} s` : `${Number(ms.toPrecision(2))} ms`;
+const size = (mib: number): string => `${Math.round(mib)} MiB`;
+
+/** Returns the text of each chart, by its path. */
+export function charts(): Record<string, string> {
+  return {
+    [join(IMAGES, 'against-etcd.svg')]: pairedBars('Beside etcd 3.5, three members each. Shorter is better', [
+      { title: "Writes resume after the leader's crash", ...ofCase('failover', 'ms'), format: duration },
+      { title: "A write if the leader's disk is slow", ...ofHosts('leader-slow-disk', 'laterP50Ms'), format: duration },
+      { title: 'A member is back after a partition', ...ofHosts('healed', 'readsAgainMs'), format: duration },
+      { title: 'A lone write', ...ofCase('lone-put', 'p50Ms'), format: duration },
+      { title: 'Memory of a member at rest', ...ofCase('rest', 'rssMiB'), format: size },
+    ]),
+    [join(IMAGES, 'shapes.svg')]: ratioDots('CPU time for the same work, Kvorum ÷ etcd. Left is better', ofShapes()),
+  };
+}
+
+function outputOf(name: string): { readonly rounds: readonly Round[]; readonly summaries: readonly Summary[] } {
+  return JSON.parse(readFileSync(join(import.meta.dirname, 'results', `${name}.json`), 'utf8')) as never;
+}
+
+function measured(value: number | null | undefined, what: string): number {
+  if (typeof value !== 'number') throw new Error(`the results lack ${what}: run the benchmark with --vs etcd`);
+  return value;
+}
+
+function valuesOf({ kvorum, other }: Round, figure: string): Values {
+  return { kvorum: measured(kvorum[figure], figure), etcd: measured(other?.[figure], `etcd's ${figure}`) };
+}
+
+function ofCase(name: string, figure: string): Values {
+  const rounds = outputOf(name).rounds.map((round) => valuesOf(round, figure));
+  return { kvorum: median(rounds.map(({ kvorum }) => kvorum)), etcd: median(rounds.map(({ etcd }) => etcd)) };
+}
+
+function ofHosts(name: Summary['case'], figure: string): Values {
+  const { summaries } = outputOf(name);
+  const of = (system: keyof Values): number => {
+    const summary = summaries.find((each) => each.system === system);
+    return measured(summary?.figures[figure]?.median, `${name} of ${system}`);
+  };
+  return { kvorum: of('kvorum'), etcd: of('etcd') };
+}
+
+function ofShapes(): Ratios[] {
+  const { rounds } = outputOf('shapes');
+  return [...new Set(rounds.map(({ shape }) => shape ?? ''))]
+    .map((title) => {
+      const pairs = rounds.filter(({ shape }) => shape === title).map((round) => valuesOf(round, 'cpuSeconds'));
+      const ratios = pairs.map(({ kvorum, etcd }) => kvorum / etcd);
+      return { title, median: median(ratios), min: Math.min(...ratios), max: Math.max(...ratios) };
+    })
+    .toSorted((a, b) => a.median - b.median);
+}
+
+if (import.meta.main) for (const [path, svg] of Object.entries(charts())) writeFileSync(path, svg);
