@@ -3,6 +3,7 @@ import { spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import fs from 'node:fs';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { beforeEach, expect, test } from 'vitest';
 import { DiskLogFiles } from '../../src/storage/log-files/disk-log-files.ts';
 import { WriteThread } from '../../src/storage/log-files/write-thread.ts';
@@ -62,6 +63,24 @@ test('after one slow write, writes do not wait for the thread pool any more', ne
   expect(fs.readFileSync(join(directory, 'log', '00000001-00000007.log'), 'utf8')).toBe('first.slow.quick.');
   await releaseAgain();
   await files.close();
+});
+
+test('short bursts of work in the pool are noticed, although quick writes lie between', needs('posix'), async () => {
+  const files = new DiskLogFiles(join(directory, 'log'));
+  await files.list();
+  await files.create(FILE);
+  const seen = { hasThread: false };
+  process.once('worker', () => (seen.hasThread = true));
+  for (let burst = 0; burst < 20 && !seen.hasThread; burst++) {
+    expect(await write(files, 0, 'quick')).toBeNull();
+    const release = occupyPool(`burst-${burst}`);
+    const slow = write(files, 0, 'slow');
+    await sleep(350);
+    await release();
+    expect(await slow).toBeNull();
+  }
+  await files.close();
+  expect(seen.hasThread).toBe(true);
 });
 
 test('the thread reports errors of the disk with their codes, and its own end', async () => {

@@ -131,6 +131,7 @@ export class Loop {
         return;
       }
       const actions = this.#writes.shift() ?? [];
+      this.#ticker.catchUp();
       this.#run(() => this.#afterWrite(actions));
     });
   }

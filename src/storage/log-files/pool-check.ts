@@ -9,10 +9,12 @@ import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
 /** Duration of a write after which the pool is checked. Most disks need less. */
 const SLOW_WRITE_MS = 20;
 /**
- * The same duration if the write before was quick. The timer wakes the process even after its write
- * has ended, so a short one would add a wake-up to each write of a lightly loaded node.
+ * The same duration while no recent write was slow. The timer wakes the process even after its
+ * write has ended, so a short one would add a wake-up to each write of a lightly loaded node.
  */
 const FIRST_SLOW_WRITE_MS = 500;
+/** Time for which a slow write is recent. Work may fill the pool in bursts, with pauses between. */
+const RECENT_MS = 60_000;
 /** Time in which a free thread of the pool reads the status of a file many times. */
 const STATUS_MS = 10;
 /** If a timer is later than this, the processor is busy, which says nothing about the pool. */
@@ -27,6 +29,7 @@ export class PoolCheck {
   readonly #onBusy: () => void;
   #timer: NodeJS.Timeout;
   #beganMs = 0;
+  #lastSlowMs = -Infinity;
   #wasSlow = false;
   /** File of the write in progress; null between writes. */
   #descriptor: number | null = null;
@@ -53,7 +56,9 @@ export class PoolCheck {
     if (this.#descriptor === null) return;
     this.#descriptor = null;
     if (this.#misses === this.#missesBeforeWrite) this.#misses = 0;
-    const wasSlow = performance.now() - this.#beganMs >= SLOW_WRITE_MS;
+    const now = performance.now();
+    if (now - this.#beganMs >= SLOW_WRITE_MS) this.#lastSlowMs = now;
+    const wasSlow = now - this.#lastSlowMs < RECENT_MS;
     if (wasSlow === this.#wasSlow) return;
     this.#wasSlow = wasSlow;
     clearTimeout(this.#timer);
