@@ -25,7 +25,7 @@ function blockWith(language: string, text: string): string {
 async function install({ cluster, environment }: Terminal): Promise<void> {
   const entry = await builtCommand();
   const bin = path.join(path.dirname(entry), 'bin');
-  mkdirSync(bin);
+  mkdirSync(bin, { recursive: true });
   const write = (file: string, content: string): void => writeFileSync(file, content, { mode: 0o755 });
   write(path.join(bin, 'kvorum'), `#!/bin/sh\nexec '${process.execPath}' '${entry}' "$@"\n`);
   environment['PATH'] = `${bin}${path.delimiter}${process.env['PATH']}`;

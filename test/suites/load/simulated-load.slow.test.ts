@@ -21,8 +21,11 @@ const MIB = 2 ** 20;
 const SCALE = 0.02;
 const stepWork = Math.round(STEP_WORK * SCALE);
 const maxOverlayBytes = Math.round(DEFAULT_LIMITS.maxOverlayBytes * SCALE);
-/** Room for answers. The rest of the capacity is held, since no budget is as small as the scale. */
-const ROOM_BYTES = 3 * MIB;
+/**
+ * Room for answers. The rest of the capacity is held, since no budget is as small as the scale. The
+ * room must exceed the cache of the watches, which keeps up to 4 MiB: an eighth of the capacity.
+ */
+const ROOM_BYTES = 5 * MIB;
 const LONG = { timeoutMs: 60_000 };
 
 function rangeOf(keys: Keys): KeyRange {
