@@ -23,7 +23,7 @@ export interface EverydayCase {
   /** Text below the options in the help. */
   readonly help: string;
   /** Systems that `--vs` takes, beside checkouts. */
-  readonly rivals: readonly ('etcd' | 'redlock')[];
+  readonly otherSystems: readonly ('etcd' | 'redlock')[];
   /** Systems that stand for this checkout. */
   readonly own: readonly string[];
   /** Defaults of `--seconds` and `--warmup`. */

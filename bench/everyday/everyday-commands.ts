@@ -36,7 +36,7 @@ export function everydayCommand(name: 'with-lock' | 'light'): Command {
     .description(chosen.description)
     .option(
       '--vs <systems>',
-      `also measure these, separated by commas: ${chosen.rivals.join(', ')}, or the folder of a built checkout`,
+      `also measure these, separated by commas: ${chosen.otherSystems.join(', ')}, or the folder of a built checkout`,
       (text) => [...new Set(text.split(','))],
     )
     .option('--rounds <n>', 'measurements of each shape and system', number(1, 1000), 3)
@@ -44,7 +44,10 @@ export function everydayCommand(name: 'with-lock' | 'light'): Command {
     .option('--warmup <s>', 'duration of the load that does not count', number(0, 3600), chosen.warmupSeconds)
     .option('--dir <dir>', 'folder for the data during the run, on a real disk', tmpdir())
     .addOption(new Option('-o, --output <format>', 'text or json').choices(['text', 'json']).default('text'))
-    .addHelpText('after', `${chosen.help}\n\nExample:\n  npm run bench -- ${name} --vs ${chosen.rivals.join(',')}`)
+    .addHelpText(
+      'after',
+      `${chosen.help}\n\nExample:\n  npm run bench -- ${name} --vs ${chosen.otherSystems.join(',')}`,
+    )
     .action(async (flags: Flags) => {
       try {
         await measure(name, chosen, flags);
@@ -60,10 +63,14 @@ export function everydayCommand(name: 'with-lock' | 'light'): Command {
 
 async function measure(name: string, chosen: EverydayCase, flags: Flags): Promise<void> {
   const { vs = [], rounds, seconds, warmup: warmupSeconds, loadProgram } = flags;
-  const checkouts = vs.filter((system) => !chosen.rivals.some((rival) => rival === system)).map((dir) => resolve(dir));
+  const checkouts = vs
+    .filter((system) => !chosen.otherSystems.some((other) => other === system))
+    .map((dir) => resolve(dir));
   const unknown = checkouts.find((checkout) => !existsSync(commandOf(checkout)));
   if (unknown !== undefined) {
-    throw new Error(`${unknown} is no built checkout: run \`npm run build\` there, or use ${chosen.rivals.join(', ')}`);
+    throw new Error(
+      `${unknown} is no built checkout: run \`npm run build\` there, or use ${chosen.otherSystems.join(', ')}`,
+    );
   }
   const hasRedlock = vs.includes('redlock');
   if (hasRedlock && spawnSync('redis-server', ['--version']).error !== undefined) {

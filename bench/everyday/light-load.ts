@@ -32,7 +32,7 @@ Shapes:
   rate-200  200 puts a second, for a third of the time. The clusters take turns
 
 The load program needs Go and etcd's Go client: see npm run bench -- --help.`,
-  rivals: ['etcd'],
+  otherSystems: ['etcd'],
   own: ['kvorum'],
   seconds: 30,
   warmupSeconds: 30,

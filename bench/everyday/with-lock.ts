@@ -39,7 +39,7 @@ Shapes:
 Each system has three servers that sync their writes, and its own client with its defaults. etcd is
 called through the package etcd3, which cannot wait for a lock. Redlock needs redis-server in the
 PATH, and its packages are installed for the run.`,
-  rivals: ['etcd', 'redlock'],
+  otherSystems: ['etcd', 'redlock'],
   own: ['http', 'stream'],
   seconds: 4,
   warmupSeconds: 4,
