@@ -11,6 +11,8 @@ export interface StepScope {
   readonly timeoutSignal?: AbortSignal;
   /** A restore may have brought the run back, so the runs that the step starts may have ended. */
   readonly mayBeRestored: boolean;
+  /** An earlier attempt of the step has started a run. */
+  readonly hadChild: boolean;
   /** Run of the step. `run` is the id of its round. */
   readonly caller: { readonly flow: string; readonly id: string; readonly run: string };
   /** Stores that the step waits for another run. Resolves before that run may start. */

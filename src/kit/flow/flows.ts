@@ -22,7 +22,7 @@ import type { RunDescription } from './record/run-description.ts';
 import type { RunHistory } from './record/run-history.ts';
 import { findRun, idOfMessage, sendMessage, startRun } from './requests.ts';
 import type { FoundRun, RunStart } from './requests.ts';
-import { followCancel } from './repair/child-cancel.ts';
+import { followCancel, reportForgotten } from './repair/child-cancel.ts';
 import { ResultLease } from './result-lease.ts';
 import { ResultWaits } from './result-waits.ts';
 import { storeCaller } from './run/run-caller.ts';
@@ -171,10 +171,12 @@ export class Flows implements ServicePart {
     const input = asJson('input', given);
     const step = currentStep();
     let isSent = false;
+    let isNew = false;
     const start = async (): Promise<FoundRun> => {
       await step?.beforeChild();
       isSent = true;
       const found = await this.#start({ ...run, input, isAwaited: true, caller: step?.caller });
+      isNew ||= found.isNew;
       if (!found.isNew && found.result === null) await storeCaller(this.#context, run, true);
       if (found.result === null) child?.started();
       return found;
@@ -195,6 +197,7 @@ export class Flows implements ServicePart {
     const {
       error,
       result,
+      isCancelled,
       isResultDeleted,
       lost: [part] = [],
     } = await wait.catch((reason: unknown) => {
@@ -203,6 +206,7 @@ export class Flows implements ServicePart {
       if (mayRun && !this.#results.isAwaited(key)) void storeCaller(this.#context, run, false);
       throw reason;
     });
+    if (isNew && isCancelled === true && step?.hadChild === true) reportForgotten(this.#context, step.caller, run);
     if (error !== undefined) throw restoredError(error);
     if (isResultDeleted === true) {
       const message = `the run ${id} of ${flow} has completed, but its result was deleted after keepRuns`;

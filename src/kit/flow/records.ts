@@ -151,7 +151,7 @@ export interface JournalEntry {
   readonly isSkipped?: true;
   /** A cancel has set `undo` while the code lacked the step. Code that has the step decides. */
   readonly isUndoAssumed?: true;
-  /** The open step waits for another run, which a cancel has to reach. */
+  /** The step waits for another run, which a cancel has to reach, or its outcome is unknown. */
   readonly hasChild?: true;
   /** Present for the type `child`, unless the run has skipped the call. */
   readonly children?: ChildrenState;

@@ -48,6 +48,7 @@ export class AttemptControl implements StepScope {
   readonly fields: RunAttemptOptions['fields'];
   readonly isTransaction: boolean;
   readonly mayBeRestored: boolean;
+  hadChild = false;
   /** Idempotency key of the attempts. Null before the first attempt. */
   key: string | null = null;
   /** No further attempt begins. */
@@ -190,6 +191,7 @@ export class AttemptControl implements StepScope {
   }
 
   attemptBegins(): void {
+    this.hadChild = this.#run.journal.entries.get(this.name)?.hasChild === true;
     this.#attemptAt = this.#environment.now();
     this.#isPausing = false;
     this.backOff = null;

@@ -58,3 +58,15 @@ export function followCancel(context: KitContext, run: RunName, signal: AbortSig
     end: () => ended.abort(),
   };
 }
+
+/**
+ * A repeated step has found no trace of its run, and the run that it started instead was cancelled.
+ * The first one may have finished long ago. Its result is gone, so no undo can reverse it.
+ */
+export function reportForgotten(context: KitContext, caller: RunName, { flow, id }: RunName): void {
+  const message =
+    `a step may have executed the run ${id} of ${flow} before, but no result of it is kept, so nothing undoes it. ` +
+    'Check whether it has had an effect. With run.child, the result is kept';
+  const error = new KvorumError('ERR_NOT_FOUND', message, { outcome: 'unknown', details: { flow, id } });
+  context.report(error, { part: `flow ${caller.flow}`, key: caller.id });
+}

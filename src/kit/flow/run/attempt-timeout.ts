@@ -77,6 +77,7 @@ function scopeUntil(step: StepScope, timeoutSignal: AbortSignal): Required<StepS
   return {
     timeoutSignal,
     mayBeRestored: step.mayBeRestored,
+    hadChild: step.hadChild,
     caller: step.caller,
     get cancelSignal() {
       return step.cancelSignal;

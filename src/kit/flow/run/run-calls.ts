@@ -317,6 +317,7 @@ export class RunCalls implements CalledRun {
     this.#waits.races.ended(name);
     this.#gotNewResult(fields);
     const isCancelled = this.#cancelError !== null && !isInner;
+    const undo = undoField(type, step, outcome);
     const { entry, cause } = this.#record(name, outcome, isCancelled, {
       ...fields,
       order: this.#journal.nextOrder(),
@@ -325,7 +326,8 @@ export class RunCalls implements CalledRun {
       end,
       started,
       ...(failures > 0 && { attempts: failures }),
-      ...undoField(type, step, outcome),
+      ...undo,
+      ...(undo.undo === 'unknown' && this.#journal.entries.get(name)?.hasChild && { hasChild: true }),
     });
     outcome.onRecorded?.();
     this.#stepEnded(name);

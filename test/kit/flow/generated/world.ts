@@ -104,6 +104,8 @@ class World {
   readonly #cancelledAt = new Map<string, number>();
   readonly #faults = new Map<string, string[]>();
   readonly #held = new Set<string>();
+  /** Cases with a report that the result of a run is gone, for lack of a row in kit_runs. */
+  readonly #forgotten = new Set<string>();
   /**
    * Cases that have to follow one version: they were past the edit, or have come to it or failed
    * only under the new code.
@@ -291,6 +293,8 @@ class World {
     this.#accounts.reported(id, String(error));
     this.#options.log?.(`${id}: ${String(error)}`);
     if (kit.KvorumError.is(error, 'ERR_RUN_STUCK')) this.#held.add(id);
+    const lacksRows = this.#plan.databaseEvents.includes('switched off');
+    if (lacksRows && String(error).includes('nothing undoes it')) this.#forgotten.add(id);
     if (/unexpected error|ERR_INVARIANT/u.test(String(error))) this.#fault(id, String(error));
   }
 
@@ -632,7 +636,8 @@ class World {
       const [fewest = []] = programs
         .map((program) => faultsOf(program, run, this.#options.oldKit === undefined))
         .toSorted((a, b) => a.length - b.length);
-      for (const fault of fewest) this.#fault(id, fault);
+      const isReported = (fault: string): boolean => this.#forgotten.has(id) && fault.endsWith('undone 0 times');
+      for (const fault of fewest) if (!isReported(fault)) this.#fault(id, fault);
       if (follows === 'old' && run.bookings.some(({ effect }) => effect === 'new'))
         this.#fault(id, 'the run was past new');
       const cancelledAt =

@@ -3,8 +3,10 @@ import { expect, test } from 'vitest';
 
 import { readRun } from '../../../../src/kit/flow/record/read-run.ts';
 import { NonRetryableError } from '../../../../src/kit/index.ts';
+import type { Flow, Service, UndoAttempt } from '../../../../src/kit/index.ts';
+import { ServiceKeys } from '../../../../src/kit/keys.ts';
 import type { FlowApp } from '../flow-app.ts';
-import { checkout, ORDER, RepairWorld } from './repair-world.ts';
+import { checkout, ORDER, RepairWorld, reportsOf } from './repair-world.ts';
 
 const CANCEL = { action: 'cancel' } as const;
 
@@ -27,6 +29,42 @@ test.each([
   await world.cluster.advance('5s');
   const payment = await world.cluster.run(readRun(world.operator, { ...ORDER, id: 'payment' }));
   expect([(await world.order()).state, payment?.state, world.bookings]).toEqual(['cancelled', state, bookings]);
+});
+
+test.each([
+  ['is kept', [{ result: 'charge is booked' }], 0],
+  ['is gone', [{ result: undefined }], 1],
+])('a run has finished behind a cancelled step, and its result %s', async (_fate, undos, reports) => {
+  const undone: unknown[] = [];
+  let isBroken = false;
+  const world = await RepairWorld.create(async ({ run, book }) => {
+    if (run.id === 'payment') return await run.sleep('1m').then(() => book('charge'));
+    if (isBroken) return null;
+    const undo = ({ result }: UndoAttempt): unknown => undone.push({ result });
+    return await run.step('pay', () => parts.orders.execute(parts.flow, 'payment', null), { undo });
+  });
+  let parts!: { readonly orders: Service; readonly flow: Flow<unknown, unknown> };
+  const deploy = async (): Promise<FlowApp> => {
+    const app = await world.startProcess();
+    parts = await app.run((own) => Promise.resolve(own));
+    return app;
+  };
+  let app = await deploy();
+  await app.run(({ orders, flow }) => orders.startRun(flow, ORDER.id, null));
+  await world.cluster.advance(1000);
+  app.crash();
+  isBroken = true;
+  app = await deploy();
+  await world.cluster.advance('2m');
+  await world.repair(CANCEL);
+  await world.reaches('stuck');
+  if (reports > 0)
+    await world.cluster.run(world.operator.delete(new ServiceKeys('orders').finished('checkout', 'payment')));
+  isBroken = false;
+  await world.repair({ action: 'retry' });
+  await world.reaches('cancelled');
+  expect([world.bookings, undone]).toEqual([['charge'], undos]);
+  expect(reportsOf(app, /the run payment of checkout .* nothing undoes it/u)).toHaveLength(reports);
 });
 
 test('a cancel aborts cancelSignal, and the reason names a step that goes on', async () => {
