@@ -47,6 +47,7 @@ import { MAX_TIMERS } from './run/waits/run-waits.ts';
 import type { StallWatch } from './run/stall-watch.ts';
 import type { ResultLease } from './result-lease.ts';
 import type { LaneKind, RunQueue, Ticket, TicketOwner } from './run-queue.ts';
+import { StaleTimers } from './stale-timers.ts';
 import type { WriteBatcher } from './write-batcher.ts';
 
 export interface ShardRunsOptions {
@@ -129,6 +130,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
   readonly overruns: Overruns;
   readonly repairs: RepairInbox;
   readonly ends: ShardEnds;
+  readonly staleTimers = new StaleTimers();
   deliveredUntil = -Infinity;
   scans = 0;
   readonly #options: ShardRunsOptions;
@@ -213,6 +215,12 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     const runs = [...this.#runs.values()];
     for (const run of runs) run.live?.stop();
     await Promise.all(runs.map(({ left }) => left));
+  }
+
+  /** The watch reports a timer. One from before the first read may be that of the last owner. */
+  watched(key: string, revision: number): void {
+    if (revision <= this.#firstRevision) this.staleTimers.add(key);
+    this.timer(key, revision);
   }
 
   /** A timer was written at `revision`. */

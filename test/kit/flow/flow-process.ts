@@ -3,7 +3,7 @@
  * whenever something arrives: a response, an event or the end of a timer.
  */
 import type { Shard, ShardInstance } from '../../../src/client/index.ts';
-import type { ClientTransport } from '../../../src/client/transport/api.ts';
+import type { ClientTransport, Stream } from '../../../src/client/transport/api.ts';
 import { Flows } from '../../../src/kit/flow/flows.ts';
 import { KitMetrics } from '../../../src/kit/health/metrics.ts';
 import { ServiceKeys, SHARDS, shardOf } from '../../../src/kit/keys.ts';
@@ -59,6 +59,7 @@ export class FlowProcess {
   readonly #cluster: SimCluster;
   readonly #runtime: ProcessRuntime;
   #losses = 0;
+  #watchLagMs = 0;
   readonly #delays = new Map<string, number>();
   #work: ShardWork | null = null;
   readonly #lost = new AbortController();
@@ -136,6 +137,11 @@ export class FlowProcess {
     this.#delays.set(text, delayMs);
   }
 
+  /** Delays each batch of the watches. */
+  delayWatches(delayMs: number): void {
+    this.#watchLagMs = delayMs;
+  }
+
   get isDead(): boolean {
     return this.#runtime.hasEnded;
   }
@@ -162,12 +168,18 @@ export class FlowProcess {
           const delayMs = this.#delayOf(given[0]);
           if (delayMs > 0) await this.#delay(delayMs);
           const response: unknown = await Reflect.apply(value, transport, given);
-          if (this.#losses === 0) return response;
+          if (this.#losses === 0) return name === 'watch' ? this.#lagging(response as Stream<unknown>) : response;
           this.#losses--;
           return await new Promise(() => undefined);
         };
       },
     });
+  }
+
+  #lagging<T>(stream: Stream<T>): Stream<T> {
+    const late = (batch: T | null): Promise<T | null> => this.#delay(this.#watchLagMs).then(() => batch);
+    const next = (): Promise<T | null> => (this.#watchLagMs === 0 ? stream.next() : stream.next().then(late));
+    return { next, close: () => stream.close() };
   }
 
   #delayOf(request: unknown): number {

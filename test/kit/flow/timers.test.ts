@@ -38,6 +38,30 @@ test('the next owner continues a step that began while the run had an open wait'
   expect(await cluster.run(caller.flows.execute('pay', id, undefined))).toBe(100);
 });
 
+test('each step has a due timer, however late the watch reports the timers before it', async () => {
+  const { cluster, caller, id } = world;
+  const client = cluster.client();
+  const prefix = new ServiceKeys('orders').timers(shardOf(id));
+  const counts: number[] = [];
+  const owner = await world.owner((flows, process) => {
+    flows.declare('pay', async (run) => {
+      void run.waitFor('cancel');
+      for (let step = 0; step < 6; step++) {
+        // The run rests here, and deletes its timer.
+        for (let i = 0; i <= step % 3; i++) await process.call(() => 0);
+        await run.step(`step ${step}`, async () => counts.push((await client.keys({ prefix })).entries.length));
+      }
+    });
+  });
+  owner.delayRequests(prefix, 5);
+  for (let lagMs = 1; lagMs <= 8; lagMs++) {
+    owner.delayWatches(lagMs);
+    await cluster.run(caller.flows.execute('pay', id, undefined));
+    await cluster.run(client.delete(new ServiceKeys('orders').finished('pay', id)));
+  }
+  expect(counts).toEqual(Array.from({ length: 48 }, () => 1));
+});
+
 test('a run goes on although it has left the memory as one that waits', async () => {
   const { cluster, caller, id } = world;
   // Room for 20 runs that wait.

@@ -7,6 +7,7 @@ import type { AttemptLimits, AttemptOptions, StepOutcome } from './attempts.ts';
 import type { Journal, Message } from './journal.ts';
 import type { ChildCall } from '../children/child-call.ts';
 import type { ShardEnds } from '../copies/shard-ends.ts';
+import type { StaleTimers } from '../stale-timers.ts';
 import type { RunHistory } from '../record/run-history.ts';
 import type { FinishedRun, JournalEntry, WholeInput } from '../records.ts';
 import type { RepairInbox } from '../repair/repair-inbox.ts';
@@ -45,6 +46,7 @@ export interface RunOwner {
   /** Null without a database, or if the service keeps no runs in it. */
   readonly history: RunHistory | null;
   readonly ends: ShardEnds;
+  readonly staleTimers: StaleTimers;
   /** Option of `Service.start`. */
   readonly version: string | undefined;
   readonly failingSteps: FailingSteps;

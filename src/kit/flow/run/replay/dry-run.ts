@@ -10,6 +10,7 @@ import { ServiceKeys } from '../../../keys.ts';
 import type { KitContext, KitEnvironment } from '../../../types.ts';
 import type { ExportedRun } from '../../records.ts';
 import { ShardEnds } from '../../copies/shard-ends.ts';
+import { StaleTimers } from '../../stale-timers.ts';
 import { RepairInbox } from '../../repair/repair-inbox.ts';
 import { ResultLease } from '../../result-lease.ts';
 import type { ChildOptions, Flow, FlowFunction, Run, StepChanges } from '../../types.ts';
@@ -52,6 +53,7 @@ export class DryRuns {
       transaction: (work) => Promise.resolve(work(undefined as never)),
       history: null,
       ends: new ShardEnds(context, 0),
+      staleTimers: new StaleTimers(),
       version: undefined,
       failingSteps: new FailingSteps(context, new Map()),
       stalls: new StallWatch(environment),

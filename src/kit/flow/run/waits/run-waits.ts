@@ -243,21 +243,21 @@ export class RunWaits {
     const { context } = this.#owner;
     const { flow, id, journal } = this.#run;
     const timer = due === null ? null : context.keys.timer(due, flow.name, id, WAIT_CAUSE);
-    const isNew = timer !== null && !this.timers.has(timer);
+    const isNew = timer !== null && !this.#exists(timer);
     if (timer !== null) this.#earlier.delete(timer);
     const old = this.oldTimers(timer);
     if (!isNew && old.length === 0 && !journal.hasUnwritten) {
       this.#owner.idle(this.#run);
       return false;
     }
-    const operations = [...(isNew ? [put(timer, '')] : []), ...old.map((key) => del(key))];
     // Before the commit: a step that begins meanwhile needs a timer that remains.
     for (const key of old) {
       this.timers.delete(key);
       this.#earlier.delete(key);
+      // The watch is what tells of a message, so it is not late with that timer.
+      if (messageIdOf(key) === null) this.#owner.staleTimers.add(key);
     }
-    if (isNew) this.timers.add(timer);
-    return await this.#writer.write(operations);
+    return await this.#writer.write([...(isNew ? [this.#put(timer)] : []), ...old.map((key) => del(key))]);
   }
 
   /**
@@ -320,16 +320,29 @@ export class RunWaits {
    * has to be due, so that the next owner continues it.
    */
   keepDue(): readonly Operation[] {
-    if (this.hasDueTimer) return [];
-    this.timers.add(this.#timerOfNow);
-    return [put(this.#timerOfNow, '')];
+    if (this.#exists(this.#timerOfNow)) return [];
+    return this.#dueTimers().some((timer) => this.#exists(timer)) ? [] : [this.#put(this.#timerOfNow)];
   }
 
+  /** Also true for a timer that is deleted already. */
   get hasDueTimer(): boolean {
-    if (this.timers.has(this.#timerOfNow)) return true;
+    return this.#dueTimers().length > 0;
+  }
+
+  #dueTimers(): readonly string[] {
     const { keys, environment } = this.#owner.context;
     const future = keys.timer(Math.floor(environment.wallNow()) + 1, this.#run.flow.name, this.#run.id, '');
-    return [...this.timers].some((key) => key < future);
+    return [...this.timers].filter((key) => key < future);
+  }
+
+  #exists(timer: string): boolean {
+    return this.timers.has(timer) && !this.#owner.staleTimers.has(timer);
+  }
+
+  #put(timer: string): Operation {
+    this.timers.add(timer);
+    this.#owner.staleTimers.delete(timer);
+    return put(timer, '');
   }
 
   /**
