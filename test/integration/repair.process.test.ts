@@ -90,7 +90,7 @@ test('a member repairs each kind of damage at its start, and its first call succ
   await start('n3');
   for (const [at, damage] of Object.values(STATE_DAMAGE).entries()) {
     await stop('n3');
-    damage(dirOf('n3'));
+    await damage(dirOf('n3'));
     const node = await start('n3');
     expect((await node.client({ timeout: '60s' }).get('k/100'))?.value).toBe(VALUES.get('k/100'));
     await expectRepaired(node, at + 1);

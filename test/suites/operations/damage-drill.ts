@@ -158,7 +158,7 @@ async function damageAndWait(site: Site, load: CheckedLoad, victim: Machine, eac
     return Date.now();
   };
   if (when === 'stopped') await victim.stop();
-  STATE_DAMAGE[damage](victim.dataDir);
+  await STATE_DAMAGE[damage](victim.dataDir);
   if (when === 'stopped') await victim.start();
   else foundBy = 'read';
   const [healthyAtMs] = await Promise.all([heal(), find()]);
