@@ -132,7 +132,7 @@ async function checkNest(setting: Setting, version: 11 | 12): Promise<void> {
   edit(project, 'src/main.ts', /await app\.listen/, 'app.enableShutdownHooks();\n  $&');
 
   step(`NestJS ${version}: npm test, nest build, two instances`);
-  run('npm', ['test', '--', '--runInBand'], project, setting.env);
+  run('npm', ['test', '--', '--runInBand', '--cacheDirectory', join(home, 'jest')], project, setting.env);
   run(nest, ['build'], project);
   await tryInstances(setting, project, ['dist/main.js']);
 }

@@ -1,6 +1,7 @@
 /**
  * `.ci/release windows`: runs the command line and the quick tests on Node.js for Windows, under
- * Wine. Arguments go to Vitest, so `-- test/suites/platforms` runs only the command line.
+ * Wine. It needs `npm run build`. Arguments go to Vitest, so `test/suites/platforms` runs only the
+ * command line.
  *
  * Wine is not Windows: a run says nothing about durability, access rights or Ctrl-C.
  */
@@ -11,6 +12,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
 import { canRun, program } from '../../support/needs.ts';
+import { builtProgram } from '../load/built-program.ts';
 
 const ROOT = join(import.meta.dirname, '../../..');
 const CACHE = join(ROOT, 'node_modules', '.cache', 'windows');
@@ -53,6 +55,7 @@ async function runTests(folder: string): Promise<number> {
   const env = {
     ...process.env,
     LC_ALL: 'C.UTF-8',
+    TMPDIR: folder,
     WINEPREFIX: join(folder, 'wine'),
     WINEDEBUG: '-all',
     // No offer to download .NET or a browser, and no entries in the menu of the desktop.
@@ -60,6 +63,8 @@ async function runTests(folder: string): Promise<number> {
     NODE_OPTIONS: `--require ${JSON.stringify(onDrive(join(import.meta.dirname, 'wine-defects.cjs')))}`,
     NODE_PATH: onDrive(join(CACHE, 'node_modules')),
     NODE_COMPILE_CACHE: onDrive(join(CACHE, 'compiled')),
+    // The program that users get. Wine can take a minute to load a node from the sources.
+    BUNDLED_KVORUM: onDrive(builtProgram()),
   };
   // Ends the processes of this prefix only.
   const stopWine = (): void => void spawnSync('wineserver', ['-k'], { env });

@@ -14,6 +14,8 @@ import { freePorts } from '../processes/ports.ts';
 import { KEYS, variablesFor } from './aws-variables.ts';
 
 const START_TIMEOUT_MS = 120_000;
+/** Each part takes two ports: one for HTTP, and one for gRPC. */
+const PARTS = ['s3', 'master', 'volume', 'filer'];
 const weed = findProgram('weed', path.join(import.meta.dirname, '../../../node_modules/.cache/seaweedfs/bin'));
 
 /** For `needs` and `canRun`. */
@@ -37,16 +39,13 @@ export async function startSeaweed(): Promise<SeaweedServer> {
   const credentials = [{ accessKey: KEYS.accessKeyId, secretKey: KEYS.secretAccessKey }];
   const identities = [{ name: 'test', credentials, actions: ['Admin', 'Read', 'Write', 'List'] }];
   writeFileSync(path.join(directory, 's3.json'), JSON.stringify({ identities }));
-  const ports = await freePorts(8);
+  const ports = await freePorts(2 * PARTS.length);
   const flags = [
     ['-ip=127.0.0.1', '-ip.bind=127.0.0.1', '-s3.ip.bind=127.0.0.1', '-master.telemetry=false'],
     ['-dir=.', '-s3', '-s3.config=s3.json', '-s3.port.iceberg=0', '-s3.localSocket=s3', '-filer.localSocket=filer'],
     ['-master.volumeSizeLimitMB=1024', '-volume.max=100', '-volume.minFreeSpace=0'],
     ['-master.raftHashicorp', '-master.electionTimeout=1s'],
-    ['s3', 'master', 'volume', 'filer'].flatMap((part, at) => [
-      `-${part}.port=${ports[2 * at]}`,
-      `-${part}.port.grpc=${ports[2 * at + 1]}`,
-    ]),
+    PARTS.flatMap((part, at) => [`-${part}.port=${ports[2 * at]}`, `-${part}.port.grpc=${ports[2 * at + 1]}`]),
   ].flat();
   const env = { PATH: process.env['PATH'], HOME: directory, TMPDIR: directory };
   const child = spawnBound([weed, 'server', ...flags], { cwd: directory, env, stdio: ['ignore', 'ignore', 'pipe'] });
@@ -57,6 +56,9 @@ export async function startSeaweed(): Promise<SeaweedServer> {
     child.kill('SIGKILL');
     await exited;
     rmSync(directory, { recursive: true, force: true });
+    // SeaweedFS puts these sockets into /tmp whatever TMPDIR says.
+    for (const [at, part] of PARTS.entries())
+      rmSync(`/tmp/seaweedfs-${part}-grpc-${ports[2 * at]}.sock`, { force: true });
   };
   const bucket = 'backups';
   const variables = variablesFor(`http://127.0.0.1:${ports[0]}`);
