@@ -12,14 +12,21 @@ fi
 # Steps name the seed if they want it. The mutants need the default, with which tests catch them.
 unset KVORUM_TEST_SEED
 
+names_of() {
+  cut -d ' ' -f 1 <<<"$1"
+}
+
 # $1: argument of .ci/setup. $2: a line for each step, with its name and its command.
-# $3: names of the steps of a whole run. Further arguments: the steps to run instead, or --list.
+# $3: names of the steps of a whole run. Further arguments: the steps to run instead, --all or --list.
 run_steps() {
   local name command started result status=0 results="seed $seed" names=("${@:4}")
   local -A commands
   while read -r name command; do commands[$name]=$command; done <<<"$2"
   if [ "${4-}" = --list ]; then
     echo "$2"
+    return
+  elif [ "${4-}" = --all ]; then
+    run_steps "$1" "$2" "$(names_of "$2")"
     return
   fi
   for name in "${names[@]}"; do

@@ -5,6 +5,7 @@ import type { Client } from '../../../src/client/client.ts';
 import type { SimCluster } from '../../../src/testing/sim-cluster.ts';
 import type { SimNode } from '../../../src/testing/sim-node.ts';
 import { SICKNESS_KINDS } from '../../sim/sick-hosts.ts';
+import { TEST_SEED } from '../../support/seed.ts';
 import { clientAt, hostCluster } from './host-cluster.ts';
 
 /** Returns a client for each member, which begins its calls there: directly, or by an agent. */
@@ -62,12 +63,14 @@ describe.each([
   ])(
     'is at most $limitMs ms if a $fault',
     async ({ fault, limitMs }) => {
-      for (let seed = 1; seed <= SEEDS; seed++) {
+      for (let round = 1; round <= SEEDS; round++) {
+        const seed = (TEST_SEED - 1) * 1000 + round;
         const { cluster } = await hostCluster({ nodes, seed, delayMs: () => scale });
         const members = [...cluster.nodes];
         const clients = await clientsOf(cluster, via);
         await longestCall(cluster, clients, 300);
-        await cluster.advance(37 * seed);
+        // The fault comes at another point between two heartbeats.
+        await cluster.advance((37 * seed) % 1000);
         const lost = members.find((node) => (node === cluster.leader) === fault.startsWith('leader'))!;
         const vanishes = fault.endsWith('vanishes');
         const others = (vanishes ? cluster.nodes : members).filter((node) => node !== lost).map(({ name }) => name);

@@ -6,6 +6,7 @@ import { Random } from '../../../src/testing/random.ts';
 import type { SimCluster } from '../../../src/testing/sim-cluster.ts';
 import type { SimNode } from '../../../src/testing/sim-node.ts';
 import { SICKNESS_KINDS } from '../../sim/sick-hosts.ts';
+import { TEST_SEED } from '../../support/seed.ts';
 import { hostCluster } from './host-cluster.ts';
 
 /** A put at a follower crosses four links of 1 ms, and waits for a disk of 2 ms. */
@@ -305,7 +306,7 @@ describe('no false alarm', () => {
   test.each([0.003, 0.02, 0.1])(
     'if each host delays %f of its writes and frames',
     async (share) => {
-      const random = new Random(1);
+      const random = new Random(TEST_SEED);
       const jitter = (): number => 1 + (random.chance(share) ? 150 * random.float() : 0);
       const { cluster, term, warnings, write } = await hostCluster({ delayMs: jitter, writeMs: jitter });
       const leader = cluster.leader!;

@@ -87,9 +87,11 @@ async function passes(tree: Tree, { about, edits, scenario, problem }: Trial): P
 
 cleanUpOnSignals();
 const only = process.argv[2] ?? '';
+const trials = TRIALS.filter(({ about }) => about.includes(only));
+if (trials.length === 0) throw new RangeError(`no trial has "${only}" in its name`);
 try {
   const tree = Tree.copy(false);
-  for (const trial of TRIALS.filter(({ about }) => about.includes(only))) {
+  for (const trial of trials) {
     if (await passes(tree, trial)) continue;
     console.log(`This is not the expected end: ${trial.about}`);
     process.exitCode = 1;

@@ -6,6 +6,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 
+import { isCi } from '../../../support/needs.ts';
 import { removeAfterDeath } from '../../../support/processes/leftovers.ts';
 import { startLab } from '../lab.ts';
 import type { NetworkChoice } from '../networks/choose.ts';
@@ -118,7 +119,7 @@ export async function runScenario(name: string, options: ScenarioOptions): Promi
   };
   say(`scenario ${scenario.number}, ${scenario.name}, seed ${options.seed}: ${scenario.about}`);
   const reason = await scenario.probe();
-  if (reason !== null) return done('skipped', [reason]);
+  if (reason !== null) return done(isCi() ? 'void' : 'skipped', [reason]);
   const out = options.out ?? mkdtempSync(path.join(os.tmpdir(), 'kvorum-scenario-'));
   if (options.out === undefined) removeAfterDeath(out);
   mkdirSync(out, { recursive: true });

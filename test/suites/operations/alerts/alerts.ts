@@ -155,7 +155,7 @@ async function main(): Promise<number> {
   const unknown = values.case.find((name) => CASES.every((each) => each.name !== name));
   if (unknown !== undefined) throw new RangeError(`--case: there is no case "${unknown}"`);
   const missing = ['prometheus', 'openssl', 'cc'].find((program) => findProgram(program) === null);
-  if (missing !== undefined) throw new RangeError(`${missing} is not installed: run \`.ci/setup nightly\``);
+  if (missing !== undefined) throw new RangeError(`${missing} is not installed: run \`.ci/setup release\``);
   const cases = CASES.filter(({ name }) => values.case.length === 0 || values.case.includes(name));
   const directory = mkdtempSync(path.join(os.tmpdir(), 'kvorum-alerts-'));
   let hasPassed = false;
