@@ -58,7 +58,7 @@ export async function startSeaweed(): Promise<SeaweedServer> {
     rmSync(directory, { recursive: true, force: true });
     // SeaweedFS puts these sockets into /tmp whatever TMPDIR says.
     for (const [at, part] of PARTS.entries())
-      rmSync(`/tmp/seaweedfs-${part}-grpc-${ports[2 * at]}.sock`, { force: true });
+      rmSync(`/tmp/seaweedfs-${part}-grpc-${ports[2 * at + 1]}.sock`, { force: true });
   };
   const bucket = 'backups';
   const variables = variablesFor(`http://127.0.0.1:${ports[0]}`);
