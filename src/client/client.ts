@@ -611,7 +611,7 @@ export function createClient<V, I>(
   return new Client(createContext(transports, options, surroundings), codec);
 }
 
-type TransportOptions = Omit<ConnectOptions, 'fetch' | 'token' | 'ca' | 'discover'>;
+type TransportOptions = Omit<ConnectOptions, 'fetch' | 'ca' | 'discover'>;
 
 interface Surroundings {
   readonly discovery?: Discovery | null;
@@ -646,6 +646,7 @@ export function createContext(
     attemptTimeoutMs: Math.min(60_000, ms('attemptTimeout', '3s', 1)),
     backoff: options.backoff ?? {},
     preferLeader: options.preferLeader ?? false,
+    renewsToken: typeof options.token === 'function',
     sessionTtlMs: ms('sessionTtl', '60s', 1000),
     sessionWindow,
     owner,

@@ -25,6 +25,8 @@ export interface CallerOptions {
   readonly attemptTimeoutMs: number;
   readonly backoff: BackoffOptions;
   readonly preferLeader: boolean;
+  /** The token comes from a file or a function. */
+  readonly renewsToken: boolean;
   /** TTL of the lease behind a session. */
   readonly sessionTtlMs: number;
   /** Maximum number of unanswered writes in a session. */

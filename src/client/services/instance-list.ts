@@ -1,4 +1,4 @@
-/** Reads and watches the instances of a service, and lists the services. */
+/** Reads and watches the instances of a service. */
 import type { Duration } from '../../base/duration-option.ts';
 import type { Consistency, RawEntry, RawKeyEntry } from '../transport/api.ts';
 import { textOfByteKey } from '../bytes.ts';
@@ -7,9 +7,7 @@ import { bytes } from '../codec.ts';
 import type { ClientContext } from '../client-context.ts';
 import { retryCompacted, listPages } from '../calls/listing.ts';
 import { openWatch } from '../watch.ts';
-import { ServiceCatalog } from './service-catalog.ts';
-import type { ServiceSummary } from './service-catalog.ts';
-import { checkName, SERVICES_END, servicePrefix, SERVICES_PREFIX } from './instance.ts';
+import { checkName, servicePrefix } from './instance.ts';
 import type { StoredInstance } from './instance.ts';
 import { InstanceCache } from './instance-cache.ts';
 
@@ -55,26 +53,6 @@ export async function* watchInstances(
     yield cache;
   }
   return undefined;
-}
-
-/** Lists the services that have at least one instance, ordered by key. */
-export async function listServices(
-  context: ClientContext,
-  run: RunOptions,
-  consistency?: Consistency,
-): Promise<readonly ServiceSummary[]> {
-  return retryCompacted(async () => {
-    const catalog = new ServiceCatalog();
-    for await (const { entries } of listPages(
-      context,
-      { start: SERVICES_PREFIX, end: SERVICES_END },
-      run,
-      consistency,
-    )) {
-      for (const entry of entries) catalog.count(storedOf(entry));
-    }
-    return catalog.services;
-  });
 }
 
 /**

@@ -9,6 +9,7 @@ import { isTransient } from '../../base/retry.ts';
 import { invalidOption, KvorumError } from '../../errors.ts';
 import type { ClientContext } from '../client-context.ts';
 import type { Health, Host } from '../transport/host.ts';
+import { awaitsToken } from '../calls/late-token.ts';
 import { Subscription } from '../calls/subscription.ts';
 import { Balancer, BALANCER_DEFAULTS } from './balancer.ts';
 import type { BalancerOptions } from './balancer.ts';
@@ -231,16 +232,20 @@ export class Picker implements AsyncDisposable {
   async *#follow(ended: AbortSignal): AsyncGenerator<InstanceCache, undefined> {
     const { caller } = this.#context;
     const backoff = new Backoff(caller.environment, caller.options.backoff);
+    let last: KvorumError | null = null;
     for (;;) {
       try {
         for await (const cache of watchInstances(this.#context, this.name, ended)) {
           backoff.reset();
+          last = null;
           yield cache;
         }
         return undefined;
       } catch (error) {
         if (ended.aborted || caller.closing !== null) return undefined;
-        if (!KvorumError.is(error) || !isTransient(error)) throw error;
+        if (!KvorumError.is(error)) throw error;
+        if (!isTransient(error) && !awaitsToken(caller, `the picker of ${this.name}`, error, last)) throw error;
+        last = error;
         this.#ready.reject(error);
         if (this.#cache === null) this.#ready = handled(Promise.withResolvers<this>());
       }

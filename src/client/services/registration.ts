@@ -24,6 +24,8 @@ import type { InstanceRecord, InstanceStatus } from './instance.ts';
 import { warnOfLoopback } from './loopback-warning.ts';
 import { Withdrawals } from './withdrawals.ts';
 
+export { listServices } from './service-catalog.ts';
+
 /** Options of `services.register`. */
 export interface RegisterOptions extends Omit<CallOptions, 'once'> {
   /**

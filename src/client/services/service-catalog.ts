@@ -1,5 +1,10 @@
 /** Catalog of services, with the number of their instances. */
-import { instanceOf } from './instance.ts';
+import type { RunOptions } from '../calls/caller.ts';
+import { listPages, retryCompacted } from '../calls/listing.ts';
+import type { ClientContext } from '../client-context.ts';
+import type { Consistency } from '../transport/api.ts';
+import { storedOf } from './instance-list.ts';
+import { instanceOf, SERVICES_END, SERVICES_PREFIX } from './instance.ts';
 import type { StoredInstance } from './instance.ts';
 import { isPassing } from './instance-cache.ts';
 
@@ -11,7 +16,27 @@ export interface ServiceSummary {
   readonly passing: number;
 }
 
-export class ServiceCatalog {
+/** Lists the services that have at least one instance, ordered by key. */
+export async function listServices(
+  context: ClientContext,
+  run: RunOptions,
+  consistency?: Consistency,
+): Promise<readonly ServiceSummary[]> {
+  return retryCompacted(async () => {
+    const catalog = new ServiceCatalog();
+    for await (const { entries } of listPages(
+      context,
+      { start: SERVICES_PREFIX, end: SERVICES_END },
+      run,
+      consistency,
+    )) {
+      for (const entry of entries) catalog.count(storedOf(entry));
+    }
+    return catalog.services;
+  });
+}
+
+class ServiceCatalog {
   readonly #services: { name: string; instances: number; passing: number }[] = [];
 
   /**

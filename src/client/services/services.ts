@@ -14,7 +14,7 @@ import { Picker } from './picker.ts';
 import type { EjectionOptions, PickOptions } from './picker.ts';
 import { loadRegistrations } from './registration-loader.ts';
 import type { Registration, RegisterOptions } from './registration.ts';
-import { listServices, listInstances, watchInstances } from './instance-list.ts';
+import { listInstances, watchInstances } from './instance-list.ts';
 
 /** Options of `services.list`. */
 export interface ServiceListOptions extends Omit<CallOptions, 'once'> {
@@ -85,8 +85,9 @@ export class Services {
   }
 
   /** Lists the services that have at least one instance, with the number of their instances. */
-  names(options: Omit<ServiceListOptions, 'passing'> = {}): Promise<readonly ServiceSummary[]> {
-    return listServices(this.#context, runOptions(options), options.consistency);
+  async names(options: Omit<ServiceListOptions, 'passing'> = {}): Promise<readonly ServiceSummary[]> {
+    const [run, { consistency }] = [runOptions(options), options];
+    return (await loadRegistrations()).listServices(this.#context, run, consistency);
   }
 
   /**

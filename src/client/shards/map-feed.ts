@@ -7,6 +7,7 @@ import { reasonOf } from '../../base/environment.ts';
 import { isTransient } from '../../base/retry.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Closable, ClientContext } from '../client-context.ts';
+import { awaitsToken } from '../calls/late-token.ts';
 import { DEFAULT_IDLE_MS, follow } from '../calls/subscription.ts';
 import { LocalMap } from './local-map.ts';
 import type { Holding } from './local-map.ts';
@@ -17,6 +18,7 @@ const UNUSED_MS = 60_000;
 const MAX_WAITING = 10_000;
 
 interface Waiter {
+  readonly isWatch: boolean;
   look(map: ShardMap): void;
   fail(error: Error): void;
 }
@@ -24,6 +26,8 @@ interface Waiter {
 export interface WaitOptions {
   readonly timeoutMs: number;
   readonly signal?: AbortSignal | undefined;
+  /** A watch ends if its token is refused, even if a new token may come. */
+  readonly isWatch?: boolean;
 }
 
 /** Client → name of the space → feed. */
@@ -96,7 +100,8 @@ export class MapFeed implements Closable {
    * Rejects with the reason of the signal, with ERR_OVERLOADED if too many calls wait, and with
    * errors of the stream that a retry cannot cure.
    */
-  async until<T>(find: (map: ShardMap) => T | null, { timeoutMs, signal }: WaitOptions): Promise<T | null> {
+  async until<T>(find: (map: ShardMap) => T | null, options: WaitOptions): Promise<T | null> {
+    const { timeoutMs, signal } = options;
     if (signal?.aborted === true) throw reasonOf(signal);
     const found = this.map === null ? null : find(this.map);
     if (found !== null || timeoutMs <= 0) return found;
@@ -104,7 +109,7 @@ export class MapFeed implements Closable {
     if (this.#waiters.size >= MAX_WAITING) {
       throw new KvorumError('ERR_OVERLOADED', `${MAX_WAITING} calls wait for shards of ${JSON.stringify(this.space)}`);
     }
-    return this.#wait(find, timeoutMs, signal);
+    return this.#wait(find, options);
   }
 
   /** Error for callers if the first map has not arrived. */
@@ -131,7 +136,7 @@ export class MapFeed implements Closable {
     return Promise.resolve();
   }
 
-  #wait<T>(find: (map: ShardMap) => T | null, timeoutMs: number, signal: AbortSignal | undefined): Promise<T | null> {
+  #wait<T>(find: (map: ShardMap) => T | null, { timeoutMs, signal, isWatch = false }: WaitOptions): Promise<T | null> {
     return new Promise((resolve, reject) => {
       const leave = (): void => {
         cancel();
@@ -141,6 +146,7 @@ export class MapFeed implements Closable {
         this.#touch();
       };
       const waiter: Waiter = {
+        isWatch,
         look: (map) => {
           const found = find(map);
           if (found === null) return;
@@ -202,8 +208,12 @@ export class MapFeed implements Closable {
   /** Waiting calls continue if another attempt may help. */
   #failed(thrown: unknown): void {
     const error = asKvorumError(thrown);
+    // A token that has never worked is wrong rather than late.
+    const isLate =
+      this.map !== null && awaitsToken(this.#context.caller, `the shard map of ${this.space}`, error, this.#error);
     this.#error = error;
-    if (!isTransient(error)) for (const waiter of Array.from(this.#waiters)) waiter.fail(error);
+    if (isTransient(error)) return;
+    for (const waiter of Array.from(this.#waiters)) if (waiter.isWatch || !isLate) waiter.fail(error);
   }
 
   #apply(update: ShardUpdate): void {

@@ -53,6 +53,7 @@ export async function* followMap(
       const next: ShardMap | null = await feed.until((map) => (map === last ? null : map), {
         timeoutMs,
         signal: ended,
+        isWatch: true,
       });
       if (next === null) throw feed.error;
       last = next;
