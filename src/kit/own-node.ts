@@ -34,6 +34,15 @@ export function warnOfOwnCluster(service: string, options: ServiceOptions): void
   process.emitWarning(message, { type: 'KvorumWarning', code: 'KVORUM_OWN_CLUSTER' });
 }
 
+/** Warns if a variable has chosen the cluster. The stubs of a test would finish real runs there. */
+export function warnOfInheritedCluster(service: string, { cluster }: ServiceOptions): void {
+  if (cluster !== undefined || process.env['NODE_ENV'] === 'production') return;
+  const message =
+    `service ${service} has no option \`cluster\`, so it joins the cluster of ${clusterVariable() ?? 'the environment'} ` +
+    'and shares the work there. For a test, unset that variable. Otherwise pass it as `cluster`';
+  process.emitWarning(message, { type: 'KvorumWarning', code: 'KVORUM_INHERITED_CLUSTER' });
+}
+
 /** Rejects with ERR_DATA_DIR_IN_USE if another instance of the service runs in this directory. */
 export async function startOwnNode(service: string): Promise<EmbeddedNode> {
   const { startNode } = await import('../index.ts');

@@ -20,7 +20,7 @@ import type { CloseOptions } from './health/request-drain.ts';
 import { checkPart } from './keys.ts';
 import { checkOptions } from './options.ts';
 import type { OptionNames } from './options.ts';
-import { warnOfOwnCluster } from './own-node.ts';
+import { warnOfInheritedCluster, warnOfOwnCluster } from './own-node.ts';
 import { checkProducer, workOfProducer } from './producer-start.ts';
 import { ServiceConnection } from './service-connection.ts';
 import { ServiceLifecycle } from './service-lifecycle.ts';
@@ -308,6 +308,7 @@ export class Service<Db = unknown> implements AsyncDisposable {
     if (producer) checkProducer(this.#parts, this.#connection, options);
     this.#isProducer = producer;
     if (this.#connection.hasOwnNode) warnOfOwnCluster(this.name, this.#options);
+    else warnOfInheritedCluster(this.name, this.#options);
     return this.#lifecycle.start(options);
   }
 

@@ -39,7 +39,11 @@ test('a service without `cluster` uses KVORUM_ENDPOINTS, unless it has data of i
   };
 
   expect(await keysOf('worker')).toBeGreaterThan(0);
+  vi.stubEnv('NODE_ENV', 'production');
   expect(await keysOf('web', true)).toBeGreaterThan(0);
+  expect(warn.mock.calls.filter(([text]) => String(text).includes('joins'))).toEqual([
+    [expect.stringMatching(/worker .*KVORUM_ENDPOINTS/u), { type: 'KvorumWarning', code: 'KVORUM_INHERITED_CLUSTER' }],
+  ]);
   expect(existsSync(join(folder, '.kvorum', 'worker'))).toBe(false);
   const kind = { type: 'KvorumWarning', code: 'KVORUM_OWN_CLUSTER' };
   expect(warn).not.toHaveBeenCalledWith(expect.anything(), kind);
