@@ -68,6 +68,8 @@ export const SERVICE_KINDS = {
   allTimers: ['w/', 'byShard', IN_SHARD],
   allResults: ['d/', 'byShard', IN_SHARD],
   allWholeInputs: ['input/', 'byShard', IN_SHARD],
+  /** Last ids of the keys of `oneAtATime` that have no loop. */
+  allKeptIds: ['ids/', 'byShard', IN_SHARD],
   /** Parked events of all shards. */
   allParked: ['p/', 'byShard', IN_SHARD],
   /** Requests of operators to replay or drop parked events. */
@@ -205,6 +207,10 @@ export class ServiceKeys extends withKinds(SERVICE_KINDS) {
   /** Input of a failed or cancelled run, if it is too large for the record. */
   wholeInput(flow: string, id: string): string {
     return `${this.allWholeInputs}${shardOf(id)}/${joined(flow, id)}`;
+  }
+
+  keptIds(loop: string, key: string): string {
+    return `${this.allKeptIds}${shardOf(key)}/${joined(loop, key)}`;
   }
 
   /** Leased marks of the shards whose runs were compared with their copies. See restores.ts. */

@@ -2,14 +2,11 @@
 import { KvorumError, messageOf } from '../../errors.ts';
 import { checkPart } from '../keys.ts';
 import type { Transaction } from '../tx/types.ts';
-import { loopFunctions, NEXT_MESSAGE, RESTARTED } from './loops/loop-messages.ts';
+import { loopFunctions, NEXT_MESSAGE, REMEMBERED_IDS, RESTARTED } from './loops/loop-messages.ts';
 import { asJson } from './records.ts';
 import { CancelledError } from './repair/cancelled-error.ts';
 import { reportInFlow } from './run/flow-context.ts';
 import type { Flow, FlowFunction, Run, SendOptions } from './types.ts';
-
-/** Number of ids that the loop of a key remembers. Its record has them, so they must be few. */
-const REMEMBERED_IDS = 100;
 
 /** Data of `NEXT_MESSAGE`. */
 interface NextRun {
@@ -46,7 +43,11 @@ export interface OneAtATime<Input> extends Flow<readonly string[], never> {
  * Returns a flow that executes the runs of `flow` one at a time for each key, in the order in which
  * they were added. Unlike a lock, this holds over deploys, crashes and sleeps. `onError` gets the
  * error of a failed run, and the next run follows. A restarted run takes its turn behind the
- * waiting runs. An id is ignored as long as the service knows its run: see `service.run`.
+ * waiting runs.
+ *
+ * An id is ignored if it is among the last 100 of its key, or if `service.run` finds its run. For
+ * keys without work, a service keeps about 64 MiB of ids: 100,000 keys with one UUID, or 14,000
+ * with 100. Beyond that, it forgets the keys that have been idle longest.
  *
  * The looping flow has one run for each key that has work. An added run can be looked up from its
  * turn on. Until its turn, a restarted run waits for the message `oneAtATime/turn`, and can be

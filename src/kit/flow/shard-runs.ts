@@ -29,6 +29,7 @@ import { ShardEnds } from './copies/shard-ends.ts';
 import { FutureTimers } from './future-timers.ts';
 import type { JournalMemory } from './journal-memory.ts';
 import { restingKeys } from './loops/idle-loops.ts';
+import { KeptIds } from './loops/kept-ids.ts';
 import { ResidentRun } from './run/resident-run.ts';
 import type { Deliveries } from './run/waits/deliveries.ts';
 import { EXPIRY_CAUSE, MESSAGE_CAUSE, removeTimers } from './run/waits/early-messages.ts';
@@ -130,6 +131,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
   readonly overruns: Overruns;
   readonly repairs: RepairInbox;
   readonly ends: ShardEnds;
+  readonly keptIds: KeptIds;
   readonly staleTimers = new StaleTimers();
   deliveredUntil = -Infinity;
   scans = 0;
@@ -177,6 +179,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     this.shard = options.shard;
     this.transaction = options.transaction;
     this.history = options.history;
+    this.keptIds = new KeptIds(options.context, options.shard);
     this.ends = new ShardEnds(this.context, this.shard.number);
     this.version = options.version;
     this.failingSteps = options.failingSteps;

@@ -206,9 +206,9 @@ export interface SleepOptions extends StepChanges {
 }
 
 /** Options of `run.waitFor`. */
-export interface WaitOptions extends SleepOptions {
-  /** Time after which the wait returns null. Default: none. */
-  readonly timeout?: Duration | undefined;
+export interface WaitOptions<Timeout extends Duration | Date = Duration> extends SleepOptions {
+  /** Duration or date after which the wait returns null, as for `sleep`. Default: none. */
+  readonly timeout?: Timeout | undefined;
 }
 
 /**
@@ -319,24 +319,27 @@ export interface Run<Input = unknown, Db = unknown> {
    */
   waitFor<S extends StandardSchema>(
     message: string,
-    options: WaitOptions & { readonly schema: S; readonly added: 'skip' },
+    options: WaitOptions<Duration | Date> & { readonly schema: S; readonly added: 'skip' },
   ): Promise<{ readonly data: SchemaOutput<S> } | null | undefined>;
   waitFor(
     message: string,
-    options: WaitOptions & { readonly added: 'skip' },
+    options: WaitOptions<Duration | Date> & { readonly added: 'skip' },
   ): Promise<{ readonly data: unknown } | null | undefined>;
   waitFor<S extends StandardSchema>(
     message: string,
-    options: WaitOptions & { readonly schema: S },
+    options: WaitOptions<Duration | Date> & { readonly schema: S },
   ): Promise<{ readonly data: SchemaOutput<S> } | null>;
-  waitFor(message: string, options?: WaitOptions): Promise<{ readonly data: unknown } | null>;
+  waitFor(message: string, options?: WaitOptions<Duration | Date>): Promise<{ readonly data: unknown } | null>;
   /**
-   * Waits for a time that may be months. The run needs no process meanwhile. A negative duration
-   * ends at once. A number counts from `now()` if the flow has called that since its last `await`.
-   * A sleep with a name keeps its stored deadline, also if the duration changes. Despite its type,
+   * Waits for a duration that may be months, or until a `Date` or its ISO text. A day without a
+   * time begins in UTC. The run needs no process meanwhile. A time in the past ends at once. A
+   * sleep with a name keeps its stored deadline, also if the argument changes. Despite its type,
    * the promise resolves with null.
+   *
+   * If the flow has called `now()` since its last `await`, a number counts from that time, unless
+   * it is a whole number of seconds. `KVORUM_AMBIGUOUS_WAIT` warns if that matters.
    */
-  sleep(duration: Duration, options?: SleepOptions): Promise<void>;
+  sleep(duration: Duration | Date, options?: SleepOptions): Promise<void>;
   /**
    * Returns the time of the cluster in milliseconds since 1970, the same in each replay: the end of
    * the last step, wait or child that the function has got, or else the begin of the function.
@@ -347,7 +350,8 @@ export interface Run<Input = unknown, Db = unknown> {
    * has open runs.
    *
    * @example
-   * await run.sleep(Date.parse(order.deliveryDate) - run.now(), { name: 'delivery date' });
+   * const deadline = new Date(run.now() + 3 * 86_400_000);
+   * const packed = await run.waitFor('packed', { timeout: deadline });
    */
   now(): number;
   /**

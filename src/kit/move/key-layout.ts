@@ -79,9 +79,9 @@ export function messagesOf(key: string): string | null {
   return /^kit\/s\/[^/]+\/f\/\d+\/[^/]+\/[^/]+\/m\//u.exec(key)?.[0] ?? null;
 }
 
-/** Whether a range has results, of which a full store deletes those with the lowest revisions. */
+/** Whether a range has results or kept ids, of which the lowest revisions are deleted first. */
 export function isRangeOfResults(range: string): boolean {
-  return /^kit\/s\/[^/]+\/d\//u.test(range);
+  return /^kit\/s\/[^/]+\/(?:d|ids)\//u.test(range);
 }
 
 function byName(part: string, more: { readonly isAnywhere?: true } = {}): Placement | null {

@@ -37,6 +37,7 @@ export async function copyToCells(
   await copyKeys(source, keys.deferredRows, () => (targets.length === cell!.count ? inCell(0) : undefined));
   await copyKeys(source, keys.schedules, (rest) => inCell(cellOfKey(decodeURIComponent(rest), cell!.count)));
   for (const prefix of [keys.allResults, keys.allWholeInputs]) await copyKeys(source, prefix, byShard, RESULT_TTL);
+  await copyKeys(source, keys.allKeptIds, byShard);
   for (const topic of topics) {
     for (const target of targets) await copyTopic(source, target, topic);
     const isKept = registrationOf(await readTopic(source, topic))?.retention === 'latest';

@@ -1,7 +1,7 @@
 /** A deadline is fixed once, and a sleep without a name does not end early. */
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 
-import type { Run } from '../../../src/kit/index.ts';
+import type { KvorumError, Run } from '../../../src/kit/index.ts';
 import { ID, LedgerWorld } from './ledger-world.ts';
 import type { Code } from './ledger-world.ts';
 
@@ -54,16 +54,49 @@ test('a deadline that begins with a step is part of the commit of that step', as
   expect(entries.map(({ modRevision }) => modRevision - entries[0]!.createRevision)).toEqual([0, 0]);
 });
 
-test.each(['sleep', 'timeout'])('a %s until a date ends at that date after a hold', async (kind) => {
+/** Form → the limit, its end in hours after a hold of two, and whether the flow gets a warning. */
+const LIMITS: Record<string, [(date: number, now: number) => number | string | Date, number, boolean]> = {
+  'a Date': [(date) => new Date(date), 5, false],
+  'the text of a date': [(date) => new Date(date).toISOString(), 5, false],
+  'date - run.now()': [(date, now) => date + 1 - now, 5, true],
+  'whole seconds': [() => HOUR_MS, 3, true],
+};
+
+test.each(Object.keys(LIMITS))('sleeps and timeouts with %s end as meant after a hold and a replay', async (form) => {
+  const [limitOf, hours, isWarned] = LIMITS[form]!;
+  const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => undefined);
   const world = await LedgerWorld.create();
   const code = (hasBug: boolean): Code =>
     flowOf(async (run) => {
-      const date = await run.step('plan', () => world.now + 5 * HOUR_MS);
+      await run.step('plan', () => null);
       if (hasBug) throw new TypeError('order.address is undefined');
-      await WAITS[kind]!(run, date - run.now());
+      const timeout = limitOf(run.now() + 5 * HOUR_MS, run.now());
+      await Promise.all([run.sleep(timeout), run.sleep(timeout, { name: 'end' }), run.waitFor('packed', { timeout })]);
+      await run.step('end', world.effect('ended'));
     });
   await replayAfter(world, 2, code(true), code(false));
-  expect(await deadlinesOf(world)).toEqual([5]);
+  expect(await deadlinesOf(world)).toEqual([hours, hours, hours]);
+  await world.down();
+  await world.cluster.skip((hours - 2) * HOUR_MS);
+  await world.up(code(false));
+  await world.cluster.advance('15s');
+  expect(world.effects).toEqual(['ended']);
+  expect(warn.mock.calls.filter(([text]) => String(text).includes('run.now()'))).toHaveLength(Number(isWarned));
+});
+
+test('a date in the past ends at once, and an invalid date or a time without a zone is refused', async () => {
+  const world = await LedgerWorld.create();
+  const past = [new Date(0), '2001-02-28', '2001-02-28T23:30-05:00'];
+  const wrong = [new Date(Number.NaN), '2001-02-30', '2001-02-28T09:00', '2001-02-28T25:00Z', '2001-'];
+  const codes: unknown[] = [];
+  await world.up(
+    flowOf(async (run) => {
+      for (const date of [...past, ...wrong]) codes.push(await run.sleep(date).catch(({ code }: KvorumError) => code));
+    }),
+  );
+  await world.start();
+  await world.cluster.advance('5s');
+  expect(codes).toEqual([...past.map(() => null), ...wrong.map(() => 'ERR_INVALID_ARGUMENT')]);
 });
 
 test('after a hold, a text and a number from another clock count from the present', async () => {
@@ -86,7 +119,7 @@ test('a message that has come during a hold wins against a date that has passed'
     flowOf(async (run) => {
       const date = await run.step('plan', () => world.now + HOUR_MS);
       if (hasBug) throw new TypeError('order.address is undefined');
-      const woken = await Promise.race([run.sleep(date - run.now()), run.waitFor('wake')]);
+      const woken = await Promise.race([run.sleep(new Date(date)), run.waitFor('wake')]);
       await run.step('end', world.effect(woken ? 'shipped' : 'refunded'));
     });
   await world.up(code(true));

@@ -4,11 +4,14 @@ import { afterEach, beforeEach, expect, test } from 'vitest';
 import type { Client } from '../../../src/client/index.ts';
 import { NonRetryableError, oneAtATime, service } from '../../../src/kit/index.ts';
 import type { Flow } from '../../../src/kit/index.ts';
+import { ServiceKeys, shardOf } from '../../../src/kit/keys.ts';
 import { simCluster } from '../../../src/testing/index.ts';
 import type { SimCluster } from '../../../src/testing/index.ts';
 
 const payout: Flow<{ seller: string; isRefused?: boolean; ms?: number }, void> = { name: 'payout' };
 const payouts = oneAtATime('payouts', payout);
+
+const KEYS = new ServiceKeys('shop');
 
 let cluster: SimCluster;
 /** Seller → first attempts of the steps, in their order. */
@@ -21,7 +24,8 @@ beforeEach(async () => {
 
 afterEach(() => cluster.close());
 
-function startWorker(db = cluster.database()) {
+function startWorker() {
+  const db = cluster.database();
   const keys = new Set<string>();
   return cluster.startProcess(
     async (options) => {
@@ -112,10 +116,10 @@ test('a lock between steps is reported once, and a lock inside of a step or outs
   expect(app.errors.map(String)).toEqual([expect.stringContaining('takes the lock "seller" outside of a step')]);
 });
 
-/** Keys of the loops in the cluster. */
+/** Keys of the loops in the cluster, without the ids that deleted loops have left. */
 async function loopKeys(): Promise<string[]> {
   const { entries } = await cluster.run(cluster.client().keys({ prefix: 'kit/s/shop/' }));
-  return entries.map(({ key }) => key).filter((key) => key.includes('/payouts/'));
+  return entries.map(({ key }) => key).filter((key) => key.includes('/payouts/') && !key.startsWith(KEYS.allKeptIds));
 }
 
 test('a restarted run takes its turn, also after it was cancelled while it waited', async () => {
@@ -141,7 +145,7 @@ test('a restarted run takes its turn, also after it was cancelled while it waite
   expect(await loopKeys()).toEqual([]);
 });
 
-test('a key without work has no keys, and its ids are still ignored after their results have expired', async () => {
+test('a key without work has no run, and its ids are still ignored after their results have expired', async () => {
   const app = await startWorker();
   const add = (id: string): Promise<void> => app.run((shop) => payouts.add(shop, 'a', id, { seller: 'a' }));
   await add('1');
@@ -181,4 +185,47 @@ test('a message that finds no loop starts one, also if it comes while no instanc
   await cluster.advance('10s');
   expect(effects['a']).toEqual(whole('1', '2'));
   expect([await loopKeys(), app.errors]).toEqual([[], []]);
+});
+
+/** Starts a service without a database. `add` returns the ids that ran, and deletes all results. */
+async function startForgetful(): Promise<(key: string, ids: readonly string[]) => Promise<string[]>> {
+  const paid: string[] = [];
+  const app = await cluster.startProcess(async (options) => {
+    const shop = service('shop', options);
+    shop.flow(payout, (run) => run.step('pay', () => void paid.push(run.id)));
+    shop.flow(payouts, payouts.loop);
+    await shop.start();
+    return shop;
+  });
+  return async (seller, ids) => {
+    for (const id of ids) await app.run((shop) => payouts.add(shop, seller, id, { seller }));
+    await cluster.advance('10s');
+    expect([await loopKeys(), app.errors]).toEqual([[], []]);
+    await cluster.run(cluster.client().deleteRange({ prefix: KEYS.allResults }));
+    return paid.splice(0);
+  };
+}
+
+test('without a database, the last 100 ids of a key are ignored over several idle times', async () => {
+  const add = await startForgetful();
+  const ids = Array.from({ length: 100 }, (_, i) => String(i));
+  expect(await add('a', ids.slice(0, 60))).toEqual(ids.slice(0, 60));
+  expect(await add('a', ids.slice(55))).toEqual(ids.slice(60));
+  expect(await add('a', ['0', '99', 'new'])).toEqual(['new']);
+  expect(await add('a', ['1', 'new', '0'])).toEqual(['0']);
+  expect(await add('b', ['50'])).toEqual(['50']);
+});
+
+test('the kept ids of a shard are bounded, and the keys that were idle longest go first', async () => {
+  const client = cluster.client();
+  const sellers = Array.from({ length: 9000 }, (_, i) => `s${i}`)
+    .filter((key) => shardOf(key) === 7)
+    .slice(0, 15);
+  const ids = Array.from({ length: 100 }, (_, i) => String(i).padEnd(250, '-'));
+  const keys = sellers.map((seller) => KEYS.keptIds('payouts', seller));
+  for (const key of keys) await cluster.run(client.put(key, JSON.stringify(ids)));
+  const add = await startForgetful();
+  expect(await add(sellers[0]!, [ids[0]!, 'new'])).toEqual(['new']);
+  const { entries } = await cluster.run(client.keys({ prefix: KEYS.allKeptIds }));
+  expect(new Set(entries.map(({ key }) => key))).toEqual(new Set([keys[0], ...keys.slice(6)]));
 });

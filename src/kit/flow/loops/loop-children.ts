@@ -1,6 +1,6 @@
 /**
  * A loop starts an id only if the service knows no earlier run of it. The loop itself cannot tell:
- * it forgets all ids when its key has no work.
+ * it is deleted when its key has no work.
  */
 import type { ChildStart } from '../children/child-requests.ts';
 import { contextOf, ensureChild } from '../children/child-requests.ts';
@@ -15,8 +15,9 @@ const MAX_ROWS = 50;
 
 /** Like `ensureChild`. `isCheck`: a restore may have lost the child. */
 export async function ensureChildOfLoop(owner: RunOwner, child: ChildStart, isCheck: boolean): Promise<boolean> {
-  const { context, history, shard } = owner;
-  const hasRun = child.input === RESTARTED || (await hasRow(owner, child));
+  const { context, history, keptIds, shard } = owner;
+  const hasRun =
+    child.input === RESTARTED || (await keptIds.read(child.parent)).includes(child.id) || (await hasRow(owner, child));
   if (hasRun === null) return false;
   // The next run must not begin beside a restarted run that its owner has not put back yet.
   const mayBeLost = hasRun && isCheck && history !== null;

@@ -7,6 +7,9 @@ import type { RunName } from '../record/describe-run.ts';
 /** Functions of the flows that `oneAtATime` has returned. */
 export const loopFunctions = new WeakSet<object>();
 
+/** Number of ids that the loop of a key remembers. Its record has them, so they must be few. */
+export const REMEMBERED_IDS = 100;
+
 /** Message to a loop. Its data is `{ id, input }` for a new run, or `{ restarted: ID }`. */
 export const NEXT_MESSAGE = 'next';
 

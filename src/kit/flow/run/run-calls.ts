@@ -43,6 +43,7 @@ import { keyFields, stepKey } from './step-key.ts';
 import type { KeyFields } from './step-key.ts';
 import { undoField } from './end/undo.ts';
 import type { RunWaits, WaitFields } from './waits/run-waits.ts';
+import { startOfWait, warnOfAmbiguity } from './waits/wait-limit.ts';
 import type { WaitPromise } from './waits/wait-races.ts';
 
 interface CallingRun extends OwnedRun, Pick<FailedRun, 'journal' | 'now' | 'attempt' | 'report'> {
@@ -474,9 +475,10 @@ export class RunCalls implements CalledRun {
     const { request } = call;
     const isInner = this.#isInStep;
     const now = this.#run.now();
-    const reading = this.#readingFor(request, inStep);
+    const reading = inStep === undefined ? this.clock.reading : null;
+    const from = startOfWait(request, reading);
     let guessedFrom: number | null = null;
-    let identified = this.#replay.identifyWait(request, { inStep, isInner, from: reading ?? now }, now);
+    let identified = this.#replay.identifyWait(request, { inStep, isInner, from: from ?? now }, now);
     call.name = identified.name;
     this.#beginCall(call.name);
     this.#waits.races.begin(call.name, request.message);
@@ -495,8 +497,9 @@ export class RunCalls implements CalledRun {
       const fields = this.#waitFields(request, stored, isOptional, inStep);
       if (permission === 'skip') return this.#skip(call.name, { ...fields, isSkipped: true });
       if (this.#hasFailed || this.#run.hasLeft || (machine.hasOutcome && inStep === undefined)) return forever();
+      if (stored === undefined) warnOfAmbiguity(this.#run.flow, request, reading, now);
       // An owner that stops stores the wait, and does not end it.
-      const ended = this.#waits.add(call.name, request, { stored, from: reading }, fields);
+      const ended = this.#waits.add(call.name, request, { stored, from }, fields);
       this.#run.check();
       try {
         return await ended;
@@ -510,14 +513,6 @@ export class RunCalls implements CalledRun {
     this.#waits.races.ended(name);
     if (stored.message !== undefined) this.#messages.replayed(name);
     return stored.isSkipped === true ? undefined : (valueOf(name, stored) ?? null);
-  }
-
-  /**
-   * Returns the time of `run.now()` if the function may have computed a time limit from it. That
-   * clock stands still during a crash or a hold, so `sleep(date - run.now())` has to count on it.
-   */
-  #readingFor({ duration, isTimeoutNumber }: WaitRequest, inStep: string | undefined): number | null {
-    return inStep === undefined && (isTimeoutNumber || typeof duration === 'number') ? this.clock.reading : null;
   }
 
   /** A wait that an older version has stored stays in the form of that version. */
@@ -587,6 +582,10 @@ export class RunCalls implements CalledRun {
   now(): number {
     const now = this.#run.now();
     return currentContext().idempotencyKey === undefined ? this.clock.read(now) : now;
+  }
+
+  get presentTime(): number {
+    return this.#run.now();
   }
 
   continueWith(state: unknown): void {

@@ -17,6 +17,7 @@ import type { CalledRun, WaitCall, WaitRequest } from './run-types.ts';
 import { transactionStep } from './transaction-step.ts';
 import type { TransactionScope } from './transaction-step.ts';
 import { CallPromise } from './waits/call-promise.ts';
+import { limitOf } from './waits/wait-limit.ts';
 import { checkChildren } from '../children/child-call.ts';
 import type { ChildCall } from '../children/child-call.ts';
 import { asJson } from '../records.ts';
@@ -34,7 +35,7 @@ import type {
   WaitOptions,
 } from '../types.ts';
 
-type WaitForOptions = WaitOptions & { readonly schema?: StandardSchema | undefined };
+type WaitForOptions = WaitOptions<Duration | Date> & { readonly schema?: StandardSchema | undefined };
 
 const DEFAULT_ATTEMPTS = 10;
 /** Longest `timeout` and `maxPause`. A timer of Node ends after 24.8 days at the latest. */
@@ -160,32 +161,35 @@ export class RunHandle implements Run {
         throw invalid('schema', `schema of the message ${message} must be a Standard Schema, such as z.object({ … })`);
       }
       checkPart('message', message);
-      const timeoutMs = timeout === undefined ? null : durationMs('timeout', notNegative(timeout));
+      const limit = timeout === undefined ? null : limitOf('timeout', timeout, this.#live.presentTime);
       return {
         ...identityOf('wait', options),
         type: 'message',
         message,
-        timeoutMs,
-        isTimeoutNumber: typeof timeout === 'number',
+        timeoutMs: limit && durationMs('timeout', notNegative(limit.duration)),
+        from: limit && limit.from,
+        isTimeoutNumber: typeof limit?.duration === 'number',
         schema: schema ?? null,
         duration: undefined,
       };
     });
   }
 
-  sleep(given: Duration, options: SleepOptions = {}): Promise<void> {
+  sleep(until: Duration | Date, options: SleepOptions = {}): Promise<void> {
     return this.#wait(() => {
       checkOptions('sleep', options, SLEEP_OPTIONS);
       const identity = identityOf('sleep', options);
       if (identity.added !== undefined && identity.name === undefined) {
         throw invalid('name', 'a sleep with the option added needs the option name');
       }
+      const { duration: given, from } = limitOf('duration', until, this.#live.presentTime);
       const duration = notNegative(given);
       return {
         ...identity,
         type: 'sleep',
         message: null,
         timeoutMs: durationMs('duration', duration),
+        from,
         isTimeoutNumber: false,
         schema: null,
         duration,

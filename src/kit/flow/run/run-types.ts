@@ -8,6 +8,7 @@ import type { Journal, Message } from './journal.ts';
 import type { ChildCall } from '../children/child-call.ts';
 import type { ShardEnds } from '../copies/shard-ends.ts';
 import type { StaleTimers } from '../stale-timers.ts';
+import type { KeptIds } from '../loops/kept-ids.ts';
 import type { RunHistory } from '../record/run-history.ts';
 import type { FinishedRun, JournalEntry, WholeInput } from '../records.ts';
 import type { RepairInbox } from '../repair/repair-inbox.ts';
@@ -46,6 +47,7 @@ export interface RunOwner {
   /** Null without a database, or if the service keeps no runs in it. */
   readonly history: RunHistory | null;
   readonly ends: ShardEnds;
+  readonly keptIds: KeptIds;
   readonly staleTimers: StaleTimers;
   /** Option of `Service.start`. */
   readonly version: string | undefined;
@@ -148,6 +150,8 @@ export interface WaitRequest extends StepChanges {
   readonly type: 'message' | 'sleep';
   readonly message: string | null;
   readonly timeoutMs: number | null;
+  /** Time from which `timeoutMs` counts if the code has given a date. Otherwise null. */
+  readonly from: number | null;
   /** The code may have computed the option `timeout` from a deadline. */
   readonly isTimeoutNumber: boolean;
   /** Validates the data of the message. */
@@ -231,6 +235,8 @@ export interface CalledRun {
   /** The function uses the wait of this name, for the first time or again. */
   used(name: string, promise: WaitPromise): void;
   now(): number;
+  /** Time of the cluster. Unlike `now`, it differs in each replay. */
+  readonly presentTime: number;
   continueWith(state: unknown): void;
   /** Makes the run stuck, because the kit's own code has failed. */
   haltFor(error: unknown): Promise<void>;

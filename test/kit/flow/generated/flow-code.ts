@@ -305,7 +305,7 @@ class Execution {
       return await this.#watch(id, { date }, form === 'until' || leftMs > 0 ? run.sleep(leftMs, options) : undefined);
     }
     if (form === 'date') {
-      const date = run.now() + ms;
+      const date = run.now() + ms + 1;
       return await this.#watch(id, { date }, run.sleep(date - run.now(), options));
     }
     const random = this.#surroundings.environment.random();
@@ -329,7 +329,7 @@ class Execution {
     if (form === 'timeout') {
       got = await this.#watch(message, { ms }, run.waitFor(message, { timeout, ...(added && { added }) }));
     } else if (form === 'date') {
-      const date = run.now() + ms;
+      const date = run.now() + ms + 1;
       got = await this.#watch(message, { date }, run.waitFor(message, { timeout: date - run.now() }));
     } else {
       const rivals =

@@ -59,7 +59,7 @@ export const flows = inArea('flows', [
     name: 'date-counts-from-present',
     file: CALLS,
     about: '`sleep(date - run.now())` ends at the date, also after a hold.',
-    find: '{ stored, from: reading }',
+    find: '{ stored, from }',
     replace: '{ stored, from: null }',
   },
   {

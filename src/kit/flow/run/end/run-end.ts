@@ -140,17 +140,21 @@ export class RunEnd {
   /** Deletes an idle loop. A message that comes meanwhile starts the loop again. */
   async delete(): Promise<void> {
     const run = this.#run;
+    const loop = { flow: run.flow.name, id: run.id };
+    const { context, keptIds } = this.#owner;
     this.#owner.busy(run);
+    const kept = await keptIds.keep(loop, run.journal.record.input);
     await this.#writer.close();
     if (run.hasLeft) return;
     const deletion = await deletionOfRun(this.#owner, run.journal);
     if (deletion === null) return run.leave();
     const operations = [...deletion, ...this.#waits.takeLastTimers().map((timer) => del(timer))];
-    const commit = (mark: readonly Operation[]): Promise<boolean> => this.#owner.delete(run, [...operations, ...mark]);
+    const commit = (mark: readonly Operation[]): Promise<boolean> =>
+      this.#owner.delete(run, [...operations, ...kept, ...mark]);
     if (!(await this.#owner.ends.end(run.journal.stamp, commit))) return run.leave();
     this.#dropCopy(false);
     // Before a handoff: an owner of an earlier release would drop a message without a run.
-    const starting = startForMessages(this.#owner.context, { flow: run.flow.name, id: run.id });
+    const starting = startForMessages(context, loop).then(() => keptIds.trim());
     await starting.finally(() => this.#owner.reload(run));
   }
 

@@ -9,6 +9,7 @@ import { KitMetrics } from '../../../health/metrics.ts';
 import { ServiceKeys } from '../../../keys.ts';
 import type { KitContext, KitEnvironment } from '../../../types.ts';
 import type { ExportedRun } from '../../records.ts';
+import { KeptIds } from '../../loops/kept-ids.ts';
 import { ShardEnds } from '../../copies/shard-ends.ts';
 import { StaleTimers } from '../../stale-timers.ts';
 import { RepairInbox } from '../../repair/repair-inbox.ts';
@@ -46,13 +47,15 @@ export class DryRuns {
     const { signal } = new AbortController();
     const nothing = (): void => undefined;
     const done = (): Promise<boolean> => Promise.resolve(true);
-    const shard = { signal, draining: signal, guard: nothing, release: nothing, countWork: nothing };
+    const actions = { guard: nothing, release: nothing, countWork: nothing };
+    const shard: Shard = { ...actions, signal, draining: signal, space: service, number: 0, token: 0 };
     this.#owner = {
       context,
-      shard: { ...shard, space: service, number: 0, token: 0 } satisfies Shard,
+      shard,
       transaction: (work) => Promise.resolve(work(undefined as never)),
       history: null,
       ends: new ShardEnds(context, 0),
+      keptIds: new KeptIds(context, shard),
       staleTimers: new StaleTimers(),
       version: undefined,
       failingSteps: new FailingSteps(context, new Map()),
