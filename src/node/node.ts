@@ -6,6 +6,7 @@ import type { Registry } from 'prom-client';
 import type { Budget } from '../base/budget.ts';
 import { KvorumError } from '../errors.ts';
 import type { ByteKey } from '../kv/types.ts';
+import { parseMembers } from '../machine/members.ts';
 import type { NodeId, SoftState } from '../raft/types.ts';
 import { KEEPER_EVERY_MS } from './api/lease-expirer.ts';
 import { AgentGate } from './peers/agent-gate.ts';
@@ -459,7 +460,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     this.#loop.start();
     // The first members are linked before their cluster exists.
     replica.peersLinked(idsOf(this.#runtime.transport));
-    const known = [...replica.machine.members, ...map.members];
+    const known = parseMembers(replica.core.status().configuration.context).members;
     joined.discovery.start(known.map(({ peerId, name, address }) => ({ peerId, name, addresses: [address] })));
     this.#startTicks(joined);
     const { logger, name, signal } = this.#options;

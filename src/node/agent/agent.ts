@@ -268,15 +268,7 @@ export class Agent extends MemberCalls implements KvorumNode {
     registerGossipMetrics(this.registry, discovery.gossip, { links });
     discovery.dht.register(this.registry);
     view.start();
-    const linked = transport.peers().map(({ hello }) => ({
-      peerId: hello.peerId,
-      name: hello.name,
-      addresses: [hello.address],
-    }));
-    discovery.start(
-      first.map(({ peerId, name: member, address }) => ({ peerId, name: member, addresses: [address] })),
-      linked,
-    );
+    discovery.start();
     logger.info({ node: name, id: this.id, cluster: clusterId, address: this.address }, 'joined as an agent');
   }
 

@@ -6,6 +6,7 @@ import { DEFAULT_SETTINGS, type GossipSettings, type MemberEffect, type MemberRo
 import type { Channel, Peer } from '../../transport/types.ts';
 import { GossipDriver } from '../gossip/driver.ts';
 import type { NodeContext } from '../peers/node-context.ts';
+import { isAgent, isClient } from '../peers/peer-kinds.ts';
 import type { MemberPart } from '../types/member-part.ts';
 import { DhtNode } from './dht-node.ts';
 import type { SeedContact } from './driver.ts';
@@ -43,9 +44,10 @@ export class PeerDiscovery implements MemberPart {
     this.gossip.subscribe(() => this.changed());
   }
 
-  /** `linked`: peers that are not known to be members. */
-  start(members: readonly SeedContact[], linked: readonly SeedContact[] = []): void {
-    this.gossip.start([...linked, ...members]);
+  /** Starts with the linked members, and with `members`, which are known from elsewhere. */
+  start(members: readonly SeedContact[] = []): void {
+    const linked = this.#options.transport.peers().filter((peer) => this.#isSeed(peer));
+    this.gossip.start([...linked.map(({ hello }) => ({ ...hello, addresses: [hello.address] })), ...members]);
     this.dht.start(members);
   }
 
@@ -58,6 +60,7 @@ export class PeerDiscovery implements MemberPart {
   }
 
   peerUp(peer: Peer): void {
+    if (this.#isSeed(peer) && this.gossip.member(peer.id) === undefined) this.gossip.seed(peer.hello.peerId);
     this.gossip.reachable(peer.id);
     this.dht.peerUp(peer);
     this.changed();
@@ -90,6 +93,14 @@ export class PeerDiscovery implements MemberPart {
     this.gossip.close();
     this.dht.close();
     this.#listeners.clear();
+  }
+
+  /**
+   * Each linked member is a seed of gossip, because the first members may be long gone. An agent
+   * introduces itself to its members.
+   */
+  #isSeed({ hello }: Peer): boolean {
+    return hello.clusterId === this.#options.clusterId && !isAgent(hello) && !isClient(hello);
   }
 
   #memberChanged(effect: MemberEffect): void {

@@ -167,6 +167,13 @@ export class GossipDriver {
     this.#turn();
   }
 
+  /** Compares tables with a linked peer, which answers if its process runs. */
+  seed(peerId: PeerId): void {
+    if (this.#closed) return;
+    this.#core.join([peerId], this.#options.env.now());
+    this.#turn();
+  }
+
   /**
    * Takes a frame of an authenticated and admitted peer. Never throws: malformed frames are counted
    * and dropped.
