@@ -240,6 +240,22 @@ describe('a member with a healthy donor', () => {
     await cluster.run(n2.node.put('still', 'writing'));
   });
 
+  test('is trusted after a crash at the end of its repair, and decides a dispute of the others', async () => {
+    const [n1, , n3] = await begin();
+    flip(n3, await store(n1, 'config'));
+    vi.spyOn(trustOf(n3), 'repaired').mockImplementation(() => n3.crash({ keepUnsynced: 0 }));
+    await expect(get(n3, 'config')).rejects.toMatchObject({ code: 'ERR_CORRUPT' });
+    await cluster.until(() => !n3.alive, 'the crash');
+    n1.crash();
+    addCounter(n1.disk);
+    dropSum(n1.disk);
+    await cluster.run(n1.start());
+    await cluster.advance(5000);
+    void n3.start();
+    await cluster.until(() => trustOf(n1).repairs === 1, 'the verdict and the repair', 20_000);
+    expect(await get(n3, 'config')).toBe('value');
+  });
+
   test('is never the only voter that a change of the members leaves', async () => {
     const [n1, n2] = await begin({ nodes: 2 });
     vi.spyOn(replicas.get('n1')!, 'donate').mockReturnValue();

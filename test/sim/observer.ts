@@ -252,6 +252,7 @@ export class ObservedNode implements NodeView {
   readonly #afterPersist = new Map<number, readonly Message[]>();
   #parts: { readonly replica: Replica; readonly services: GroupApi } | null = null;
   /** Index up to which the tables beside the replicated state were checked. */
+  #lastReplica: Replica | null = null;
   #servicesChecked = 0;
   /** Vote as of the previous Ready. */
   lastVote: NodeId | null = null;
@@ -274,6 +275,10 @@ export class ObservedNode implements NodeView {
     this.#parts = parts;
     this.#servicesChecked = 0;
     const { trust } = parts.replica;
+    // The last process has stored a repair, and has ended before it could count it.
+    const wasRepaired = this.#lastReplica?.loading === true && this.#lastReplica.isRepairing && trust.mark === null;
+    if (wasRepaired && this.#observer.diverged.has(this.simNode!)) this.#observer.onRepaired(this.simNode!);
+    this.#lastReplica = parts.replica;
     let { repairs } = trust;
     const changed = (): void => {
       const [observer, simNode] = [this.#observer, this.simNode!];

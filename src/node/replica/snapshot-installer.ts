@@ -107,7 +107,10 @@ export class SnapshotInstaller {
     received.receiver.stageInstall(meta);
     if (snapshot !== null) this.#options.store.log.reset(meta.index, meta.term);
     this.#phase = 'loading';
-    if (received.isRepair) this.#replacements++;
+    if (received.isRepair) {
+      this.#replacements++;
+      this.#options.trust.replacing();
+    }
     return () => void this.#load(received).catch((error: unknown) => this.#options.failed(error));
   }
 
@@ -120,8 +123,10 @@ export class SnapshotInstaller {
       // The budget closes with the node, which then has no use for the state.
       if (this.#isClosed || KvorumError.is(error, 'ERR_CLOSED')) return;
       if (!KvorumError.is(error, 'ERR_CORRUPT')) throw error;
-      trust.lost(describeDamage(error));
-      if (isRepair) this.#options.repairFailed(error);
+      if (isRepair) {
+        trust.notRepaired(describeDamage(error));
+        this.#options.repairFailed(error);
+      } else trust.lost(describeDamage(error));
       return this.#end();
     }
     if (this.#isClosed) return;

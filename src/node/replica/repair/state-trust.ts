@@ -125,13 +125,28 @@ export class StateTrust {
 
   /** Replaces the reason of a mark by one that also says where the damage is. */
   locate(mark: Mark, reason: string): void {
-    if (this.#mark === mark) this.#set({ ...mark, reason });
+    if (this.#mark === mark && loadMark(this.#options.records) !== null) this.#set({ ...mark, reason });
   }
 
   setLacksDonor(lacksDonor: boolean): void {
     if (lacksDonor === this.#lacksDonor) return;
     this.#lacksDonor = lacksDonor;
     if (this.#mark !== null) this.#changed();
+  }
+
+  /**
+   * The next commit replaces the state by a verified one. The stored mark goes with the state that
+   * it is about. Otherwise a crash before `repaired` would leave an intact member marked: it would
+   * need a donor again, and could not decide a dispute between the others.
+   */
+  replacing(): void {
+    this.#options.records.set(MARK, undefined);
+  }
+
+  /** The state that was to replace the marked one is damaged too. */
+  notRepaired(reason: string): void {
+    this.#isUsable = false;
+    this.#set({ kind: 'damaged', reason });
   }
 
   /** The verified state of another member has replaced the state. */
