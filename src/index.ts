@@ -228,7 +228,11 @@ function etcdApi({ timing }: Options): GuestOptions {
  */
 function withAnnouncer(node: KvorumNode): KvorumNode {
   const context = createContext([new EmbeddedTransport(node)], { environment: EMBEDDED_ENVIRONMENT });
-  context.track(new DhtAnnouncer(context, () => node.cluster().leader === node.name));
+  const isLeader = (): boolean | null => {
+    const { leader } = node.cluster();
+    return leader === null ? null : leader === node.name;
+  };
+  context.track(new DhtAnnouncer(context, isLeader));
   const closeNode = node.close.bind(node);
   return Object.assign(node, {
     close: async (given?: { drainTimeoutMs?: number }): Promise<void> => {

@@ -19,16 +19,19 @@
  * - record.ts, record-store.ts: stored records
  * - server.ts: answers to requests
  * - upkeep.ts, publications.ts: periodic work
+ * - hand-over.ts: records for new processes
  * - requests.ts: pending requests
  * - state.ts: state shared by all of them
  *
  * Sections (§) without a name are those of the Kademlia paper.
  */
 import { invariant, KvorumError } from '../errors.ts';
+import { HandOver } from './hand-over.ts';
 import { ID_BYTES } from './id.ts';
 import { Publications } from './publications.ts';
 import type { Publication } from './publications.ts';
 import { Queries } from './queries.ts';
+import type { Pending } from './requests.ts';
 import { answer } from './server.ts';
 import { DhtState } from './state.ts';
 import type {
@@ -71,6 +74,7 @@ class DhtNode implements Dht {
   readonly #queries: Queries;
   readonly #publications: Publications;
   readonly #upkeep: Upkeep;
+  readonly #handOver: HandOver;
 
   constructor(options: DhtOptions) {
     this.#state = new DhtState(options);
@@ -78,6 +82,7 @@ class DhtNode implements Dht {
     this.#queries = new Queries(this.#state, (query) => this.#upkeep.onQueryEnd(query));
     this.#publications = new Publications(this.#state.tuning.maxOwned);
     this.#upkeep = new Upkeep(this.#state, this.#queries, this.#publications);
+    this.#handOver = new HandOver(this.#state);
   }
 
   get id(): DhtId {
@@ -90,15 +95,20 @@ class DhtNode implements Dht {
     const now = this.#state.nowMs;
     for (let pending = requests.takeTimedOut(now); pending !== null; pending = requests.takeTimedOut(now)) {
       counts.timeouts += 1;
-      this.#state.failed(pending.to);
-      this.#queries.failed(pending, 'timeout');
+      this.#failed(pending, 'timeout');
     }
     this.#queries.tick();
     this.#upkeep.tick();
+    this.#handOver.tick();
   }
 
   nextTickMs(): number {
-    return Math.min(this.#state.requests.nextMs(), this.#queries.nextMs(), this.#upkeep.nextMs());
+    return Math.min(
+      this.#state.requests.nextMs(),
+      this.#queries.nextMs(),
+      this.#upkeep.nextMs(),
+      this.#handOver.nextMs(),
+    );
   }
 
   receive(from: Contact, message: DhtMessage, nowMs: number): void {
@@ -128,8 +138,7 @@ class DhtNode implements Dht {
     const pending = this.#state.requests.get(rpc);
     if (pending === undefined) return;
     this.#state.requests.remove(pending);
-    this.#state.failed(pending.to);
-    this.#queries.failed(pending, 'failed');
+    this.#failed(pending, 'failed');
   }
 
   addContact(contact: Contact, nowMs: number): void {
@@ -140,8 +149,18 @@ class DhtNode implements Dht {
   }
 
   removeContact(peerId: string): void {
-    this.#state.newcomers.delete(peerId);
-    this.#state.table.remove(this.#state.options.idOf(peerId), peerId);
+    if (this.#state.table.remove(this.#state.options.idOf(peerId), peerId)) this.#state.peersChanged();
+  }
+
+  peersChanged(nowMs: number): void {
+    this.#state.clock(nowMs);
+    this.#state.peersChanged();
+  }
+
+  republish(seq: number, nowMs: number): void {
+    this.#state.clock(nowMs);
+    this.#publications.renumber(seq, this.#state.nowMs);
+    this.#upkeep.publishDue();
   }
 
   lookup(key: DhtId, nowMs: number, options: QueryOptions = {}): QueryId | null {
@@ -221,14 +240,20 @@ class DhtNode implements Dht {
     requests.remove(pending);
     if (message.type !== ANSWER_TO[pending.asked]) {
       this.#state.refuse('wrong-answer');
-      this.#state.failed(from);
-      this.#queries.failed(pending, 'failed');
+      this.#failed(pending, 'failed');
       return;
     }
     counts.answersReceived += 1;
     this.#state.answeredMs = this.#state.nowMs;
     this.#state.updateContact(from);
     this.#queries.onAnswer(pending, message);
+    if (message.type === 'Stored') this.#handOver.stored(message.rpc, message.refused);
+  }
+
+  #failed(pending: Pending, outcome: 'timeout' | 'failed'): void {
+    this.#state.failed(pending.to);
+    this.#queries.failed(pending, outcome);
+    this.#handOver.failed(pending.rpc);
   }
 
   #publish(

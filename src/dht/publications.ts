@@ -43,6 +43,11 @@ export class Publications {
     return this.#published.delete(nameOf(kind, key));
   }
 
+  /** Gives all publications another `seq`, and makes them due. */
+  renumber(seq: number, nowMs: number): void {
+    for (const [name, publication] of this.#published) this.#published.set(name, { ...publication, seq, dueMs: nowMs });
+  }
+
   due(nowMs: number): readonly Publication[] {
     const due: Publication[] = [];
     for (const publication of this.#published.values()) if (publication.dueMs <= nowMs) due.push(publication);

@@ -13,7 +13,16 @@ import { compareRecords, sameRecord } from './record.ts';
 import type { Pending } from './requests.ts';
 import { Search } from './search.ts';
 import type { DhtState } from './state.ts';
-import type { Contact, DhtAnswer, Outcome, QueryId, QueryKind, QueryStep, SignedRecord } from './types.ts';
+import type {
+  Contact,
+  DhtAnswer,
+  Outcome,
+  QueryId,
+  QueryKind,
+  QueryStep,
+  SignedRecord,
+  StoreRefusal,
+} from './types.ts';
 
 const UPKEEP: ReadonlySet<string> = new Set<UpkeepKind>(['join', 'refresh', 'republish', 'replicate']);
 /** Contacts requested in addition to those that the share of silent nodes makes necessary. */
@@ -52,7 +61,9 @@ export class Queries {
     if (isUpkeep(query)) this.#upkeep += 1;
     const { recordKind } = query;
     if (recordKind !== null) {
-      for (const record of this.#state.stores[recordKind].find(plan.key, nowMs)) query.gather(record);
+      for (const record of this.#state.find(recordKind, plan.key)) {
+        if (this.#state.contentRefusalOf(record) === null) query.gather(record);
+      }
     }
     this.#pump(query);
     return query;
@@ -146,6 +157,7 @@ export class Queries {
       state.refuse('wrong-key');
       return;
     }
+    if (state.isGoneProvider(record)) return;
     const existing = query.existing(record);
     const isNewer = existing === undefined || compareRecords(record, existing) > 0;
     if (!isNewer) {
@@ -166,8 +178,7 @@ export class Queries {
   }
 
   #stored(query: Query, pending: Pending, refused: Extract<DhtAnswer, { type: 'Stored' }>['refused']): void {
-    if (refused === null) query.stored += 1;
-    else query.refused[refused] = (query.refused[refused] ?? 0) + 1;
+    countStore(query, refused);
     const outcome = refused === null ? 'answered' : 'refused';
     this.#trace(query, pending, { outcome, contacts: 0, fresh: 0, records: 0 });
     this.#ended(query, pending);
@@ -241,6 +252,7 @@ export class Queries {
     query.outcome = closest.length === 0 ? 'alone' : outcome;
     const { record } = query.plan;
     if (record === null) {
+      query.expire(state.options.wallMs());
       if (outcome === 'complete' && query.plan.kind === 'get') this.#repair(query, closest);
       this.#finish(query);
       return;
@@ -253,7 +265,7 @@ export class Queries {
     if (state.isAmong(query.storeAt, record.key)) {
       // This node is one of the k closest itself.
       if (query.storeAt.length === state.tuning.k) query.storeAt.pop();
-      if (state.keep(record) === null) query.stored += 1;
+      countStore(query, state.keep(record));
     }
     this.#pump(query);
   }
@@ -268,7 +280,7 @@ export class Queries {
       const to = query.storeAt.shift() as Contact;
       query.waiting += 1;
       query.requests += 1;
-      this.#store(to, record, query);
+      this.#state.sendRecord(to, record, query);
     }
     if (query.waiting === 0) this.#finish(query);
   }
@@ -284,23 +296,8 @@ export class Queries {
     for (const { record, contact } of closest) {
       if (record !== null && compareRecords(record, newest) >= 0) continue;
       if (this.#state.requests.isFull) return;
-      this.#store(contact, newest, null);
+      this.#state.sendRecord(contact, newest, null);
     }
-  }
-
-  /**
-   * Sends a record to one node for the upkeep, without waiting for the result. Returns false if too
-   * many requests are pending.
-   */
-  replicateTo(to: Contact, record: SignedRecord): boolean {
-    if (this.#state.requests.isFull) return false;
-    this.#store(to, record, null);
-    return true;
-  }
-
-  #store(to: Contact, record: SignedRecord, query: Query | null): void {
-    const { rpc } = this.#state.request(to, 'Store', query, null);
-    this.#state.emit({ type: 'send', to, message: { type: 'Store', rpc, record } });
   }
 
   #finish(query: Query): void {
@@ -333,6 +330,11 @@ export class Queries {
     const path = search?.path.index ?? 0;
     this.#state.emit(query.step({ path, peer: to, distance, asked, rttMs: nowMs - sentMs, ...what }));
   }
+}
+
+function countStore(query: Query, refused: StoreRefusal | null): void {
+  if (refused === null) query.stored += 1;
+  else query.refused[refused] = (query.refused[refused] ?? 0) + 1;
 }
 
 function isUpkeepKind(kind: QueryKind | UpkeepKind): kind is UpkeepKind {

@@ -87,6 +87,11 @@ export class Query {
     if (existing === undefined || compareRecords(record, existing) > 0) this.#records.set(this.#nameOf(record), record);
   }
 
+  /** Removes the records that have expired by this wall-clock time. */
+  expire(wallMs: number): void {
+    for (const [name, { notAfter }] of this.#records) if (notAfter <= wallMs) this.#records.delete(name);
+  }
+
   step(step: Omit<QueryStep, 'type' | 'query' | 'step'>): QueryStep {
     this.#steps += 1;
     return { type: 'step', query: this.id, step: this.#steps, ...step };

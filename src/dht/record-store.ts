@@ -2,11 +2,11 @@
  * RecordStore has the records of one kind that this node keeps for others: the newest for each key,
  * or for each key and provider. It is limited per record, per signer, per key and in total. So no
  * peer can fill the memory of a node or crowd out the records of others. When the store is full,
- * the record furthest from this node is evicted, because other nodes keep it too.
+ * an orphan is evicted, or else the record furthest from this node, which other nodes keep too.
  */
 import { compareDistance, idText } from './id.ts';
 import { compareRecords, sameRecord } from './record.ts';
-import type { DhtId, DhtTuning, RecordKind, SignedRecord, StoreRefusal } from './types.ts';
+import type { DhtId, DhtTuning, PeerProcess, RecordKind, SignedRecord, StoreRefusal } from './types.ts';
 
 export interface Held {
   readonly record: SignedRecord;
@@ -17,6 +17,12 @@ export interface Held {
   readonly expiresMs: number;
   /** Time of the next replication, unless another node replicates the record before. */
   replicateMs: number;
+  /** Other processes that have the record, as far as this node knows (hand-over.ts). */
+  holders: readonly PeerProcess[];
+  /** Latest run of the signer that knows of the record. */
+  signerEpoch: number;
+  /** Time since which the record is an orphan; null if it is none. */
+  orphanedMs: number | null;
 }
 
 interface Share {
@@ -91,33 +97,42 @@ export class RecordStore {
     return makesRoom ? null : 'full';
   }
 
-  /** Stores a record that `refusal` has accepted. */
-  keep(record: SignedRecord, expiresMs: number, replicateMs: number): void {
+  /** Stores a record that `refusal` has accepted. Returns null if it was stored before. */
+  keep(record: SignedRecord, expiresMs: number, replicateMs: number): Held | null {
     const existing = this.existing(record);
     if (existing !== undefined) {
       if (sameRecord(existing.record, record)) {
         existing.replicateMs = replicateMs;
-        return;
+        return null;
       }
       this.#drop(existing);
     }
-    const { maxRecords, maxStoredBytes } = this.#tuning;
-    if (this.#records + 1 > maxRecords || this.#bytes + record.value.length > maxStoredBytes) {
+    if (this.isFullFor(record)) {
       const furthest = this.#furthest(undefined);
       if (furthest !== null) this.#drop(furthest);
     }
     const text = idText(record.key);
     const shelf = this.#byKey.get(text);
-    const held: Held = { record, expiresMs, replicateMs };
+    const held: Held = { record, expiresMs, replicateMs, holders: [], signerEpoch: 1, orphanedMs: null };
     if (shelf === undefined) this.#byKey.set(text, [held]);
     else shelf.push(held);
     this.#count(record, 1);
+    return held;
   }
 
   expire(nowMs: number): void {
-    const gone: Held[] = [];
-    for (const held of this.held()) if (held.expiresMs <= nowMs) gone.push(held);
-    for (const held of gone) this.#drop(held);
+    this.remove(({ expiresMs }) => expiresMs <= nowMs);
+  }
+
+  /** Removes the matching records: those of one key, or of all keys. */
+  remove(matches: (held: Held) => boolean, key?: DhtId): void {
+    const all = key === undefined ? [...this.held()] : (this.#byKey.get(idText(key)) ?? []);
+    for (const held of all.filter(matches)) this.#drop(held);
+  }
+
+  /** Returns true if one more record of this size exceeds a total limit. */
+  isFullFor({ value }: SignedRecord): boolean {
+    return this.#records >= this.#tuning.maxRecords || this.#bytes + value.length > this.#tuning.maxStoredBytes;
   }
 
   *held(): Generator<Held> {

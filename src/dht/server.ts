@@ -32,7 +32,7 @@ function contactsFor(state: DhtState, from: Contact, target: DhtId, count: numbe
  * random one, so that asking several nodes finds most of them.
  */
 function recordsFor(state: DhtState, kind: RecordKind, key: DhtId): readonly SignedRecord[] {
-  const all = state.stores[kind].find(key, state.nowMs);
+  const all = state.find(kind, key);
   const limit = state.tuning.maxProvidersPerAnswer;
   const start = all.length > limit ? Math.floor(state.options.random() * all.length) : 0;
   const some: SignedRecord[] = [];

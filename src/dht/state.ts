@@ -7,7 +7,7 @@ import { equalBytes } from '../base/bytes.ts';
 import { compareDistance } from './id.ts';
 import { recordBytes, sameRecord } from './record.ts';
 import type { UnsignedRecord } from './record.ts';
-import { RecordStore } from './record-store.ts';
+import { RecordStore, type Held } from './record-store.ts';
 import { Requests } from './requests.ts';
 import type { Pending } from './requests.ts';
 import { RoutingTable } from './routing-table.ts';
@@ -18,13 +18,17 @@ import type {
   DhtId,
   DhtOptions,
   DhtTuning,
+  PeerProcess,
   RecordKind,
   DhtRefusal,
   SignedRecord,
   StoreRefusal,
 } from './types.ts';
 
-const MAX_NEWCOMERS = 256;
+/** Unanswered requests after which a contact gets no more records, although it is vouched for. */
+const DOUBT_FAILURES = 3;
+/** Pause between two searches of a full store for records that can go. Each looks at all. */
+const SWEEP_EVERY_MS = 1000;
 
 /**
  * Number of consecutive unanswered requests after which a contact without a replacement is removed.
@@ -50,11 +54,10 @@ export class DhtState {
   nowMs = 0;
   /** Time of the last answer from any node. */
   answeredMs = 0;
-  /**
-   * Contacts added since the last round of upkeep. They may be among the nodes that have to keep
-   * this node's records (§2.5).
-   */
-  readonly newcomers = new Map<string, Contact>();
+  /** Time of the first change of the peers that no hand-over has followed; Infinity for none. */
+  peersChangedMs = Infinity;
+  readonly #processes = new WeakMap<Entry, PeerProcess>();
+  readonly #sweptMs = { value: -Infinity, provider: -Infinity };
   #effects: DhtEffect[] = [];
 
   constructor(options: DhtOptions) {
@@ -101,15 +104,51 @@ export class DhtState {
    * is pinged, so that the new one gets a chance (§2.2).
    */
   updateContact(contact: Contact): void {
+    const entry = this.table.find(contact.id, contact.peerId);
+    // A node that leaves still sends messages, and must not enter the table again by them.
+    if (entry === undefined && this.epochOf(contact.peerId) === null) return;
+    const hadFailed = (entry?.failures ?? 0) > 0;
     const result = this.table.update(contact, this.nowMs);
-    if (result === 'known') return;
-    if (result === 'added') {
-      // Beyond this limit, new contacts get the records with the next replication.
-      if (this.newcomers.size < MAX_NEWCOMERS) this.newcomers.set(contact.peerId, contact);
-      return;
-    }
+    if (result === 'added' || hadFailed) this.peersChanged();
+    if (result !== 'waiting') return;
     const oldest = this.table.bucketOf(contact.id)?.entries[0];
     if (oldest !== undefined && this.nowMs - oldest.lastSeenMs >= this.tuning.pingIdleMs) this.probe(oldest);
+  }
+
+  peersChanged(): void {
+    if (this.stores.value.size + this.stores.provider.size === 0) return;
+    this.peersChangedMs = Math.min(this.peersChangedMs, this.nowMs);
+  }
+
+  epochOf(peerId: string): number | null {
+    return this.options.epochOf === undefined ? 1 : this.options.epochOf(peerId);
+  }
+
+  isOrphan(record: SignedRecord): boolean {
+    return this.options.isOrphan?.(record) === true;
+  }
+
+  /**
+   * Returns the other running processes among the k closest to a key. `withDoubtful`: also those
+   * that have missed a request or two, if the driver vouches for them.
+   */
+  closestProcesses(key: DhtId, { withDoubtful = false } = {}): PeerProcess[] {
+    const closest = this.table.closest(key, this.tuning.k);
+    if (closest.length === this.tuning.k && this.isAmong(closest, key)) closest.pop();
+    const processes: PeerProcess[] = [];
+    for (const contact of closest) {
+      const entry = this.table.find(contact.id, contact.peerId) as Entry;
+      const epoch = this.epochOf(contact.peerId);
+      const mayAnswer =
+        entry.failures === 0 ||
+        (withDoubtful && entry.failures < DOUBT_FAILURES && this.options.vouches?.(contact.peerId) === true);
+      if (epoch === null || !mayAnswer) continue;
+      let run = this.#processes.get(entry);
+      if (run?.epoch !== epoch) this.#processes.set(entry, (run = { contact, epoch }));
+      run.contact = contact;
+      processes.push(run);
+    }
+    return processes;
   }
 
   /**
@@ -156,19 +195,39 @@ export class DhtState {
     return this.requests.add(to, asked, query, search, this.nowMs);
   }
 
+  /** Asks a node to store a record. Returns the id of the request, for which there must be room. */
+  sendRecord(to: Contact, record: SignedRecord, query: Pending['query']): number {
+    const { rpc } = this.request(to, 'Store', query, null);
+    this.emit({ type: 'send', to, message: { type: 'Store', rpc, record } });
+    return rpc;
+  }
+
+  /** Returns the stored records of a key that queries may find. */
+  find(kind: RecordKind, key: DhtId): SignedRecord[] {
+    return this.stores[kind].find(key, this.nowMs).filter((record) => !this.isGoneProvider(record));
+  }
+
+  isGoneProvider(record: SignedRecord): boolean {
+    return record.kind === 'provider' && this.isOrphan(record);
+  }
+
   sign(record: UnsignedRecord): SignedRecord {
     return { ...record, signature: this.options.sign(recordBytes(this.options.clusterId, record)) };
   }
 
   /** Returns why a record is refused, or null. Checks the signature last, since it is expensive. */
   refusalOf(record: SignedRecord): StoreRefusal | null {
+    return this.contentRefusalOf(record) ?? (this.#isSigned(record) ? null : 'bad-signature');
+  }
+
+  /** As `refusalOf`, without the signature. A stored record fails this if the clock was wrong. */
+  contentRefusalOf(record: SignedRecord): StoreRefusal | null {
     const { maxRecordBytes, maxTtlMs, clockToleranceMs } = this.tuning;
     if (record.value.length > maxRecordBytes) return 'too-large';
     const leftMs = record.notAfter - this.options.wallMs();
     if (leftMs <= -clockToleranceMs) return 'expired';
     if (leftMs > maxTtlMs + clockToleranceMs) return 'too-far-ahead';
-    if (this.options.accepts?.(record) === false) return 'not-accepted';
-    return this.#isSigned(record) ? null : 'bad-signature';
+    return this.options.accepts?.(record) === false ? 'not-accepted' : null;
   }
 
   /** Stores a record, or returns why it is refused. */
@@ -177,14 +236,35 @@ export class DhtState {
     const existing = store.existing(record);
     // The same record is often stored again; its signature was verified the first time.
     const isKnown = existing !== undefined && existing.expiresMs > this.nowMs && sameRecord(existing.record, record);
-    const refused = isKnown ? null : (store.refusal(record, this.nowMs) ?? this.refusalOf(record));
+    const refused = isKnown ? null : this.#admit(record);
     if (refused !== null) {
       this.refuse(refused);
       return refused;
     }
-    const leftMs = record.notAfter + this.tuning.clockToleranceMs - this.options.wallMs();
-    store.keep(record, this.nowMs + leftMs, this.nowMs + this.replicateDelayMs());
+    const leftMs = record.notAfter - this.options.wallMs();
+    const held = store.keep(record, this.nowMs + leftMs, this.nowMs + this.replicateDelayMs());
+    if (held !== null) held.holders = this.closestProcesses(record.key);
     return null;
+  }
+
+  /** Returns why a new record is refused. Records that are of no use any more give way to it. */
+  #admit(record: SignedRecord): StoreRefusal | null {
+    const { kind, key } = record;
+    const store = this.stores[kind];
+    const isSpent = (held: Held): boolean => held.expiresMs <= this.nowMs || this.isOrphan(held.record);
+    const refused = store.refusal(record, this.nowMs);
+    if (refused === 'older') {
+      // A record from a time when the clock was ahead would win against all later records.
+      const existing = store.existing(record) as Held;
+      if (this.contentRefusalOf(existing.record) === null) return refused;
+      store.remove((held) => held === existing, key);
+    } else if (refused === null && !store.isFullFor(record)) return this.refusalOf(record);
+    else if (this.nowMs - this.#sweptMs[kind] < SWEEP_EVERY_MS) store.remove(isSpent, key);
+    else {
+      this.#sweptMs[kind] = this.nowMs;
+      store.remove(isSpent);
+    }
+    return store.refusal(record, this.nowMs) ?? this.refusalOf(record);
   }
 
   /**

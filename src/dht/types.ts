@@ -20,6 +20,13 @@ export interface Contact {
   readonly addresses: readonly string[];
 }
 
+/** One run of a peer, from its start to its end. Compared by reference. */
+export interface PeerProcess {
+  contact: Contact;
+  /** See `DhtOptions.epochOf`. */
+  readonly epoch: number;
+}
+
 /** `value`: one record per key, the newest wins. `provider`: one per key and peer, all are kept. */
 export type RecordKind = 'value' | 'provider';
 
@@ -30,7 +37,7 @@ export interface SignedRecord {
   readonly value: Uint8Array;
   /** The highest seq wins; among equals the greater value. */
   readonly seq: number;
-  /** Wall-clock time of expiry, within `clockToleranceMs`; ms since 1970. */
+  /** Wall-clock time of expiry; ms since 1970. */
   readonly notAfter: number;
   /** Peer id of the signer. */
   readonly peerId: string;
@@ -212,7 +219,7 @@ export interface QueryResult {
   readonly records: readonly SignedRecord[];
   /** For `put` and `provide`: number of nodes that store the record, including this one. */
   readonly stored: number;
-  /** Number of refusals by other nodes, by reason. */
+  /** Number of refusals by reason, including that of this node. */
   readonly refused: Readonly<Partial<Record<StoreRefusal, number>>>;
   readonly cost: QueryCost;
 }
@@ -352,6 +359,17 @@ export interface DhtOptions {
    * its own pings.
    */
   readonly vouches?: (peerId: string) => boolean;
+  /**
+   * Returns the number of the peer's current run, from 1; null if the peer is gone. A new run has
+   * no records. The driver reports changes by `peersChanged`. Default: always 1.
+   */
+  readonly epochOf?: (peerId: string) => number | null;
+  /**
+   * Returns true if the record describes a node that is gone. An orphan is not passed on, and gives
+   * way to any other record. As a provider it is not found. The node may return, so the orphan is
+   * deleted only after `providerTtlMs`. Default: false.
+   */
+  readonly isOrphan?: (record: SignedRecord) => boolean;
   readonly tuning?: Partial<DhtTuning>;
 }
 
@@ -407,6 +425,10 @@ export interface Dht {
   addContact(contact: Contact, nowMs: number): void;
   /** Removes a node that has left. */
   removeContact(peerId: string): void;
+  /** Reports that `epochOf` or `isOrphan` may have other answers now. */
+  peersChanged(nowMs: number): void;
+  /** Publishes all own records again with this `seq`, after the wall clock was corrected. */
+  republish(seq: number, nowMs: number): void;
   /**
    * Looks up the k closest nodes to a key. This and the following methods return null if too many
    * queries are running.

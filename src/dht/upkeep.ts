@@ -1,7 +1,7 @@
 /**
  * Upkeep keeps this node connected and records alive. It joins the network and refreshes buckets
- * (§2.3), republishes own records, and replicates stored ones, also to new contacts (§2.5). It runs
- * only a few queries at once, the most urgent first.
+ * (§2.3), republishes own records, and replicates stored ones (§2.5). It runs only a few queries at
+ * once, the most urgent first.
  */
 import { randomIdAt } from './id.ts';
 import type { Publication, Publications } from './publications.ts';
@@ -17,11 +17,6 @@ const JOIN_RETRY_MS = 5_000;
 const MAX_JOIN_RETRY_MS = 300_000;
 /** Delay before a failed publication is repeated. */
 const PUBLISH_RETRY_MS = 60_000;
-/**
- * Maximum number of records sent to new contacts in one round. The others follow with the next
- * replication.
- */
-const MAX_RECORDS_TO_NEW_CONTACTS = 64;
 
 export class Upkeep {
   readonly #state: DhtState;
@@ -77,6 +72,12 @@ export class Upkeep {
     this.join();
   }
 
+  /** Publishes the due records without waiting for the next round. */
+  publishDue(): void {
+    this.#publish = [...this.#publications.due(this.#state.nowMs)];
+    this.#pump();
+  }
+
   tick(): void {
     const { nowMs, tuning } = this.#state;
     this.join();
@@ -120,8 +121,7 @@ export class Upkeep {
 
   #round(): void {
     const { nowMs, stores, table, tuning } = this.#state;
-    stores.value.expire(nowMs);
-    stores.provider.expire(nowMs);
+    this.#expire();
     // All contacts are silent. Either this node was cut off or all others were; in both cases it
     // has to join again.
     if (this.#isJoined && !table.hasLive && !table.isEmpty) this.#isJoined = false;
@@ -130,9 +130,19 @@ export class Upkeep {
     this.#publish = [...this.#publications.due(nowMs)];
     this.#replicate = [];
     for (const store of [stores.value, stores.provider]) {
-      for (const held of store.held()) if (held.replicateMs <= nowMs) this.#replicate.push(held);
+      for (const held of store.held())
+        if (held.replicateMs <= nowMs && held.orphanedMs === null) this.#replicate.push(held);
     }
-    if (this.#isJoined) this.#replicateToNewContacts(tuning.k);
+  }
+
+  #expire(): void {
+    const { nowMs, stores, tuning } = this.#state;
+    for (const store of [stores.value, stores.provider]) {
+      store.expire(nowMs);
+      for (const held of store.held())
+        held.orphanedMs = this.#state.isOrphan(held.record) ? (held.orphanedMs ?? nowMs) : null;
+      store.remove(({ orphanedMs }) => orphanedMs !== null && nowMs - orphanedMs >= tuning.providerTtlMs);
+    }
   }
 
   #addDueRefreshes(): void {
@@ -194,31 +204,6 @@ export class Upkeep {
       return true;
     }
     return false;
-  }
-
-  /**
-   * Sends records to new contacts that are among the k closest to their keys. Only the closest of
-   * the old nodes does so; the others know that they need not (§2.5).
-   */
-  #replicateToNewContacts(k: number): void {
-    const { newcomers, nowMs, stores, table } = this.#state;
-    if (newcomers.size === 0) return;
-    const fresh = new Set(newcomers.keys());
-    newcomers.clear();
-    let left = MAX_RECORDS_TO_NEW_CONTACTS;
-    for (const store of [stores.value, stores.provider]) {
-      for (const { record, expiresMs } of store.held()) {
-        if (expiresMs <= nowMs) continue;
-        const closest = table.closest(record.key, k);
-        const nearest = closest.find(({ peerId }) => !fresh.has(peerId));
-        if (nearest !== undefined && !this.#state.isCloser(record.key, nearest)) continue;
-        for (const contact of closest) {
-          if (!fresh.has(contact.peerId)) continue;
-          if (left === 0 || !this.#queries.replicateTo(contact, record)) return;
-          left -= 1;
-        }
-      }
-    }
   }
 
   signed({ kind, key, value, seq, ttlMs }: Publication): SignedRecord {

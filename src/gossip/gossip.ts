@@ -13,7 +13,7 @@ import { PushPull } from './push-pull.ts';
 import { PartialView } from './partial-view.ts';
 import { Prober } from './probe.ts';
 import { LIMITS, retransmitLimit, settingsOf, suspicionMinMs } from './settings.ts';
-import { INCARNATIONS_PER_BOOT, RANK, sameDetails, signedBytes, sizeOfUpdate } from './member-update.ts';
+import { bootEpochOf, INCARNATIONS_PER_BOOT, RANK, sameDetails, signedBytes, sizeOfUpdate } from './member-update.ts';
 import { Suspicions, type SuspicionBounds } from './suspicion.ts';
 import { MemberTable } from './table.ts';
 import type {
@@ -420,7 +420,8 @@ class GossipNode implements GossipCore {
     if (table.rankOf(known) === RANK.alive) {
       this.#suspicions.delete(known);
       this.#broadcasts.put(known, update);
-      const updated = sameDetails(before, update) ? null : 'updated';
+      const isSameRun = bootEpochOf(before.incarnation) === bootEpochOf(update.incarnation);
+      const updated = isSameRun && sameDetails(before, update) ? null : 'updated';
       const event = rank === RANK.left ? 'up' : rank === RANK.alive ? updated : 'alive-again';
       if (event !== null) this.#emit(event, update.id, update.id, update.incarnation);
     }

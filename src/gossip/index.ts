@@ -2,6 +2,6 @@
 export { Directory } from './directory.ts';
 export { createGossip } from './gossip.ts';
 export { DEFAULT_SETTINGS, LIMITS } from './settings.ts';
-export { signedBytes } from './member-update.ts';
+export { bootEpochOf, signedBytes } from './member-update.ts';
 export { parseGossipMessage, toWire } from './wire.ts';
 export type * from './types.ts';

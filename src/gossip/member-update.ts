@@ -10,6 +10,10 @@ export const RANK: Readonly<Record<MemberState, number>> = { alive: 0, suspect: 
 /** Number of incarnations in one run of a node. The boot epoch counts the runs. */
 export const INCARNATIONS_PER_BOOT = 2 ** 20;
 
+export function bootEpochOf(incarnation: number): number {
+  return Math.floor(incarnation / INCARNATIONS_PER_BOOT);
+}
+
 /**
  * Prefix of the signed bytes, so that a signature fits no other record. Part of the wire format.
  */

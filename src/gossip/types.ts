@@ -308,7 +308,7 @@ export interface MemberEffect {
   readonly kind: 'member';
   /**
    * `up`: the member is new, or had left. `alive-again`: it was suspect or dead. `updated`: only
-   * its details changed. There are no events about this node itself.
+   * its details changed, or it has restarted. There are no events about this node itself.
    */
   readonly event: MemberEventKind;
   readonly id: MemberId;

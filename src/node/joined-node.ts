@@ -266,6 +266,8 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
       ...context,
       metadata,
       settings: gossip,
+      wallTime: () => runtime.clock.now(),
+      leader: () => replica.softState.leader,
       // A node that waits to be added is a learner.
       role: () => (isIn(replica.core.status().configuration.voters) ? 'voter' : 'learner'),
       hasReplica: () => {

@@ -35,6 +35,7 @@ import { DhtApi } from './dht/dht-api.ts';
 import { ClusterStartup } from './membership/cluster-startup.ts';
 import { createJoinedNode, type JoinedNode, type NodePlatform } from './joined-node.ts';
 import { leastProtocolOf } from './frame-table.ts';
+import { briefingSourceOf } from './briefing-source.ts';
 import { listParts, tickClock } from './member-parts.ts';
 import type { MemberPart } from './types/member-part.ts';
 import { Loop } from './replica/loop.ts';
@@ -202,6 +203,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       maxClients: Math.min(options.limits.maxClients, platform.maxClients ?? Infinity),
       maxRequests: options.limits.maxPending,
       tracer: options.tracer,
+      briefing: () => this.#serving((joined) => Promise.resolve(briefingSourceOf(joined, runtime))),
       send: (to, parts) => this.#runtime.transport.send(to, 'client', parts),
       queuedBytes: (to) => this.#runtime.transport.queuedBytes(to, 'client'),
       drop: (id, code, message) => this.#runtime.transport.drop(id, code, message),

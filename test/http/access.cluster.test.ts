@@ -98,7 +98,7 @@ const ROWS: Readonly<Record<string, Row>> = {
   openFeed: ['monitor', 'topics=stats'],
   getDhtValue: ['read'],
   putDhtValue: ['write', '', 'x'],
-  getDhtProviders: ['any'],
+  getDhtProviders: ['read', '', undefined, 'service%2Fa'],
   lookUpDhtKey: ['any'],
   lookUpDhtNode: ['any'],
   getAccess: ['admin'],

@@ -28,7 +28,7 @@ const MAX_INSTANCES = 64;
 
 export class DhtAnnouncer {
   readonly #context: ClientContext;
-  readonly #isLeader: () => boolean;
+  readonly #isLeader: () => boolean | null;
   /** Service → keys of its published instances. */
   readonly #published = new Map<string, Set<string>>();
   #cancel: () => void = () => undefined;
@@ -40,8 +40,8 @@ export class DhtAnnouncer {
   #isFull = false;
   #hasRoom = false;
 
-  /** `isLeader` returns whether this node is the leader, as far as it knows. */
-  constructor(context: ClientContext, isLeader: () => boolean) {
+  /** `isLeader` returns whether this node is the leader; null while it knows no leader. */
+  constructor(context: ClientContext, isLeader: () => boolean | null) {
     this.#context = context;
     this.#isLeader = isLeader;
     this.#scheduleCheck();
@@ -66,11 +66,13 @@ export class DhtAnnouncer {
   }
 
   #check(): void {
-    if (!this.#isLeader()) {
+    const isLeader = this.#isLeader();
+    if (isLeader !== true) {
       if (this.#leading === null && this.#published.size === 0) return;
       this.#leading?.abort();
       this.#leading = null;
-      this.#keepOnly(new Set());
+      // Without a leader, no other node would publish the instances.
+      if (isLeader === false) this.#keepOnly(new Set());
       return;
     }
     if (this.#isFull && this.#hasRoom && this.#context.now() - this.#listedMs >= RELIST_AFTER_MS) {
@@ -112,8 +114,8 @@ export class DhtAnnouncer {
         }
       }
     } catch {
-      // The registry cannot be read now. Published records remain until it can be, or this node no
-      // longer leads.
+      // The registry cannot be read now. Published records remain until it can be, or another node
+      // leads.
     }
   }
 

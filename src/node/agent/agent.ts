@@ -32,6 +32,8 @@ import type { NodeServer } from '../types/server.ts';
 import { isFirstRelease } from '../types/versions.ts';
 import type { AnswerHead, ClusterInfo, KvorumNode, Limits, NodeOptions, Readiness } from '../../api/kvorum-node.ts';
 import { judgePeer, type AgentMembership } from './agent-admission.ts';
+import { BriefingCache } from './briefing-cache.ts';
+import { guardDht } from './guarded-dht.ts';
 import { MemberCalls } from './member-calls.ts';
 import { AgentView } from './view.ts';
 import { SecretUpdates } from '../peers/secret-updates.ts';
@@ -45,6 +47,7 @@ interface JoinedAgent {
   readonly clusterId: string;
   readonly discovery: PeerDiscovery;
   readonly view: AgentView;
+  readonly briefing: BriefingCache;
 }
 
 export class Agent extends MemberCalls implements KvorumNode {
@@ -112,7 +115,10 @@ export class Agent extends MemberCalls implements KvorumNode {
       soon: (task) => env.soon(task),
     });
     // The agent uses its own DHT node, not that of a member.
-    this.dht = new DhtApi((action) => this.#whileJoined(({ discovery }) => action(discovery.dht)));
+    this.dht = guardDht(
+      new DhtApi((action) => this.#whileJoined(({ discovery }) => action(discovery.dht))),
+      (needs, call) => this.#whileJoined(({ briefing }) => briefing.check(needs, call)),
+    );
     this.members = {
       ...this.memberChanges,
       list: async ({ signal } = {}) => {
@@ -247,10 +253,17 @@ export class Agent extends MemberCalls implements KvorumNode {
     }
     const { clusterId, members: first } = this.#map as ClusterMap;
     const context = this.#runtime.context(clusterId, GROUP, () => this.#commitLater());
+    const briefing: BriefingCache = new BriefingCache({
+      ...context,
+      members: () => this.#upstream.nodes,
+      changed: () => discovery.dht.changed(),
+    });
     const discovery = new PeerDiscovery({
       ...context,
       metadata,
       settings,
+      wallTime: () => briefing.wallTime(),
+      leader: () => briefing.leader,
       role: () => 'agent',
       hasReplica: () => false,
       memberChanged: (effect) => this.#memberChanged(effect),
@@ -263,11 +276,12 @@ export class Agent extends MemberCalls implements KvorumNode {
       given: this.#runtime.addresses.contacts,
       findMembers: () => discovery.dht.findMembers(),
     });
-    this.#joined = { clusterId, discovery, view };
+    this.#joined = { clusterId, discovery, view, briefing };
     for (const peer of transport.peers()) if (!isAgent(peer.hello)) this.#upstream.up(peer);
     registerGossipMetrics(this.registry, discovery.gossip, { links });
     discovery.dht.register(this.registry);
     view.start();
+    briefing.start();
     discovery.start();
     logger.info({ node: name, id: this.id, cluster: clusterId, address: this.address }, 'joined as an agent');
   }
@@ -336,6 +350,7 @@ export class Agent extends MemberCalls implements KvorumNode {
       const wouldGiveKey = !isAgent(peer.hello) && !isFirstRelease(peer.hello);
       if (this.#joined !== null && wouldGiveKey && this.#runtime.credentials.forgetSecret()) this.#commitLater();
       if (this.#joined !== null && !isAgent(peer.hello)) this.#upstream.up(peer);
+      if (!isAgent(peer.hello)) this.#joined?.briefing.refresh();
       this.#runtime.links.up(peer);
       this.#joined?.discovery.peerUp(peer);
     } else if (event.type === 'down') {
@@ -377,6 +392,7 @@ export class Agent extends MemberCalls implements KvorumNode {
       await leaving;
     } finally {
       this.#joined?.view.close();
+      this.#joined?.briefing.close();
       this.#joined?.discovery.close();
       this.#upstream.close(new KvorumError('ERR_CLOSED', 'the agent is closed'));
       await this.#runtime.closePeers();

@@ -96,6 +96,11 @@ export class Upstream {
     return this.#members.size;
   }
 
+  /** All members that can be asked now. */
+  get nodes(): readonly RemoteNode[] {
+    return Array.from(this.#members.values(), ({ node }) => node);
+  }
+
   /** Name of the member in use; null without one. */
   get name(): string | null {
     return this.#find()?.name ?? null;

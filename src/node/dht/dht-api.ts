@@ -1,7 +1,7 @@
 /** API of the DHT, `node.dht`: checks the arguments of callers, and adds the namespace to names. */
 import { Buffer } from 'node:buffer';
 import { MAX_PATHS, MAX_RECORD_TTL_MS, MIN_TTL_MS } from '../../api/limits.ts';
-import type { Contact, QueryStep, SignedRecord } from '../../dht/index.ts';
+import type { Contact, DhtTuning, QueryStep, SignedRecord } from '../../dht/index.ts';
 import { invalid, KvorumError } from '../../errors.ts';
 import { checkCount, checkMs, checkName, checkTimeout } from '../api/request-handler.ts';
 import type {
@@ -122,7 +122,7 @@ interface Draft {
 }
 
 /**
- * Puts a value with this node's clock as `seq`. If a newer record exists, because its author's
+ * Puts a value with the cluster's clock as `seq`. If a newer record exists, because its author's
  * clock is ahead, it retries once with that record's `seq` + 1.
  */
 async function put(driver: DhtDriver, draft: Draft, query: DriverQuery & { timeoutMs: number }): Promise<DhtPutAnswer> {
@@ -144,13 +144,23 @@ async function put(driver: DhtDriver, draft: Draft, query: DriverQuery & { timeo
     }
   }
   const { stored, refused } = finding.result;
-  if (stored === 0 && refused.older === undefined) throw notStored(finding);
+  if (stored === 0 && refused.older === undefined) throw notStored(finding, driver.tuning);
   return { ...reportOf(name, finding, driver), seq, stored, refused };
 }
 
-function notStored({ result: { refused } }: QueryOutcome): KvorumError {
-  if (refused['peer-limit'] !== undefined || refused.full !== undefined) {
-    return new KvorumError('ERR_QUOTA', 'those who would keep it have no room for more of this node', {
+function notStored({ result: { refused, cost } }: QueryOutcome, tuning: DhtTuning): KvorumError {
+  const quota = (whose: string, limit: number, limitBytes: number): KvorumError => {
+    const message = `a node keeps at most ${limit} DHT values and ${limitBytes} bytes ${whose}: put fewer values, or with a shorter ttl`;
+    return new KvorumError('ERR_QUOTA', message, { details: { refused, limit, limitBytes } });
+  };
+  if (refused['peer-limit'] !== undefined)
+    return quota('of one signer', tuning.maxRecordsPerPeer, tuning.maxBytesPerPeer);
+  if (refused.full !== undefined) return quota('in all', tuning.maxRecords, tuning.maxStoredBytes);
+  const reasons = Object.keys(refused);
+  if (reasons.length > 0) {
+    const message = `the value was refused as ${reasons.join(', ')}: check that the clocks of the nodes differ by less than ${tuning.clockToleranceMs} ms`;
+    return new KvorumError('ERR_UNAVAILABLE', message, {
+      outcome: cost.failures > 0 ? 'unknown' : 'none',
       details: { refused },
     });
   }

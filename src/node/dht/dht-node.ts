@@ -3,15 +3,17 @@
  * looks up peers that have moved.
  */
 import type { Registry } from 'prom-client';
-import type { MemberEffect, MemberRole } from '../../gossip/index.ts';
+import type { SignedRecord } from '../../dht/index.ts';
+import { bootEpochOf, type MemberEffect, type MemberRole } from '../../gossip/index.ts';
 import type { NodeId } from '../../raft/types.ts';
 import type { Peer } from '../../transport/types.ts';
 import type { GossipDriver } from '../gossip/driver.ts';
 import type { NodeContext } from '../peers/node-context.ts';
 import { decodeNodeRecord } from './node-record.ts';
 import { DhtDriver, type SeedContact } from './driver.ts';
-import { decodeNamedValue } from './named-value.ts';
-import { ServicePublisher } from './service-publisher.ts';
+import { decodeNamedValue, type NamedValue } from './named-value.ts';
+import { parseName } from './names.ts';
+import { hasRemoteInstance, ServicePublisher } from './service-publisher.ts';
 import { registerDhtMetrics } from './metrics.ts';
 import { MovedPeers } from './moved-peers.ts';
 import { SelfPublisher } from './self-publisher.ts';
@@ -20,6 +22,10 @@ export interface DhtNodeOptions extends Omit<NodeContext, 'store' | 'staged'> {
   readonly role: () => MemberRole;
   /** The node has a replica of the group, as a voter or a learner. */
   readonly hasReplica: () => boolean;
+  /** Clock of the cluster, as last known. */
+  readonly wallTime: () => number;
+  /** Returns null while no leader is known. */
+  readonly leader: () => NodeId | null;
   readonly gossip: Pick<GossipDriver, 'member' | 'members' | 'stats'>;
 }
 
@@ -27,6 +33,8 @@ export interface DhtNodeOptions extends Omit<NodeContext, 'store' | 'staged'> {
 const MAX_HEALTH_SCORE = 1;
 /** Timeout of a query for the members. */
 const FIND_TIMEOUT_MS = 5000;
+/** For this long after the start, a peer that gossip does not know may still be running. */
+const LEARNING_MS = 5000;
 
 export class DhtNode {
   readonly driver: DhtDriver;
@@ -34,10 +42,15 @@ export class DhtNode {
   readonly #options: DhtNodeOptions;
   readonly #selfPublisher: SelfPublisher;
   readonly #moved: MovedPeers;
+  readonly #startedMs: number;
+  #lastLeader: NodeId | null = null;
+  /** Services that an earlier process has published as the leader, until a leader is known. */
+  readonly #inherited = new Set<string>();
 
   constructor(options: DhtNodeOptions) {
     this.#options = options;
     const { env, identity, clusterId, name, group, gossip, links, transport, logger } = options;
+    this.#startedMs = env.now();
     this.driver = new DhtDriver({
       env,
       identity,
@@ -46,6 +59,10 @@ export class DhtNode {
       peer: (id) => transport.peer(id),
       addressesOf: (id) => gossip.member(id)?.addresses ?? [],
       isAlive: (id) => gossip.member(id)?.state === 'alive',
+      epochOf: (id) => this.#epochOf(id),
+      isOrphan: (signer, record) => this.#isOrphan(signer, record),
+      ownProvider: (value) => this.#withdrawIfStale(value),
+      wallTime: options.wallTime,
     });
     const { driver } = this;
     const isWell = (): boolean => gossip.stats().health <= MAX_HEALTH_SCORE;
@@ -96,11 +113,13 @@ export class DhtNode {
     this.driver.addContact({ peerId, name, addresses: [address] });
   }
 
-  /** Gossip has news of another member. The DHT notices dead contacts by itself. */
+  /** Gossip has news of another member. */
   memberChanged({ event, id }: Pick<MemberEffect, 'event' | 'id'>): void {
     const member = this.#options.gossip.member(id);
     if (member === undefined) return;
-    if (event === 'left') this.driver.removeContact(member.peerId);
+    if (event !== 'suspect') this.driver.peersChanged();
+    // Each query would wait for a dead agent. A dead member stays, as a way back into the cluster.
+    if (event === 'left' || (event === 'dead' && member.role === 'agent')) this.driver.removeContact(member.peerId);
     else if (member.state === 'alive' && member.addresses.length > 0) this.driver.addContact(member);
   }
 
@@ -108,8 +127,14 @@ export class DhtNode {
     this.driver.frame(from, bytes);
   }
 
-  /** The record of this node may have changed. */
+  /** The record of this node, the leader or the clock of the cluster may have changed. */
   changed(): void {
+    this.driver.followClock();
+    this.#lastLeader = this.#options.leader() ?? this.#lastLeader;
+    if (this.#lastLeader !== null) {
+      for (const service of this.#inherited) this.hosting.withdrawUnlessHosted(service);
+      this.#inherited.clear();
+    }
     this.#selfPublisher.changed();
   }
 
@@ -137,12 +162,43 @@ export class DhtNode {
    * answering until `close`.
    */
   async leave(timeoutMs: number): Promise<void> {
-    await Promise.all([this.#selfPublisher.leave(timeoutMs), this.hosting.leave(timeoutMs)]);
+    const keepsRemote = this.#lastLeader === this.#options.identity.id;
+    await Promise.all([this.#selfPublisher.leave(timeoutMs), this.hosting.leave(timeoutMs, { keepsRemote })]);
   }
 
   close(): void {
     this.#selfPublisher.close();
     this.hosting.close();
     this.driver.close();
+  }
+
+  #epochOf(id: NodeId): number | null {
+    const { env, gossip, identity, transport } = this.#options;
+    if (id === identity.id) return identity.bootEpoch;
+    const member = gossip.member(id);
+    if (member === undefined) {
+      return transport.peer(id)?.hello.bootEpoch ?? (env.now() - this.#startedMs < LEARNING_MS ? 1 : null);
+    }
+    return member.state === 'alive' || member.state === 'suspect' ? bootEpochOf(member.incarnation) : null;
+  }
+
+  /**
+   * A record ends with its signer, unless it describes something else: a value of a user, or remote
+   * instances, which the last leader has published and no other leader has taken over.
+   */
+  #isOrphan(signer: NodeId, record: SignedRecord): boolean {
+    if (this.#epochOf(signer) !== null) return false;
+    const isLastLeader = signer === (this.#lastLeader ?? signer);
+    if (record.kind === 'provider' && !isLastLeader) return true;
+    const value = decodeNamedValue(record.value);
+    if (value === null) return false;
+    return record.kind === 'provider' ? !hasRemoteInstance(value.body) : parseName(value.name)?.space === 'node';
+  }
+
+  #withdrawIfStale({ name, body }: NamedValue): void {
+    const parsed = parseName(name);
+    if (parsed?.space !== 'service') return;
+    if (this.#lastLeader === null && hasRemoteInstance(body)) this.#inherited.add(parsed.service);
+    else this.hosting.withdrawUnlessHosted(parsed.service);
   }
 }

@@ -9,8 +9,19 @@
  *
  * rules.ts decides which records of other nodes are kept and believed.
  */
-import { createDht, parseContact } from '../../dht/index.ts';
-import type { Contact, Dht, DhtEffect, DhtStats, DhtTuning, QueryId, QueryResult, QueryStep } from '../../dht/index.ts';
+import { createDht, DEFAULT_TUNING, parseContact } from '../../dht/index.ts';
+import type {
+  Contact,
+  Dht,
+  DhtEffect,
+  DhtId,
+  DhtStats,
+  DhtTuning,
+  QueryId,
+  QueryResult,
+  QueryStep,
+  SignedRecord,
+} from '../../dht/index.ts';
 import { KvorumError } from '../../errors.ts';
 import type { NodeId } from '../../raft/types.ts';
 import type { Peer } from '../../transport/types.ts';
@@ -19,10 +30,10 @@ import type { Environment } from '../platform/env.ts';
 import type { Identity } from '../platform/identity.ts';
 import type { LinkPool } from '../peers/links.ts';
 import { Signatures } from '../platform/signatures.ts';
-import { encodeNamedValue, MAX_RECORD_BYTES } from './named-value.ts';
+import { decodeNamedValue, encodeNamedValue, MAX_RECORD_BYTES, type NamedValue } from './named-value.ts';
 import { decodeDht, encodeDht } from './frames.ts';
 import { dhtIdOf, keyOf } from './names.ts';
-import { objection, type Objection } from './rules.ts';
+import { MAX_SEQ_AHEAD_MS, objection, type Objection } from './rules.ts';
 
 export interface DhtDriverOptions {
   readonly env: Pick<Environment, 'now' | 'wallTime' | 'random' | 'after'>;
@@ -35,6 +46,14 @@ export interface DhtDriverOptions {
   readonly addressesOf?: (id: NodeId) => readonly string[];
   /** Gossip considers this peer alive, as `DhtOptions.vouches`. */
   readonly isAlive?: (id: NodeId) => boolean;
+  /** As `DhtOptions.epochOf`. */
+  readonly epochOf?: (id: NodeId) => number | null;
+  /** As `DhtOptions.isOrphan`. */
+  readonly isOrphan?: (signer: NodeId, record: SignedRecord) => boolean;
+  /** Called when a peer has sent a provider record of this node, perhaps of an earlier process. */
+  readonly ownProvider?: (value: NamedValue) => void;
+  /** Clock of the cluster. Default: that of this machine. */
+  readonly wallTime?: () => number;
   readonly tuning?: Partial<DhtTuning>;
 }
 
@@ -97,12 +116,16 @@ const TUNING = { maxRecordBytes: MAX_RECORD_BYTES, maxRecordsPerPeer: 1024, maxB
 type Start = (nowMs: number) => QueryId | null;
 
 export class DhtDriver {
+  readonly tuning: DhtTuning;
   readonly #options: DhtDriverOptions;
   readonly #core: Dht;
   readonly #signatures: Signatures;
   readonly #waiting = new Map<QueryId, Waiting>();
   readonly #objections: Partial<Record<Objection, number>> = {};
   readonly #timer: DueTimer;
+  readonly #wallTime: () => number;
+  /** Wall clock minus monotonic clock, by which the own records were published. */
+  #offsetMs: number;
   #lastSeq = 0;
   #malformed = 0;
   #unsent = 0;
@@ -110,10 +133,13 @@ export class DhtDriver {
 
   constructor(options: DhtDriverOptions) {
     this.#options = options;
-    const { env, identity, clusterId, isAlive, tuning } = options;
+    const { env, identity, clusterId, isAlive, epochOf, isOrphan, tuning, wallTime = () => env.wallTime() } = options;
+    this.tuning = { ...DEFAULT_TUNING, ...TUNING, ...tuning };
+    this.#wallTime = wallTime;
+    this.#offsetMs = wallTime() - env.now();
     const signatures = new Signatures(identity.privateKey);
     this.#signatures = signatures;
-    const rules = { idOf: (peerId: string) => signatures.idOf(peerId), wallMs: () => env.wallTime() };
+    const rules = { idOf: (peerId: string) => signatures.idOf(peerId), wallMs: wallTime };
     this.#core = createDht({
       peerId: identity.peerId,
       clusterId,
@@ -121,20 +147,23 @@ export class DhtDriver {
       sign: (bytes) => signatures.sign(bytes),
       verify: (peerId, bytes, signature) => signatures.verify(peerId, bytes, signature),
       random: () => env.random(),
-      wallMs: () => env.wallTime(),
+      wallMs: wallTime,
       accepts: (record) => {
         const reason = objection(record, rules);
         if (reason !== null) this.#objections[reason] = (this.#objections[reason] ?? 0) + 1;
         return reason === null;
       },
       ...(isAlive !== undefined && { vouches: (peerId) => isAlive(signatures.idOf(peerId) ?? '') }),
-      tuning: { ...TUNING, ...tuning },
+      ...(epochOf !== undefined && { epochOf: (peerId) => epochOf(signatures.idOf(peerId) ?? '') }),
+      ...(isOrphan !== undefined && { isOrphan: (record) => isOrphan(signatures.idOf(record.peerId) ?? '', record) }),
+      tuning: this.tuning,
     });
     this.#timer = new DueTimer({
       env,
       due: () => this.#core.nextTickMs(),
       run: () => {
         this.#core.tick(env.now());
+        this.followClock();
         this.#turn();
       },
     });
@@ -164,11 +193,30 @@ export class DhtDriver {
 
   /**
    * Returns the `seq` of the next record. It grows even if the wall clock goes back, and over
-   * restarts as far as the wall clock grows.
+   * restarts as far as the wall clock grows. But it never stays where other nodes refuse it.
    */
   nextSeq(): number {
-    this.#lastSeq = Math.max(Math.floor(this.#options.env.wallTime()), this.#lastSeq + 1);
+    const wallMs = Math.floor(this.#wallTime());
+    const next = Math.max(wallMs, this.#lastSeq + 1);
+    this.#lastSeq = next > wallMs + MAX_SEQ_AHEAD_MS ? wallMs : next;
     return this.#lastSeq;
+  }
+
+  /** Publishes the own records again if the clock has jumped: others may have refused them. */
+  followClock(): void {
+    const nowMs = this.#options.env.now();
+    const offsetMs = this.#wallTime() - nowMs;
+    if (this.#closed || Math.abs(offsetMs - this.#offsetMs) < this.tuning.clockToleranceMs) return;
+    this.#offsetMs = offsetMs;
+    this.#core.republish(this.nextSeq(), nowMs);
+    this.#turn();
+  }
+
+  /** A peer has come, gone or restarted. */
+  peersChanged(): void {
+    if (this.#closed) return;
+    this.#core.peersChanged(this.#options.env.now());
+    this.#turn();
   }
 
   stats(): DhtStats {
@@ -209,6 +257,17 @@ export class DhtDriver {
     const contact = contactOf({ peerId, name, addresses: address === '' ? [] : [address] });
     this.#core.receive(contact, message, this.#options.env.now());
     this.#turn();
+    if (message.type === 'Store' && message.record.peerId === this.#options.identity.peerId) {
+      this.#reportOwnProvider(message.record.key);
+    }
+  }
+
+  /** Reads the record from the store, which has only verified records. */
+  #reportOwnProvider(key: DhtId): void {
+    const { identity, ownProvider } = this.#options;
+    const own = this.#core.kept('provider', key).find(({ peerId }) => peerId === identity.peerId);
+    const value = own === undefined ? null : decodeNamedValue(own.value);
+    if (value !== null && value.body.length > 0) ownProvider?.(value);
   }
 
   // Queries. All reject with ERR_OVERLOADED, ERR_CLOSED, or the reason of their signal.

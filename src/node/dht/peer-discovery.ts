@@ -8,10 +8,10 @@ import { GossipDriver } from '../gossip/driver.ts';
 import type { NodeContext } from '../peers/node-context.ts';
 import { isAgent, isClient } from '../peers/peer-kinds.ts';
 import type { MemberPart } from '../types/member-part.ts';
-import { DhtNode } from './dht-node.ts';
+import { DhtNode, type DhtNodeOptions } from './dht-node.ts';
 import type { SeedContact } from './driver.ts';
 
-export interface PeerDiscoveryOptions extends NodeContext {
+export interface PeerDiscoveryOptions extends NodeContext, Pick<DhtNodeOptions, 'wallTime' | 'leader'> {
   readonly metadata: Uint8Array;
   readonly settings: Partial<GossipSettings>;
   readonly role: () => MemberRole;

@@ -54,12 +54,7 @@ export class ServicePublisher {
    */
   host(service: string, instance: string, fields: InstanceFields | null): void {
     if (this.#closed) return;
-    const hosted = this.#services.get(service) ?? {
-      instances: new Map<string, InstanceFields>(),
-      cancel: null,
-      published: false,
-      readyMs: 0,
-    };
+    const hosted = this.#services.get(service) ?? newHosted();
     if (fields === null) {
       if (!hosted.instances.delete(instance)) return;
     } else {
@@ -68,25 +63,49 @@ export class ServicePublisher {
       if (isNew && isFull) throw new KvorumError('ERR_OVERLOADED', 'this node hosts more than it can tell of');
       hosted.instances.set(instance, fields);
     }
+    this.#publishSoon(service, hosted);
+  }
+
+  /** Withdraws a record of the service that a killed process of this node may have left. */
+  withdrawUnlessHosted(service: string): void {
+    if (this.#closed) return;
+    const hosted = this.#services.get(service) ?? newHosted();
+    hosted.published = true;
+    if (hosted.instances.size === 0) this.#publishSoon(service, hosted);
+  }
+
+  #publishSoon(service: string, hosted: Hosted): void {
     this.#services.set(service, hosted);
     const { env } = this.#options;
     hosted.cancel ??= env.after(Math.max(SETTLE_MS, hosted.readyMs - env.now()), () => {
       hosted.cancel = null;
       hosted.readyMs = env.now() + REST_MS;
-      this.#publish(service, hosted).catch((error: unknown) => this.#failed(service, error));
+      this.#publish(service, hosted).catch((error: unknown) => {
+        this.#failed(service, error);
+        // The core repeats a publication by itself, but no withdrawal.
+        if (KvorumError.is(error, 'ERR_OVERLOADED')) this.withdrawUnlessHosted(service);
+      });
     });
   }
 
-  /** Withdraws all records within `timeoutMs`. */
-  async leave(timeoutMs: number): Promise<void> {
-    const published = [...this.#services].filter(([, hosted]) => hosted.published).map(([service]) => service);
+  /**
+   * Withdraws all records within `timeoutMs`. `keepsRemote`: remote instances stay, since they go
+   * on running, and there may be no next leader to publish them.
+   */
+  async leave(timeoutMs: number, { keepsRemote = false } = {}): Promise<void> {
+    const published = [...this.#services].filter(([, hosted]) => hosted.published);
     this.close();
     const { driver, env } = this.#options;
     const ended = new AbortController();
     const cancel = env.after(timeoutMs, () => ended.abort());
     const query = { timeoutMs: Math.ceil(timeoutMs / 4), signal: ended.signal };
-    // Only a few at a time. The other records expire within half an hour.
-    const retracting = published.slice(0, 32).map((service) => driver.retract(`service/${service}`, query));
+    // Only a few at a time. The others are not shown once gossip knows that this node has left.
+    const retracting = published.slice(0, 32).map(([service, { instances }]) => {
+      const name = `service/${service}`;
+      const staying = new Map([...instances].filter(([, fields]) => keepsRemote && isRemote(fields)));
+      if (staying.size === 0) return driver.retract(name, query);
+      return driver.publish('provide', { name, body: bodyOf(staying), republish: false }, query);
+    });
     for (const result of await Promise.allSettled(retracting)) {
       if (result.status === 'rejected' && !ended.signal.aborted) this.#failed('', result.reason);
     }
@@ -118,6 +137,26 @@ export class ServicePublisher {
   #failed(service: string, error: unknown): void {
     if (KvorumError.is(error, 'ERR_CLOSED')) return;
     this.#options.logger.warn({ service, err: error }, 'the DHT could not be told which instances this node hosts');
+  }
+}
+
+function newHosted(): Hosted {
+  return { instances: new Map(), cancel: null, published: false, readyMs: 0 };
+}
+
+/** A remote instance was registered over the network, and runs beside no node. */
+function isRemote(fields: unknown): boolean {
+  return (fields as InstanceFields | null)?.['node'] === null;
+}
+
+/** Returns true if the body of a provider record lists a remote instance. Never throws. */
+export function hasRemoteInstance(body: Uint8Array): boolean {
+  try {
+    const list: unknown = JSON.parse(Buffer.from(body).toString('utf8'));
+    return Array.isArray(list) && list.some(isRemote);
+  } catch {
+    // The body is empty after a withdrawal, and another node may have written anything.
+    return false;
   }
 }
 

@@ -42,6 +42,8 @@ export const METHOD = {
   cluster: 24,
   /** Part of a batch that a watch with the option `lazily` has only announced. */
   watchPart: 30,
+  /** Only for agents: briefing.ts. */
+  briefing: 31,
 
   // Only for the thread that owns the node. 224 is used up.
   metrics: 225,

@@ -12,8 +12,10 @@ import { runAs, runFrom, type RequestOrigin } from '../platform/caller.ts';
 import type { Environment } from '../platform/env.ts';
 import type { Caller, NodeAccess } from '../../api/access.ts';
 import type { AuditTrail } from '../../api/audit.ts';
+import { AGENTS, briefingOf, type BriefingSource } from './briefing.ts';
 import { classOf } from './call-classes.ts';
 import type { RemoteTarget } from './methods.ts';
+import { METHOD } from './protocol.ts';
 import { Session } from './session.ts';
 import { Turns } from './turns.ts';
 
@@ -30,6 +32,8 @@ export interface RemoteServerOptions {
   readonly maxRequests: number;
   /** Null: nothing is traced. */
   readonly tracer: Tracer | null;
+  /** Rejects while this node cannot tell. Default: agents get no briefing. */
+  readonly briefing?: () => Promise<BriefingSource>;
   send(to: string, parts: readonly Uint8Array[]): boolean;
   queuedBytes(to: string): number;
   drop(id: string, code: string, message: string): void;
@@ -45,9 +49,6 @@ const BEAT_MS = 10_000;
 const STALL_BEATS = 6;
 
 const NOT_READING = 'this client does not take its answers';
-
-/** Principal of all agents in the access policy. */
-const AGENTS: Caller = { name: 'agents', tokenId: null };
 
 export class RemoteServer {
   readonly #options: RemoteServerOptions;
@@ -125,6 +126,7 @@ export class RemoteServer {
     share.connections++;
     this.#shareOf.set(id, share);
     const options = this.#options;
+    const briefing = kind === 'agent' ? options.briefing : undefined;
     this.#stop ??= options.env.every(BEAT_MS, () => {
       for (const session of this.#sessions.values()) session.beat();
       this.#dropEnded();
@@ -147,8 +149,12 @@ export class RemoteServer {
         later: (task) => this.#turns.later(task),
         soon: (task) => options.env.soon(task),
         tracer: options.tracer,
+        ...(briefing !== undefined && {
+          own: new Map([[METHOD.briefing, async ([, , known]) => briefingOf(await briefing(), known)]]),
+        }),
         refusal: (method) => {
-          if (!this.#shares.active) return null;
+          // Agents at their limit must still learn of a new policy.
+          if (!this.#shares.active || (method === METHOD.briefing && briefing !== undefined)) return null;
           this.#shares.count(caller);
           return classOf(method) === 'priority' ? null : this.#shares.requestRefusal(caller, id, share);
         },

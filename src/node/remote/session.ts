@@ -62,7 +62,7 @@ export interface SessionOptions {
   openCalls?(change: number): void;
   /** Default: nothing is traced. */
   readonly tracer?: Tracer | null;
-  /** Methods for the owner of the node. */
+  /** Methods for this kind of caller only: the owner of the node, or an agent. */
   readonly own?: ReadonlyMap<number, (a: readonly unknown[]) => Promise<unknown>>;
 }
 

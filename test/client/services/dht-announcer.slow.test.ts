@@ -29,7 +29,10 @@ afterEach(async () => {
   cluster.close();
 });
 
-const leads = (node: SimNode) => (): boolean => node.alive && node.node.cluster().leader === node.name;
+const leads = (node: SimNode) => (): boolean | null => {
+  const leader = node.alive ? node.node.cluster().leader : null;
+  return leader === null ? null : leader === node.name;
+};
 
 function announcesBeside(node: SimNode, transport = new EmbeddedTransport(node.node)): void {
   const environment = {
@@ -91,9 +94,30 @@ describe('the leader', () => {
     next.crash();
     await cluster.until(() => cluster.leader !== null && cluster.leader !== next, 'somebody leads');
     await cluster.advance(15_000);
-    // The record of the dead node stays until it expires.
-    expect(await told(before)).toMatchObject({ [cluster.leader!.node.id]: ['one passing'] });
+    expect(await told(before)).toEqual({ [cluster.leader!.node.id]: ['one passing'] });
   });
+
+  test.each(['stays', 'crash', 'close', 'restarts'] as const)(
+    'without a majority, its records remain (%s)',
+    async (fate) => {
+      await register('one');
+      for (const node of cluster.nodes) announcesBeside(node);
+      await cluster.advance(10_000);
+      const leader = cluster.leader!;
+      const { id } = leader.node;
+      const followers = cluster.nodes.filter((node) => node !== leader);
+      const agent = cluster.add('a1', { role: 'agent' });
+      await cluster.run(agent.start());
+      await cluster.advance(2000);
+      for (const follower of followers) follower.crash();
+      await cluster.advance(5000);
+      if (fate === 'close') await cluster.run(leader.close());
+      else if (fate !== 'stays') leader.crash();
+      if (fate === 'restarts') await cluster.run(leader.start());
+      await cluster.advance(60_000);
+      expect(await told(agent)).toEqual({ [id]: ['one passing'] });
+    },
+  );
 });
 
 /** Records what would be published. */

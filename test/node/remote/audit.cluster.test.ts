@@ -24,7 +24,7 @@ const PLANTED = 'a planted value';
 const NESTED_PUT = { type: 'put', key: 'a', lease: null, prev: false, keepValue: false, keepLease: false } as const;
 
 const ARGUMENTS: ArgumentTypes = {
-  name: 'a',
+  name: 'service/a',
   lease: '1',
   member: 'n9',
   by: 'n8',

@@ -3,7 +3,7 @@
  * and for remote callers. The table below has a row for each call: the types demand it.
  */
 import { needKey, needName, needRange, needRole, NEEDS_OF_RENEWAL } from '../../../machine/access/needs.ts';
-import type { Need, Role } from '../../../machine/access/policy.ts';
+import { keyOfService, type Need, type Role } from '../../../machine/access/policy.ts';
 import { bytesToKey, CELL_KEY, prefixEnd, textToKey } from '../../../kv/keys.ts';
 import type { ByteKey } from '../../../kv/types.ts';
 import { accessOf, type NodeAccess } from '../../../api/access.ts';
@@ -39,6 +39,19 @@ export type CallRule = 'open' | 'command' | CheckedRule | { readonly byNewest: C
 const readName = (name: string): readonly Need[] => [needName('read', name)];
 const writeName = (name: string): readonly Need[] => [needName('write', name)];
 const readKey = (key: Key): readonly Need[] => [needKey('read', byteKey(key))];
+
+const SERVICE_SPACE = 'service/';
+
+/** A copy needs the permission of its original: the providers of a service that of its registry. */
+export const DHT_NEEDS = {
+  get: readName,
+  put: writeName,
+  providers: (name: string): readonly Need[] => {
+    if (typeof name !== 'string' || !name.startsWith(SERVICE_SPACE)) return [];
+    const start = keyOfService(name.slice(SERVICE_SPACE.length));
+    return [needRange('read', start, prefixEnd(start))];
+  },
+};
 
 export const DIRECT_RULES: { readonly [K in DirectCall]: CallRule } = {
   put: 'command',
@@ -91,7 +104,7 @@ export const GROUP_RULES: { readonly [G in keyof CallGroups]: { readonly [M in k
     watch: 'any',
     upgrade: { byNewest: 'operate' },
   },
-  dht: { get: readName, put: writeName, providers: 'any', lookup: 'any' },
+  dht: { ...DHT_NEEDS, lookup: 'any' },
   shards: {
     create: 'command',
     configure: 'command',
