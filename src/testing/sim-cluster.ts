@@ -10,6 +10,8 @@ import { Cells } from '../client/cells/cells.ts';
 import { initCells } from '../client/cells/init-cells.ts';
 import type { Client } from '../client/client.ts';
 import { provideLockRuntime } from '../client/locks/lock-loader.ts';
+import { provideScopeRuntime } from '../client/scope.ts';
+import * as scopeRuntime from '../client/scoped-transport.ts';
 import * as lockRuntime from '../client/locks/lock-runtime.ts';
 import { provideRegistrations } from '../client/services/registration-loader.ts';
 import * as registrations from '../client/services/registration.ts';
@@ -65,6 +67,7 @@ export type SimJoinOptions = Pick<NodeOptions, 'role' | 'replaces' | 'joinToken'
 };
 
 provideLockRuntime(lockRuntime);
+provideScopeRuntime(scopeRuntime);
 provideRegistrations(registrations);
 provideShardRuntime(shardRuntime);
 

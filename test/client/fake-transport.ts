@@ -7,6 +7,8 @@ import type { Client } from '../../src/client/client.ts';
 import { text } from '../../src/client/codec.ts';
 import type { ConnectOptions } from '../../src/client/options.ts';
 import { provideLockRuntime } from '../../src/client/locks/lock-loader.ts';
+import { provideScopeRuntime } from '../../src/client/scope.ts';
+import * as scopeRuntime from '../../src/client/scoped-transport.ts';
 import * as lockRuntime from '../../src/client/locks/lock-runtime.ts';
 import { provideRegistrations } from '../../src/client/services/registration-loader.ts';
 import * as registrations from '../../src/client/services/registration.ts';
@@ -16,6 +18,7 @@ import { FakeTime } from './fake-time.ts';
 
 // Virtual time does not wait for a file.
 provideLockRuntime(lockRuntime);
+provideScopeRuntime(scopeRuntime);
 provideRegistrations(registrations);
 
 export type Method = RequestName;

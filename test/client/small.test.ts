@@ -23,9 +23,10 @@ const MAX_COMPRESSED_BYTES = 48_000;
 /**
  * Files that are loaded on first use: `kvorum://` endpoints, locks and leases, registrations of
  * instances, health checks by TCP, instances and requests of shard spaces, tracing, cells, the
- * addresses of a name, `node:http`, and the streams and occasional calls over HTTP.
+ * addresses of a name, scopes, the ways of HTTP, and the streams and occasional calls over HTTP.
  */
 const LAZY = new Set([
+  "src/client/scope.ts './scoped-transport.ts'",
   "src/client/cells/connect-cells.ts './open-cells.ts'",
   "src/client/transport/stream-endpoints.ts '../stream/open.ts'",
   "src/client/locks/lock-loader.ts './lock-runtime.ts'",
