@@ -68,6 +68,11 @@ export class Broadcasts {
     }
   }
 
+  /** Drops the updates about all members but one. */
+  keepOnly(kept: number): void {
+    for (const slot of this.#bySlot.keys()) if (slot !== kept) this.delete(slot);
+  }
+
   /** Adds the updates that fit to `into`. Each update is sent at most `limit` times. */
   take(into: MemberUpdate[], bytes: number, maxStatements: number, limit: number): void {
     if (this.#bySlot.size === 0) return;

@@ -1,8 +1,10 @@
 /** State and functions shared by the parts of a node's gossip. */
+import type { Absence } from './absence.ts';
 import type { Awareness } from './awareness.ts';
+import type { FormerMembers } from './former-members.ts';
 import type { PartialView } from './partial-view.ts';
 import type { MemberTable } from './table.ts';
-import type { Channel, GossipMessage, GossipSettings, PeerId, GossipRefusal, MemberUpdate } from './types.ts';
+import type { Channel, GossipMessage, GossipSettings, MemberId, PeerId, GossipRefusal, MemberUpdate } from './types.ts';
 
 export interface Counters {
   probes: number;
@@ -19,6 +21,10 @@ export interface Context {
   readonly table: MemberTable;
   readonly partialView: PartialView;
   readonly awareness: Awareness;
+  readonly absence: Absence;
+  readonly former: FormerMembers;
+  readonly isLinked: (id: MemberId) => boolean;
+  readonly isRefusing: (id: MemberId) => boolean;
   readonly counters: Counters;
   readonly random: () => number;
   send(to: PeerId, channel: Channel, message: GossipMessage): void;

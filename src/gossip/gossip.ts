@@ -4,11 +4,13 @@
  * decides which updates change the table.
  */
 import { invariant } from '../errors.ts';
+import { Absence } from './absence.ts';
 import { Awareness } from './awareness.ts';
 import { Broadcasts } from './broadcasts.ts';
 import type { Context, Counters } from './context.ts';
 import { checkedDetails } from './details.ts';
 import { Directory } from './directory.ts';
+import { FormerMembers } from './former-members.ts';
 import { PushPull } from './push-pull.ts';
 import { PartialView } from './partial-view.ts';
 import { Prober } from './probe.ts';
@@ -57,6 +59,8 @@ class GossipNode implements GossipCore {
   readonly #broadcasts: Broadcasts;
   readonly #suspicions = new Suspicions();
   readonly #awareness: Awareness;
+  readonly #absence: Absence;
+  readonly #former: FormerMembers;
   readonly #prober: Prober;
   readonly #pushPull: PushPull;
   readonly #earlyClaims = new Map<number, SuspectOrDead>();
@@ -96,6 +100,8 @@ class GossipNode implements GossipCore {
     this.#table = new MemberTable(directory, own, known, maxMembers, random);
     this.#partialView = new PartialView(this.#table, neighbours);
     this.#awareness = new Awareness(lhaProbe ? awarenessMax : 1);
+    this.#absence = new Absence(this.#settings);
+    this.#former = new FormerMembers(options.remembered ?? []);
     this.#counters = {
       probes: 0,
       failedProbes: 0,
@@ -121,6 +127,10 @@ class GossipNode implements GossipCore {
       table: this.#table,
       partialView: this.#partialView,
       awareness: this.#awareness,
+      absence: this.#absence,
+      former: this.#former,
+      isLinked: options.isLinked ?? (() => true),
+      isRefusing: options.isRefusing ?? (() => false),
       counters: this.#counters,
       random,
       send: (to, channel, message) => this.#effects.push({ kind: 'send', to, channel, message }),
@@ -152,6 +162,8 @@ class GossipNode implements GossipCore {
     if (lateMs > this.#settings.stallMs) this.#stalled(lateMs);
     this.#held = held;
     for (const slot of this.#suspicions.expired(nowMs)) this.#declareDead(slot, nowMs);
+    this.#forgetGone(nowMs);
+    for (const slot of this.#absence.takeDue(nowMs)) this.#prober.probeSoon(this.#table.updateOf(slot).id, nowMs);
     if (this.#leaving) this.#prober.tick(nowMs, true);
     else {
       this.#prober.tick(nowMs, held.probe === true);
@@ -174,6 +186,9 @@ class GossipNode implements GossipCore {
 
   receive(from: PeerId, message: GossipMessage, nowMs: number): void {
     this.#advance(nowMs);
+    const phase = this.#absence.onMessage(nowMs);
+    if (phase === 'returning') this.#onReturn(nowMs);
+    else if (phase === 'returned' && !this.#leaving) this.#pushPull.pull(from);
     switch (message.type) {
       case 'ping':
         this.#applyUpdates(message.updates, nowMs);
@@ -201,6 +216,7 @@ class GossipNode implements GossipCore {
         break;
       case 'sync':
         this.#pushPull.onSync(from, message, this.#applyTable(message.updates, nowMs), nowMs);
+        this.#pushPull.correct(from, this.#claimsAgainstForgotten(message.updates));
         break;
     }
     this.#schedule(nowMs);
@@ -220,6 +236,24 @@ class GossipNode implements GossipCore {
   reachable(id: MemberId, nowMs: number): void {
     this.#advance(nowMs);
     if (!this.#leaving) this.#pushPull.reachable(id);
+  }
+
+  meet(peer: PeerId, nowMs: number): void {
+    const id = this.#options.idOf(peer);
+    if (id !== null) this.#pushPull.meet(id, peer, nowMs);
+  }
+
+  linkBroke(id: MemberId, nowMs: number): void {
+    this.#advance(nowMs);
+    // A peer that keeps the link dials again at once. A second connection would replace the first,
+    // and fail the calls on it.
+    this.#prober.probeSoon(id, nowMs + this.#settings.probeTimeoutMs);
+    this.#schedule(nowMs);
+  }
+
+  ping(id: MemberId): void {
+    const slot = this.#table.slotOf(id);
+    if (slot !== undefined) this.#prober.pingDoubted(slot);
   }
 
   leave(nowMs: number): void {
@@ -248,6 +282,16 @@ class GossipNode implements GossipCore {
 
   members(): Member[] {
     return Array.from(this.#table.slots(), (slot) => this.#view(slot));
+  }
+
+  activeMembers(nowMs: number): Member[] {
+    const members = [this.#view(this.#table.self)];
+    for (const slot of this.#table.active()) if (this.#isActive(slot, nowMs)) members.push(this.#view(slot));
+    return members;
+  }
+
+  formerMembers(): AliveUpdate[] {
+    return this.#former.contacts();
   }
 
   member(id: MemberId): Member | undefined {
@@ -314,13 +358,63 @@ class GossipNode implements GossipCore {
     this.#prober.postpone(ms);
   }
 
+  /** Handles the first message after a long silence; see absence.ts. */
+  #onReturn(nowMs: number): void {
+    const table = this.#table;
+    this.#broadcasts.keepOnly(table.self);
+    for (const slot of table.active()) {
+      if (table.rankOf(slot) <= RANK.suspect) this.#absence.markStale(slot);
+      if (table.rankOf(slot) !== RANK.suspect) continue;
+      // The suspect has had no chance to refute.
+      this.#suspicions.start(slot, this.id, this.#bounds(), nowMs);
+      this.#prober.probeSoon(table.updateOf(slot).id, nowMs);
+    }
+    // The others have probably declared this node dead, or have been away themselves.
+    if (!this.#leaving && table.size > 1) this.#refute(this.#own);
+  }
+
+  // Members that are gone.
+
+  /** Returns false for a member that is gone for longer than `gossipToTheDeadMs`. */
+  #isActive(slot: number, nowMs: number): boolean {
+    const table = this.#table;
+    if (table.rankOf(slot) < RANK.dead) return true;
+    return nowMs - (table.claimOf(slot)?.sinceMs ?? 0) <= this.#settings.gossipToTheDeadMs;
+  }
+
+  #forgetGone(nowMs: number): void {
+    const table = this.#table;
+    const { forgetAfterMs, gossipToTheDeadMs } = this.#settings;
+    for (const slot of table.goneSince(nowMs - Math.max(forgetAfterMs, gossipToTheDeadMs))) {
+      const update = table.updateOf(slot);
+      if (this.#options.isExpected?.(update.id) === true) continue;
+      this.#former.addTombstone(update.id, table.incarnationOf(slot));
+      if (table.rankOf(slot) === RANK.dead) this.#former.addContact(update);
+      table.evict(slot);
+      this.#onEvicted(slot);
+    }
+  }
+
+  /** Declares the forgotten members of a remote table dead again. A running member refutes that. */
+  #claimsAgainstForgotten(updates: readonly MemberUpdate[]): SuspectOrDead[] {
+    return updates
+      .filter((update) => update.kind === 'alive' && this.#former.isOutdated(update))
+      .map(({ id, incarnation }) => this.#signed<SuspectOrDead>({ kind: 'dead', id, incarnation, by: this.id }));
+  }
+
   // Dissemination.
 
+  /** Queues the update of another member, unless it may be old news. */
+  #passOn(slot: number, update: AliveUpdate): void {
+    if (this.#absence.isReturning) this.#absence.markStale(slot);
+    else this.#broadcasts.put(slot, update);
+  }
+
   #gossip(nowMs: number): void {
-    const { gossipPeers, gossipIntervalMs, gossipToTheDeadMs } = this.#settings;
+    const { gossipPeers, gossipIntervalMs } = this.#settings;
     const table = this.#table;
     if (this.#broadcasts.size > 0) {
-      for (const slot of this.#gossipTargets(nowMs, gossipPeers, gossipToTheDeadMs)) {
+      for (const slot of this.#gossipTargets(nowMs, gossipPeers)) {
         const updates = this.#updates();
         if (updates.length === 0) break;
         const to = table.updateOf(slot).peerId;
@@ -336,21 +430,25 @@ class GossipNode implements GossipCore {
    * Chooses the members to gossip to, preferably connected ones. Dead members are included for a
    * while, so that they can learn of it and refute.
    */
-  #gossipTargets(nowMs: number, count: number, gossipToTheDeadMs: number): number[] {
+  #gossipTargets(nowMs: number, count: number): number[] {
     const table = this.#table;
     const { isLinked } = this.#options;
-    const isTarget = (slot: number): boolean =>
-      table.rankOf(slot) < RANK.dead || nowMs - (table.claimOf(slot)?.sinceMs ?? 0) <= gossipToTheDeadMs;
-    const linked =
-      isLinked === undefined
-        ? []
-        : this.#partialView.pick(count, (slot) => isTarget(slot) && isLinked(table.updateOf(slot).id));
+    const isTarget = (slot: number): boolean => this.#isActive(slot, nowMs);
+    const isLinkedTarget = (slot: number): boolean => isTarget(slot) && isLinked?.(table.updateOf(slot).id) === true;
+    const linked = isLinked === undefined ? [] : this.#partialView.pick(count, isLinkedTarget);
+    if (isLinked !== undefined && linked.length < count && table.count('alive') < table.activeSize) {
+      // Most neighbours may have died together, and the survivors must still reach each other.
+      const others = [...table.active()].filter((slot) => !linked.includes(slot) && isLinkedTarget(slot));
+      linked.push(...table.draw(count - linked.length, others));
+    }
     return linked.length > 0 ? linked : this.#partialView.pick(count, isTarget);
   }
 
   #updates(first?: MemberUpdate): readonly MemberUpdate[] {
     if (first === undefined && this.#broadcasts.size === 0) return NOTHING;
     const updates: MemberUpdate[] = first === undefined ? [] : [first];
+    // The news of a node that hears nobody is old or wrong, and would arrive when it returns.
+    if (this.#absence.isAway(this.#nowMs)) this.#broadcasts.keepOnly(this.#table.self);
     const { updateBytes, retransmitMultiplier } = this.#settings;
     const members = this.#table.activeSize;
     // Caches the limit, because a logarithm per message shows in a profile.
@@ -404,13 +502,16 @@ class GossipNode implements GossipCore {
   #onAlive(update: AliveUpdate, nowMs: number): void {
     const table = this.#table;
     const known = table.slotOf(update.id);
+    if (known === undefined && this.#former.isOutdated(update)) return;
+    if (known !== undefined && update.incarnation >= table.updateOf(known).incarnation) this.#absence.confirm(known);
     if (known !== undefined && update.incarnation <= table.updateOf(known).incarnation) return;
     if (this.#options.idOf(update.peerId) !== update.id) return this.refuse('badIdentity');
     if (!this.#verified(update, update.peerId)) return;
     if (known === undefined) {
       const slot = table.add(update, (slot) => this.#onEvicted(slot));
       if (slot === null) return this.refuse('tableFull');
-      this.#broadcasts.put(slot, update);
+      this.#former.delete(update.id);
+      this.#passOn(slot, update);
       this.#emit('up', update.id, update.id, update.incarnation);
       return;
     }
@@ -419,9 +520,9 @@ class GossipNode implements GossipCore {
     table.setAlive(known, update);
     if (table.rankOf(known) === RANK.alive) {
       this.#suspicions.delete(known);
-      this.#broadcasts.put(known, update);
       const isSameRun = bootEpochOf(before.incarnation) === bootEpochOf(update.incarnation);
       const updated = isSameRun && sameDetails(before, update) ? null : 'updated';
+      this.#passOn(known, update);
       const event = rank === RANK.left ? 'up' : rank === RANK.alive ? updated : 'alive-again';
       if (event !== null) this.#emit(event, update.id, update.id, update.incarnation);
     }
@@ -563,7 +664,10 @@ class GossipNode implements GossipCore {
     if (passOn) this.#broadcasts.put(slot, update);
     else this.#broadcasts.delete(slot);
     if (update.kind === 'suspect') this.#suspicions.start(slot, by, this.#bounds(), nowMs);
-    else this.#suspicions.delete(slot);
+    else {
+      this.#suspicions.delete(slot);
+      this.#absence.delete(slot);
+    }
     this.#emit(update.kind, update.id, by, update.incarnation);
   }
 
@@ -586,6 +690,7 @@ class GossipNode implements GossipCore {
     this.#suspicions.delete(slot);
     this.#broadcasts.delete(slot);
     this.#earlyClaims.delete(slot);
+    this.#absence.delete(slot);
   }
 
   #view(slot: number): Member {

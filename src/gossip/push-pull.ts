@@ -3,8 +3,9 @@
  * what gossip missed, and gives a new member the whole table. An exchange begins with a digest. If
  * both tables are the same, the answer is a single empty part.
  *
- * Dead members get digests for ever, at a slow pace. After a partition such a digest tells a member
- * that it was declared dead. It refutes that, and the two halves merge.
+ * Dead and former members get digests for ever, at a slow pace. After a partition the exchange
+ * tells a member that it was declared dead. It refutes that, and the two halves merge. A *stranger*
+ * need not wait for its turn: a peer that connects or speaks, but is unknown or dead here.
  */
 import type { Context } from './context.ts';
 import { LIMITS, pushPullIntervalMs } from './settings.ts';
@@ -19,6 +20,11 @@ const MAX_SEEDS = 64;
 const SYNC_BURST = 16;
 const SYNCS_PER_SECOND = 4;
 
+/** Strangers that wait for a digest. One exchange usually introduces the others too. */
+const MAX_STRANGERS = 64;
+/** Members of an earlier run that are tried at once. Each may take a dial for seconds. */
+const TRIES_AT_ONCE = 2;
+
 export class PushPull {
   readonly #context: Context;
   #pushPullMs = Infinity;
@@ -28,6 +34,9 @@ export class PushPull {
   #seedDelayMs = FIRST_SEED_RETRY_MS;
   /** No table has arrived since the last `join`. */
   #isNew = false;
+  /** Strangers, each with the time until which gossip may still introduce it. */
+  readonly #strangers = new Map<MemberId, { readonly peer: PeerId; readonly untilMs: number }>();
+  #introduceMs = -Infinity;
   #tokens = SYNC_BURST;
   #tokensAtMs = 0;
 
@@ -40,6 +49,8 @@ export class PushPull {
     this.#pushPullMs = nowMs + phase() * pushPullIntervalMs(settings.pushPullIntervalMs, table.activeSize);
     this.#deadRetryMs = nowMs + (0.5 + phase()) * settings.deadRetryIntervalMs;
     this.#tokensAtMs = nowMs;
+    // The seeds go first, and usually introduce all that still run.
+    this.#introduceMs = nowMs + settings.probeTimeoutMs;
   }
 
   join(peers: readonly PeerId[], nowMs: number): void {
@@ -64,7 +75,10 @@ export class PushPull {
       this.#deadRetryMs = nowMs + settings.deadRetryIntervalMs;
       const slot = table.pickDead();
       if (slot !== null) this.#ask(slot);
+      const contact = this.#context.former.pick(this.#context.random);
+      if (contact !== undefined) this.#digestTo(contact.peerId);
     }
+    if (nowMs >= this.#introduceMs) this.#introduce(nowMs);
     if (this.#seeks() && nowMs >= this.#seedRetryMs) {
       this.#seedRetryMs = nowMs + this.#seedDelayMs;
       this.#seedDelayMs = Math.min(2 * this.#seedDelayMs, settings.deadRetryIntervalMs);
@@ -80,6 +94,23 @@ export class PushPull {
     const { table } = this.#context;
     const slot = table.slotOf(peer);
     if (slot !== undefined && table.rankOf(slot) === RANK.dead) this.#ask(slot);
+  }
+
+  /** Notes a peer that has connected or spoken. */
+  meet(id: MemberId, peer: PeerId, nowMs: number): void {
+    if (!this.#isStranger(id) || this.#strangers.has(id) || this.#strangers.size >= MAX_STRANGERS) return;
+    this.#strangers.set(id, { peer, untilMs: nowMs + this.#context.settings.probeTimeoutMs });
+  }
+
+  /** Asks a peer for its table, even if the digests would be the same. */
+  pull(peer: PeerId): void {
+    const { table } = this.#context;
+    this.#sendPart(peer, [table.updateOf(table.self)], true);
+  }
+
+  /** Sends claims that correct the table of a peer. */
+  correct(peer: PeerId, claims: readonly MemberUpdate[]): void {
+    if (claims.length > 0) this.#sendPart(peer, claims, false);
   }
 
   /** Answers a digest whose updates have been applied. */
@@ -101,11 +132,31 @@ export class PushPull {
     // The table that was sent has only active members. These claims cover the others as well,
     // including the sender itself, which can refute a claim only if it receives it.
     const claims = weaker.flatMap((slot) => table.claimOf(slot)?.update ?? []);
-    if (claims.length > 0) this.#sendPart(from, claims, false);
+    this.correct(from, claims);
     // The sender may have been restored to an older state. It gets its own last update, so that it
     // can issue a newer one.
     const itself = weaker.find((slot) => table.updateOf(slot).peerId === from);
     if (itself !== undefined) this.#sendPart(from, [table.updateOf(itself)], false);
+  }
+
+  #isStranger(id: MemberId): boolean {
+    const { table } = this.#context;
+    const slot = table.slotOf(id);
+    return slot === undefined || table.rankOf(slot) === RANK.dead;
+  }
+
+  /** Contacts one stranger and a few members of the earlier run. The ticks of probes drive this. */
+  #introduce(nowMs: number): void {
+    const { former, settings, table } = this.#context;
+    this.#introduceMs = nowMs + settings.probeTimeoutMs;
+    for (const { peerId } of former.takeUntried(TRIES_AT_ONCE)) this.#digestTo(peerId);
+    for (const [id, { peer, untilMs }] of this.#strangers) {
+      if (nowMs < untilMs) return;
+      this.#strangers.delete(id);
+      if (!this.#isStranger(id)) continue;
+      const slot = table.slotOf(id);
+      return slot === undefined ? this.#digestTo(peer) : this.#ask(slot);
+    }
   }
 
   /** Returns true if the seeds are needed: no table has arrived, or no other member is alive. */
@@ -138,7 +189,7 @@ export class PushPull {
 
   /** Returns false if too many tables were sent recently. */
   #sendTable(to: PeerId, answer: boolean, nowMs: number): boolean {
-    const { counters, table } = this.#context;
+    const { absence, counters, table } = this.#context;
     this.#tokens = Math.min(SYNC_BURST, this.#tokens + ((nowMs - this.#tokensAtMs) / 1000) * SYNCS_PER_SECOND);
     this.#tokensAtMs = nowMs;
     if (this.#tokens < 1) {
@@ -148,6 +199,7 @@ export class PushPull {
     this.#tokens--;
     const updates: MemberUpdate[] = [];
     for (const slot of [table.self, ...table.active()]) {
+      if (absence.isStale(slot)) continue;
       const rank = table.rankOf(slot);
       if (rank <= RANK.suspect || slot === table.self) updates.push(table.updateOf(slot));
       const claim = table.claimOf(slot);

@@ -21,6 +21,7 @@ export const DEFAULT_SETTINGS: GossipSettings = {
   gossipToTheDeadMs: 30_000,
   pushPullIntervalMs: 30_000,
   deadRetryIntervalMs: 30_000,
+  forgetAfterMs: 600_000,
   awarenessMax: 8,
   lhaProbe: true,
   lhaSuspicion: true,

@@ -184,6 +184,16 @@ export class MemberTable {
     for (let i = 0; i < this.#active; i++) yield this.#order[i] as number;
   }
 
+  /** Returns the slots of the other members that have been dead or left since `untilMs`. */
+  goneSince(untilMs: number): number[] {
+    const gone: number[] = [];
+    for (const [slot, { sinceMs }] of this.#claims) {
+      if (sinceMs > untilMs) break;
+      if (slot !== this.self && this.rankOf(slot) >= RANK.dead) gone.push(slot);
+    }
+    return gone;
+  }
+
   // Changes. Callers must have verified the updates.
 
   /** Adds a new member. Returns null if the table is full and no member can be evicted. */
@@ -191,13 +201,33 @@ export class MemberTable {
     if (this.size >= this.#maxMembers) {
       const victim = this.#victim();
       if (victim === null) return null;
-      this.#evict(victim);
+      this.evict(victim);
       onForgotten(victim);
     }
     const slot = this.#directory.claim(update.id);
     invariant(!this.isKnown(slot), 'A member is added twice');
     this.#enter(slot, update);
     return slot;
+  }
+
+  /** Removes a member. */
+  evict(slot: number): void {
+    this.#toggleInHash(slot);
+    const rank = this.rankOf(slot);
+    this.#counts[rank] = (this.#counts[rank] ?? 0) - 1;
+    this.#claims.delete(slot);
+    this.#updates[slot] = null;
+    this.#ranks[slot] = UNKNOWN;
+    if (this.isListed(slot)) {
+      const at = this.#order.indexOf(slot);
+      // Keeps the order, because the members before the cursor were probed in this pass.
+      this.#order.copyWithin(at, at + 1, this.#active);
+      if (at < this.#cursor) this.#cursor--;
+      this.#active--;
+      this.#version++;
+      this.#listed[slot] = 0;
+    } else this.#retired.splice(this.#retired.indexOf(slot), 1);
+    this.#directory.release(slot);
   }
 
   /** Stores a newer alive update of a member. */
@@ -389,25 +419,6 @@ export class MemberTable {
       if (dead === null && update.kind === 'dead') dead = slot;
     }
     return dead;
-  }
-
-  #evict(slot: number): void {
-    this.#toggleInHash(slot);
-    const rank = this.rankOf(slot);
-    this.#counts[rank] = (this.#counts[rank] ?? 0) - 1;
-    this.#claims.delete(slot);
-    this.#updates[slot] = null;
-    this.#ranks[slot] = UNKNOWN;
-    if (this.isListed(slot)) {
-      const at = this.#order.indexOf(slot);
-      // Keeps the order, because the members before the cursor were probed in this pass.
-      this.#order.copyWithin(at, at + 1, this.#active);
-      if (at < this.#cursor) this.#cursor--;
-      this.#active--;
-      this.#version++;
-      this.#listed[slot] = 0;
-    } else this.#retired.splice(this.#retired.indexOf(slot), 1);
-    this.#directory.release(slot);
   }
 
   /** Adds the member to the hash, or removes it. */

@@ -200,6 +200,11 @@ export interface GossipSettings {
   readonly pushPullIntervalMs: number;
   /** Interval at which one dead member is contacted, for ever. Default 30,000. */
   readonly deadRetryIntervalMs: number;
+  /**
+   * Time after which a dead or left member is removed from the table, if `gossipToTheDeadMs` is not
+   * longer. Default 600,000.
+   */
+  readonly forgetAfterMs: number;
   /** Exclusive upper limit of the local health score (S + 1 in Lifeguard). Default 8. */
   readonly awarenessMax: number;
   /**
@@ -217,7 +222,8 @@ export interface GossipSettings {
   /**
    * A tick that is later than this was delayed by this process itself (a blocked event loop, a
    * stopped process). Then pending timeouts are extended by the delay and the local health gets
-   * worse, instead of other members becoming suspect. Default 1,000; Infinity: never.
+   * worse, instead of other members becoming suspect. Default 1,000. Infinity: a node never
+   * notices that it stood still or was away, as in the papers.
    */
   readonly stallMs: number;
   /**
@@ -241,8 +247,10 @@ export interface GossipOptions extends Partial<GossipSettings> {
   /** Part of the signed bytes: an update is valid in one cluster only. */
   readonly clusterId: string;
   readonly self: Self;
-  /** Members remembered from an earlier run, whose updates were verified then. */
+  /** Members that are alive from the start, as in a simulation. Their updates are not verified. */
   readonly known?: readonly AliveUpdate[];
+  /** Members of an earlier run, the most promising first. They are only addresses to try. */
+  readonly remembered?: readonly AliveUpdate[];
   /** Announce this start to other members. Default true; false if they know of it already. */
   readonly announce?: boolean;
   /**
@@ -266,6 +274,10 @@ export interface GossipOptions extends Partial<GossipSettings> {
    * members count as connected.
    */
   readonly isLinked?: (id: MemberId) => boolean;
+  /** Returns true if the host of this member has just refused a dial. Default: no host refuses. */
+  readonly isRefusing?: (id: MemberId) => boolean;
+  /** Returns true for a member that is not forgotten, however long it is gone. Default: none. */
+  readonly isExpected?: (id: MemberId) => boolean;
 }
 
 /** Assigns a small number to each member id: its slot in the flat arrays of every table. */
@@ -393,6 +405,12 @@ export interface GossipCore {
    * of it at once and can refute.
    */
   reachable(id: MemberId, nowMs: number): void;
+  /** Tells the core of a connected peer. It gets a digest soon, unless it is alive here by then. */
+  meet(peer: PeerId, nowMs: number): void;
+  /** Tells the core that the connection to this member broke. It is probed out of turn. */
+  linkBroke(id: MemberId, nowMs: number): void;
+  /** Pings a member, and tells it of a claim against it. The core does not wait for the answer. */
+  ping(id: MemberId): void;
   /**
    * Announces that this node leaves. The driver should continue to call `tick` until
    * `stats().queued` is 0 or its patience ends.
@@ -410,6 +428,10 @@ export interface GossipCore {
   reportHealth(delta: number): void;
   /** Returns all known members, this node first. */
   members(): Member[];
+  /** As `members`, but without those that are gone for longer than `gossipToTheDeadMs`. */
+  activeMembers(nowMs: number): Member[];
+  /** Returns the last updates of members that are not in the table but may run, newest first. */
+  formerMembers(): AliveUpdate[];
   member(id: MemberId): Member | undefined;
   stats(): GossipStats;
   /** Returns the pending effects and removes them. */

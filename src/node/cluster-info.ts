@@ -52,7 +52,8 @@ export type LastSeen = ReadonlyMap<
 /** Versions of a member that has not been linked yet. */
 const UNKNOWN = { version: null, featureLevel: null, protocols: null } as const;
 
-export function describeCluster(sources: MemberSources): ClusterInfo {
+/** `agents`: ids of the only agents to list. */
+export function describeCluster(sources: MemberSources, agents?: readonly string[]): ClusterInfo {
   const { clusterId, name, replica } = sources;
   return {
     clusterId,
@@ -60,7 +61,7 @@ export function describeCluster(sources: MemberSources): ClusterInfo {
     leader: replica.machine.members.find(({ id }) => id === replica.softState.leader)?.name ?? null,
     term: replica.term,
     revision: replica.machine.revision,
-    members: describeMembers(sources),
+    members: describeMembers(sources, agents),
     featureLevel: replica.machine.featureLevel,
     leaderSinceMs: sources.inspector.inspect.leaderSinceMs,
   };
@@ -81,15 +82,15 @@ export function describeReplica(replica: Replica, { maxValueBytes }: Limits): Re
   };
 }
 
-export function describeMembers(sources: MemberSources): MemberInfo[] {
-  const { replica, discovery } = sources;
-  const { members: records } = replica.machine;
-  const known = new Map(discovery.gossip.members().map((member) => [member.id, member]));
+function describeMembers(sources: MemberSources, agents?: readonly string[]): MemberInfo[] {
+  const { gossip } = sources.discovery;
+  const { members: records } = sources.replica.machine;
   const members = records.map((record) =>
-    record.id === sources.id ? own(sources, known.get(record.id)) : peer(sources, record, known.get(record.id)),
+    record.id === sources.id ? own(sources, gossip.member(record.id)) : peer(sources, record, gossip.member(record.id)),
   );
-  for (const { id } of records) known.delete(id);
-  for (const member of known.values()) if (isShown(member, sources)) members.push(agent(member, sources));
+  for (const member of agents?.flatMap((id) => gossip.member(id) ?? []) ?? gossip.activeMembers()) {
+    if (isShown(member, sources) && !records.some(({ id }) => id === member.id)) members.push(agent(member, sources));
+  }
   return members;
 }
 
@@ -100,10 +101,10 @@ export function unhealthyMembers({
   transport,
   discovery,
 }: Pick<MemberSources, 'id' | 'replica' | 'transport' | 'discovery'>): UnhealthyMembers {
-  const states = new Map(discovery.gossip.members().map(({ id, state }) => [id, state]));
   const unhealthy = new Map<string, 'suspect' | 'unreachable'>();
   for (const { id } of replica.machine.members) {
-    const health = id === ownId ? 'alive' : healthOf(states.get(id), transport.peer(id) !== undefined);
+    const health =
+      id === ownId ? 'alive' : healthOf(discovery.gossip.member(id)?.state, transport.peer(id) !== undefined);
     if (health !== 'alive') unhealthy.set(id, health);
   }
   return unhealthy;

@@ -274,6 +274,7 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
         const { voters, learners } = replica.core.status().configuration;
         return isIn(voters) || isIn(learners);
       },
+      isExpected: (id) => isMember(replica, id),
       memberChanged: (effect) => {
         const { event, id } = effect;
         inspector.recorder.memberChanged(effect);

@@ -355,9 +355,10 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     return this.#options.initialPolicy !== null && (this.#joined?.keptPolicy.rules() ?? null) === null;
   }
 
-  cluster(): ClusterInfo {
+  /** `agents`: ids of the only agents to list. */
+  cluster(agents?: readonly string[]): ClusterInfo {
     const sources = this.#sources();
-    if (sources !== null) return describeCluster(sources);
+    if (sources !== null) return describeCluster(sources, agents);
     return { clusterId: '', name: this.name, leader: null, term: 0, revision: 0, members: [] };
   }
 

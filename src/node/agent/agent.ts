@@ -7,7 +7,7 @@ import type { Registry } from 'prom-client';
 import type { Budget } from '../../base/budget.ts';
 import { KvorumError } from '../../errors.ts';
 import { openMemoryStore } from '../../storage/memory/memory-store.ts';
-import type { MemberEffect } from '../../gossip/index.ts';
+import { DEFAULT_SETTINGS } from '../../gossip/index.ts';
 import type { Channel, Hello, PeerCredential, PeerEvent } from '../../transport/types.ts';
 import { FRAME } from '../peers/frame-kinds.ts';
 import { isAgent } from '../peers/peer-kinds.ts';
@@ -35,6 +35,7 @@ import { judgePeer, type AgentMembership } from './agent-admission.ts';
 import { BriefingCache } from './briefing-cache.ts';
 import { guardDht } from './guarded-dht.ts';
 import { MemberCalls } from './member-calls.ts';
+import { SilentMembers } from './silent-members.ts';
 import { AgentView } from './view.ts';
 import { SecretUpdates } from '../peers/secret-updates.ts';
 import { Upstream, type Forwarding } from './upstream.ts';
@@ -48,6 +49,7 @@ interface JoinedAgent {
   readonly discovery: PeerDiscovery;
   readonly view: AgentView;
   readonly briefing: BriefingCache;
+  readonly silent: SilentMembers;
 }
 
 export class Agent extends MemberCalls implements KvorumNode {
@@ -164,8 +166,8 @@ export class Agent extends MemberCalls implements KvorumNode {
   // Callers.
 
   /**
-   * Describes the cluster by the last answer of the member that serves this agent, if it is less
-   * than three seconds old; otherwise by gossip.
+   * Describes the members by the last answer of the member that serves this agent, if it is less
+   * than three seconds old; otherwise by gossip. The agents always come from gossip.
    */
   cluster(): ClusterInfo {
     const { name } = this;
@@ -226,7 +228,10 @@ export class Agent extends MemberCalls implements KvorumNode {
         hello: () => this.#hello(),
         admit: (hello, credential) => judgePeer(this.#membership, hello, credential),
         frame: (from, channel, frame, credential) => this.#frame(from, channel, frame, credential),
-        arriving: (from) => this.#upstream.arriving(from),
+        arriving: (from) => {
+          this.#upstream.arriving(from);
+          this.#joined?.silent.received(from);
+        },
         peer: (event) => this.#peer(event),
         dialled: (address, id, failure) => this.#joining?.dialled(address, id, failure),
         // Agents come and go, like this one.
@@ -266,7 +271,16 @@ export class Agent extends MemberCalls implements KvorumNode {
       leader: () => briefing.leader,
       role: () => 'agent',
       hasReplica: () => false,
-      memberChanged: (effect) => this.#memberChanged(effect),
+      isExpected: (id) => this.#joined?.view.isConfigured(id) === true,
+      memberChanged: ({ id }) => this.#joined?.silent.changed(id),
+    });
+    const silent = new SilentMembers({
+      env: context.env,
+      gossip: discovery.gossip,
+      timeoutMs: settings.probeIntervalMs ?? DEFAULT_SETTINGS.probeIntervalMs,
+      isLinked: (id) => this.#upstream.has(id),
+      // Its pending calls fail with the link. On an open link it might answer them later.
+      giveUp: (id) => transport.hangUp(id),
     });
     const view = new AgentView({
       ...context,
@@ -276,7 +290,7 @@ export class Agent extends MemberCalls implements KvorumNode {
       given: this.#runtime.addresses.contacts,
       findMembers: () => discovery.dht.findMembers(),
     });
-    this.#joined = { clusterId, discovery, view, briefing };
+    this.#joined = { clusterId, discovery, view, briefing, silent };
     for (const peer of transport.peers()) if (!isAgent(peer.hello)) this.#upstream.up(peer);
     registerGossipMetrics(this.registry, discovery.gossip, { links });
     discovery.dht.register(this.registry);
@@ -284,21 +298,6 @@ export class Agent extends MemberCalls implements KvorumNode {
     briefing.start();
     discovery.start();
     logger.info({ node: name, id: this.id, cluster: clusterId, address: this.address }, 'joined as an agent');
-  }
-
-  /**
-   * When gossip declares a member dead, its pending calls fail even if the link is still open. The
-   * link is closed as well: if the member is alive after all, it would answer calls that have
-   * already failed.
-   */
-  #memberChanged({ event, id }: MemberEffect): void {
-    if (event === 'dead' && this.#upstream.has(id)) {
-      this.#upstream.down(id);
-      this.#runtime.transport.hangUp(id);
-    }
-    // The member may have been forgotten meanwhile, and be linked again.
-    const peer = event === 'alive-again' || event === 'up' ? this.#runtime.transport.peer(id) : undefined;
-    if (peer !== undefined && !isAgent(peer.hello) && !this.#upstream.has(id)) this.#upstream.up(peer);
   }
 
   /** Attaches the HTTP server, which is closed with the agent. */
@@ -325,6 +324,7 @@ export class Agent extends MemberCalls implements KvorumNode {
     const joined = this.#joined;
     if (joined === null || this.#failure !== null) return;
     this.#runtime.links.frameReceived(from);
+    joined.silent.received(from);
     if (joined.discovery.frame(from, channel, frame)) return;
     if (channel === 'client') {
       if (frame[0] === FRAME.secret) this.#secrets.frame(joined.view.isMember(from), frame);
@@ -353,10 +353,12 @@ export class Agent extends MemberCalls implements KvorumNode {
       if (!isAgent(peer.hello)) this.#joined?.briefing.refresh();
       this.#runtime.links.up(peer);
       this.#joined?.discovery.peerUp(peer);
+      this.#joined?.silent.received(peer.id);
     } else if (event.type === 'down') {
       this.#upstream.down(peer.id);
       this.#runtime.links.down(peer.id);
     }
+    this.#joined?.silent.changed(peer.id);
   }
 
   #commitLater(): void {
@@ -393,6 +395,7 @@ export class Agent extends MemberCalls implements KvorumNode {
     } finally {
       this.#joined?.view.close();
       this.#joined?.briefing.close();
+      this.#joined?.silent.close();
       this.#joined?.discovery.close();
       this.#upstream.close(new KvorumError('ERR_CLOSED', 'the agent is closed'));
       await this.#runtime.closePeers();

@@ -1,7 +1,7 @@
 /**
  * View of the cluster that an agent has: it chooses the members to keep links to, by gossip, and
- * caches the answer of the member that serves it. If no known member can be reached, it asks the
- * DHT for others; any peer found there will do, even an agent.
+ * caches the answer of the member that serves it. If no known member can be reached, it dials the
+ * addresses in its options, and asks the DHT for others.
  */
 import { KvorumError } from '../../errors.ts';
 import type { Member } from '../../gossip/index.ts';
@@ -11,6 +11,7 @@ import { decodeMetadata } from '../platform/metadata.ts';
 import { NameFollower, type NameFollowerOptions } from '../peers/name-follower.ts';
 import type { NodeContext } from '../peers/node-context.ts';
 import type { ClusterInfo, MemberInfo } from '../../api/kvorum-node.ts';
+import { AgentProcesses } from './agent-processes.ts';
 import type { Upstream } from './upstream.ts';
 
 export interface AgentViewOptions extends Pick<NodeContext, 'env' | 'clusterId' | 'name' | 'links' | 'logger'> {
@@ -49,6 +50,8 @@ export class AgentView {
   readonly #options: AgentViewOptions;
   #kept: ReadonlySet<string> = new Set();
   #members: ReadonlySet<NodeId> = new Set();
+  readonly #processes = new AgentProcesses();
+  /** Last answer of a member, without the agents. */
   #reported: ClusterInfo | null = null;
   #reportedMs = -Infinity;
   #asking = false;
@@ -87,6 +90,11 @@ export class AgentView {
     return this.#members.has(id);
   }
 
+  /** The peer was in the configuration when a member last answered. */
+  isConfigured(id: NodeId): boolean {
+    return this.#reported?.members.some((member) => member.id === id) === true;
+  }
+
   /** Calls `listener` after a change of `cluster`. Returns a function that ends this. */
   subscribe(listener: () => void): () => void {
     this.#listeners.add(listener);
@@ -102,10 +110,22 @@ export class AgentView {
         const heard = gossip.member(reported.id);
         return heard === undefined ? reported : { ...reported, health: healthOf(heard) };
       });
+      for (const member of gossip.activeMembers()) {
+        if (member.role !== 'agent' || !isShown(member) || this.isConfigured(member.id)) continue;
+        members.push({ ...described(member), ...this.#processes.of(member) });
+      }
       return { ...this.#reported, name, members };
     }
     const { revision, term } = upstream;
-    return { clusterId, name, leader: null, term, revision, members: gossip.members().filter(isShown).map(described) };
+    return { clusterId, name, leader: null, term, revision, members: this.#nodes().filter(isShown).map(described) };
+  }
+
+  /** Returns the active nodes of gossip, and the configured members however long they are gone. */
+  #nodes(): Member[] {
+    const { gossip } = this.#options;
+    const active = gossip.activeMembers();
+    const gone = this.#reported?.members.filter(({ id }) => !active.some((member) => member.id === id)) ?? [];
+    return [...active, ...gone.flatMap(({ id }) => gossip.member(id) ?? [])];
   }
 
   close(): void {
@@ -123,20 +143,27 @@ export class AgentView {
 
   /** Keeps links to some healthy members, and to those of earlier runs while none is known. */
   #choose(): void {
-    const { gossip, links, contacts } = this.#options;
+    const { gossip, links } = this.#options;
     const members = gossip
-      .members()
+      .activeMembers()
       .filter(({ role, state }) => role !== 'agent' && state !== 'dead' && state !== 'left');
     this.#members = new Set(members.map(({ id }) => id));
     const well = members.filter(({ state }) => state === 'alive');
     // Kept members stay the same, even if the list changes.
     const known = (well.length > 0 ? well : members).map(({ addresses: [first] }) => first ?? '').filter(Boolean);
     const staying = known.filter((address) => this.#kept.has(address));
-    const chosen = known.length === 0 ? contacts : [...new Set([...staying, ...known])].slice(0, MAX_KEPT);
+    const chosen = known.length === 0 ? this.#lastAddresses() : [...new Set([...staying, ...known])].slice(0, MAX_KEPT);
     const wanted = new Set([...chosen, ...(this.#found?.addresses ?? [])]);
     for (const address of wanted) if (!this.#kept.has(address)) links.keep(address);
     for (const address of this.#kept) if (!wanted.has(address)) links.release(address);
     this.#kept = wanted;
+  }
+
+  /** Returns the addresses at which members were last known. */
+  #lastAddresses(): string[] {
+    const { gossip, contacts } = this.#options;
+    const members = this.#reported?.members ?? gossip.formerMembers().filter(({ role }) => role !== 'agent');
+    return [...contacts, ...members.slice(0, MAX_KEPT).flatMap(({ addresses }) => addresses.slice(0, 1))];
   }
 
   #findWhenAlone(): void {
@@ -149,6 +176,7 @@ export class AgentView {
       return;
     }
     this.#aloneMs ??= now;
+    if (this.#found === null && given.length > 0) this.#keepFound(given);
     if (now - this.#aloneMs < FIND_AFTER_MS || now - this.#findMs < FIND_EVERY_MS) return;
     this.#findMs = now;
     findMembers().then(
@@ -176,13 +204,17 @@ export class AgentView {
   }
 
   #ask(): void {
-    const { env, upstream } = this.#options;
+    const { env, gossip, upstream } = this.#options;
     if (this.#asking || upstream.size === 0) return;
     this.#asking = true;
+    const running = gossip
+      .activeMembers()
+      .filter(({ role, state }) => role === 'agent' && state !== 'dead' && state !== 'left');
     upstream.node
-      .clusterInfo({ timeoutMs: ASK_EVERY_MS })
+      .clusterInfo({ timeoutMs: ASK_EVERY_MS, agents: this.#processes.wanted(running) })
       .then((reported) => {
-        this.#reported = reported;
+        this.#processes.add(reported.members.filter(({ role }) => role === 'agent'));
+        this.#reported = { ...reported, members: reported.members.filter(({ role }) => role !== 'agent') };
         this.#reportedMs = env.now();
       })
       // The next request follows soon. Until then the last answer is valid for a while.

@@ -17,6 +17,8 @@ export interface PeerDiscoveryOptions extends NodeContext, Pick<DhtNodeOptions, 
   readonly role: () => MemberRole;
   /** The node has a replica of the group, as a voter or a learner. */
   readonly hasReplica: () => boolean;
+  /** Returns true for a voter or learner of the configuration, as far as this node knows it. */
+  readonly isExpected: (id: string) => boolean;
   /** Called when gossip tells something new of another member. */
   readonly memberChanged: (effect: MemberEffect) => void;
 }
@@ -62,6 +64,8 @@ export class PeerDiscovery implements MemberPart {
   peerUp(peer: Peer): void {
     if (this.#isSeed(peer) && this.gossip.member(peer.id) === undefined) this.gossip.seed(peer.hello.peerId);
     this.gossip.reachable(peer.id);
+    const { clusterId, peerId } = peer.hello;
+    if (clusterId === this.#options.clusterId && peer.credential.type !== 'token') this.gossip.meet(peerId);
     this.dht.peerUp(peer);
     this.changed();
   }

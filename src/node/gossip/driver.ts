@@ -12,6 +12,7 @@
  */
 import { createGossip } from '../../gossip/index.ts';
 import type {
+  AliveUpdate,
   Details,
   GossipCore,
   GossipSettings,
@@ -47,7 +48,9 @@ export interface GossipDriverOptions extends Pick<NodeContext, 'identity' | 'clu
   /** Addresses at which others reach this node, the best first; none for a node that only dials. */
   readonly addresses: () => readonly string[];
   readonly metadata: Uint8Array;
-  readonly links: Pick<LinkPool, 'send' | 'drop' | 'isLinked'>;
+  readonly links: Pick<LinkPool, 'send' | 'drop' | 'isLinked' | 'isRefusing' | 'onBroken'>;
+  /** Returns true for a voter or learner of the configuration, which is never forgotten. */
+  readonly isExpected?: (id: MemberId) => boolean;
   /** Authenticated peer id of a linked member; undefined without a link. */
   readonly peerIdOf: (id: MemberId) => PeerId | undefined;
   /** Store for the members that are remembered over a restart; null: none. */
@@ -102,12 +105,14 @@ export class GossipDriver {
         metadata,
         ...this.#announced,
       },
-      known: store === null ? [] : loadRemembered(store).filter(({ id }) => id !== identity.id),
+      remembered: store === null ? [] : loadRemembered(store).filter(({ id }) => id !== identity.id),
       random: () => env.random(),
       sign: (bytes) => signatures.sign(bytes),
       verify: (peerId, bytes, signature) => signatures.verify(peerId, bytes, signature),
       idOf: (peerId) => signatures.idOf(peerId),
       isLinked: (id) => options.links.isLinked(id),
+      isRefusing: (id) => options.links.isRefusing(id),
+      isExpected: (id) => options.isExpected?.(id) === true,
     });
     this.#timer = new DueTimer({
       env,
@@ -140,6 +145,16 @@ export class GossipDriver {
     return this.#core.members();
   }
 
+  /** As `members`, but without those that are long gone. Frequent callers use this list. */
+  activeMembers(): Member[] {
+    return this.#core.activeMembers(this.#options.env.now());
+  }
+
+  /** Last updates of nodes that are not in the table, but may still run; the newest first. */
+  formerMembers(): AliveUpdate[] {
+    return this.#core.formerMembers();
+  }
+
   member(id: MemberId): Member | undefined {
     return this.#core.member(id);
   }
@@ -164,6 +179,7 @@ export class GossipDriver {
     const peers = contacts.map(({ peerId }) => peerId);
     this.#core.tick(now);
     this.#core.join(peers, now);
+    this.#options.links.onBroken((id) => this.#linkBroke(id));
     this.#turn();
   }
 
@@ -185,6 +201,7 @@ export class GossipDriver {
     const message = decodeGossip(bytes, (reason) => this.#core.refuse(reason));
     if (message === null) return;
     this.#core.receive(peerId, message, this.#options.env.now());
+    if (message.type === 'ping') this.meet(peerId);
     this.#turn();
   }
 
@@ -192,6 +209,24 @@ export class GossipDriver {
   reachable(id: MemberId): void {
     if (this.#closed) return;
     this.#core.reachable(id, this.#options.env.now());
+    this.#turn();
+  }
+
+  /** A node of this cluster is linked, which gossip may not know. */
+  meet(peerId: PeerId): void {
+    this.#core.meet(peerId, this.#options.env.now());
+  }
+
+  /** Asks a member for a sign of life, and tells it if it is suspect or dead here. */
+  ping(id: MemberId): void {
+    if (this.#closed) return;
+    this.#core.ping(id);
+    this.#turn();
+  }
+
+  #linkBroke(id: MemberId): void {
+    if (this.#closed) return;
+    this.#core.linkBroke(id, this.#options.env.now());
     this.#turn();
   }
 
@@ -281,7 +316,9 @@ export class GossipDriver {
 
   #addressesOf(id: MemberId): readonly string[] {
     const gossiped = this.#core.member(id)?.addresses ?? [];
-    return gossiped.length > 0 ? gossiped : (this.#contacts.get(id) ?? []);
+    if (gossiped.length > 0) return gossiped;
+    const former = this.#core.formerMembers().find((update) => update.id === id);
+    return [...(former?.addresses ?? []), ...(this.#contacts.get(id) ?? [])];
   }
 
   #member(effect: MemberEffect): void {
@@ -331,6 +368,7 @@ export class GossipDriver {
       stageRemembered(
         store,
         this.#core.members().filter(({ id }) => id !== this.#core.id),
+        this.#core.formerMembers(),
       );
       staged?.();
     });

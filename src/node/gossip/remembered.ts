@@ -1,7 +1,8 @@
 /**
  * Members that this node remembers over a restart, to find them again when all its contacts have
  * moved: the last signed update of each. Stored in the node's records, unsynced, every few seconds
- * at most: losing the newest part only means fewer contacts.
+ * at most: losing the newest part only means fewer contacts. A remembered member is only an address
+ * to try: it may have died long ago.
  */
 import type { AliveUpdate, GossipMessage, Member, MemberState } from '../../gossip/index.ts';
 import { LIMITS } from '../../gossip/index.ts';
@@ -31,13 +32,17 @@ export function loadRemembered(store: Store): AliveUpdate[] {
   return known.slice(0, MAX_REMEMBERED);
 }
 
-/** Stages the members for the next commit: living ones first, and none that has left. */
-export function stageRemembered(store: Store, members: readonly Member[]): void {
+/**
+ * Stages the members for the next commit: living ones first, `former` ones last, and none that has
+ * left. Within a state, members with a replica go before agents.
+ */
+export function stageRemembered(store: Store, members: readonly Member[], former: readonly AliveUpdate[]): void {
   const updates = members
     .filter(({ state }) => state !== 'left')
-    .toSorted((a, b) => ORDER[a.state] - ORDER[b.state])
-    .slice(0, MAX_REMEMBERED)
-    .map(({ update }) => update);
+    .toSorted((a, b) => ORDER[a.state] - ORDER[b.state] || Number(a.role === 'agent') - Number(b.role === 'agent'))
+    .map(({ update }) => update)
+    .concat(former)
+    .slice(0, MAX_REMEMBERED);
   const frames: Uint8Array[] = [];
   for (let at = 0; at < updates.length; at += LIMITS.syncStatements) {
     const part = updates.slice(at, at + LIMITS.syncStatements);

@@ -9,6 +9,7 @@
  */
 import type { NodeId } from '../../raft/types.ts';
 import { isAddress } from '../../transport/address.ts';
+import type { DialFailure } from '../../transport/dial-failure.ts';
 import type { Channel, Peer, Transport } from '../../transport/types.ts';
 import type { Environment } from '../platform/env.ts';
 
@@ -53,6 +54,10 @@ const MAX_ADDRESSES = 3;
  */
 const IDLE_LOOKS = 2;
 const LOOK_EVERY_MS = 30_000;
+/** A link that closes within this time after a frame has broken: no peer closes it as idle. */
+const IN_USE_MS = (IDLE_LOOKS - 0.5) * LOOK_EVERY_MS;
+/** Time for which a refused dial says that no process is there: longer than the slowest probe. */
+const REFUSING_MS = 10_000;
 const MAX_FAILURES = 1024;
 /** Failed addresses that are remembered for one peer. */
 const MAX_TRIED = 8;
@@ -64,6 +69,8 @@ interface Dial {
   readonly addresses: readonly string[];
   readonly waiting: { readonly channel: Channel; readonly parts: readonly Uint8Array[] }[];
   waitingBytes: number;
+  /** Addresses at which no process listens. */
+  readonly refused: Set<string>;
   readonly cancel: () => void;
 }
 
@@ -81,7 +88,13 @@ export class LinkPool {
   #looks = 0;
   #cancelLook: (() => void) | null = null;
   /** Peers that were not reached: when, and at which addresses. */
-  readonly #failures = new Map<NodeId, { readonly atMs: number; readonly tried: readonly string[] }>();
+  readonly #failures = new Map<
+    NodeId,
+    { readonly atMs: number; readonly tried: readonly string[]; readonly isRefused: boolean }
+  >();
+  /** Linked peers → time of their last frame, or of the start of the link. */
+  readonly #receivedMs = new Map<NodeId, number>();
+  #broke: (id: NodeId) => void = () => undefined;
   /** New addresses of peers that have moved, the oldest first. */
   readonly #redirects = new Map<NodeId, readonly string[]>();
   #closed = false;
@@ -162,6 +175,7 @@ export class LinkPool {
     this.#failures.delete(id);
     const dial = this.#end(id);
     if (this.#closed) return;
+    this.#receivedMs.set(id, this.#options.env.now());
     // This includes links for which no frame waits any more, and peers found while another was
     // looked for.
     if (dialled || dial !== undefined) {
@@ -174,11 +188,34 @@ export class LinkPool {
 
   /** A frame has arrived from this peer. */
   frameReceived(id: NodeId): void {
+    if (this.#receivedMs.has(id)) this.#receivedMs.set(id, this.#options.env.now());
     if (this.#used.has(id)) this.#use(id);
   }
 
   down(id: NodeId): void {
+    const receivedMs = this.#receivedMs.get(id) ?? -Infinity;
     this.#used.delete(id);
+    this.#receivedMs.delete(id);
+    if (this.#options.env.now() - receivedMs < IN_USE_MS) this.#broke(id);
+  }
+
+  /** Sets the listener for links that close while they are in use. */
+  onBroken(listener: (id: NodeId) => void): void {
+    this.#broke = listener;
+  }
+
+  /** Takes the result of a dial. A dial on demand ends once all its addresses have refused. */
+  dialled(address: string, failure: DialFailure | null): void {
+    if (failure !== 'port-closed') return;
+    for (const [id, { addresses, refused }] of Array.from(this.#dials)) {
+      if (addresses.includes(address) && refused.add(address).size === addresses.length) this.#unreached(id, true);
+    }
+  }
+
+  /** Returns true if the host of this peer has just refused a dial: no process listens there. */
+  isRefusing(id: NodeId): boolean {
+    const failed = this.#failures.get(id);
+    return failed?.isRefused === true && this.#options.env.now() - failed.atMs < REFUSING_MS;
   }
 
   /** The peer needs no link any more. An open link stays until it is idle. */
@@ -211,20 +248,20 @@ export class LinkPool {
     const again = isSoon ? [] : known.filter((address) => !fresh.includes(address));
     const addresses = [...fresh, ...again].slice(0, MAX_ADDRESSES);
     if (addresses.length === 0) return null;
-    const cancel = env.after(WAIT_MS, () => this.#unreached(to));
-    const dial: Dial = { addresses, waiting: [], waitingBytes: 0, cancel };
+    const cancel = env.after(WAIT_MS, () => this.#unreached(to, false));
+    const dial: Dial = { addresses, waiting: [], waitingBytes: 0, refused: new Set(), cancel };
     this.#dials.set(to, dial);
     for (const address of addresses) this.keep(address);
     return dial;
   }
 
-  #unreached(id: NodeId): void {
+  #unreached(id: NodeId, isRefused: boolean): void {
     const { addresses: tried = [], waiting = [] } = this.#end(id) ?? {};
     this.#redirects.delete(id);
     const before = this.#failures.get(id)?.tried ?? [];
     this.#failures.delete(id);
     const all = [...before.filter((address) => !tried.includes(address)), ...tried].slice(-MAX_TRIED);
-    this.#failures.set(id, { atMs: this.#options.env.now(), tried: all });
+    this.#failures.set(id, { atMs: this.#options.env.now(), tried: all, isRefused });
     if (this.#failures.size > MAX_FAILURES) {
       const [oldest] = this.#failures.keys();
       if (oldest !== undefined) this.#failures.delete(oldest);
@@ -273,6 +310,8 @@ export class LinkPool {
 
   #giveUp(id: NodeId): void {
     this.#used.delete(id);
-    if (!this.#options.isKept(id)) this.#options.transport.hangUp(id);
+    if (this.#options.isKept(id)) return;
+    this.#receivedMs.delete(id);
+    this.#options.transport.hangUp(id);
   }
 }

@@ -138,7 +138,14 @@ export class PeerRuntime {
         wallTime: () => this.clock.now(),
         logger,
         signal,
-        handlers: { ...handlers, refused: (refusal) => this.#recordRefusal(refusal) },
+        handlers: {
+          ...handlers,
+          refused: (refusal) => this.#recordRefusal(refusal),
+          dialled: (address, id, failure) => {
+            handlers.dialled?.(address, id, failure);
+            this.#links?.dialled(address, failure);
+          },
+        },
       });
       if (!this.#closed) return opened;
       await opened.close();

@@ -3,18 +3,22 @@
  * makes the call, encodes the answer. Most follow from the call table.
  */
 import type { KeyEntry, KvEntry } from '../../kv/types.ts';
-import type { KvorumNode, ListAnswer } from '../../api/kvorum-node.ts';
+import type { ClusterInfo, KvorumNode, ListAnswer } from '../../api/kvorum-node.ts';
 import { CALLS, makeCall, nameOfCall } from '../../api/call-table.ts';
 import type { Call, CallGroups, CallSpec, DirectCalls } from '../../api/call-table.ts';
 import type { NestedTxnAnswer } from '../../api/etcd-calls.ts';
 import { encodeResult } from '../../machine/result.ts';
+import { invalid } from '../../errors.ts';
 import * as args from './arguments.ts';
 import { encodeEntry } from './entries.ts';
 import { METHOD } from './protocol.ts';
 import { encodeShardMap } from './shard-updates.ts';
 
 /** Calls of a node that remote callers can make. */
-export type RemoteTarget = Pick<KvorumNode, keyof DirectCalls | keyof CallGroups | 'cluster' | 'head'>;
+export type RemoteTarget = Pick<KvorumNode, keyof DirectCalls | keyof CallGroups | 'head'> & {
+  /** `agents`: ids of the only agents to list. */
+  cluster(agents?: readonly string[]): ClusterInfo;
+};
 
 const { OPTIONS, ARGUMENTS, options, number } = args;
 
@@ -62,9 +66,17 @@ function methodOf({ group, method, spec }: Call): Method {
   };
 }
 
+/** Decodes the option `agents` of a request for the cluster. */
+function wantedAgents(given: unknown): string[] | undefined {
+  const ids = (given as { readonly agents?: unknown } | null | undefined)?.agents;
+  if (ids === undefined) return undefined;
+  if (!Array.isArray(ids)) throw invalid('agents must be a list of ids');
+  return [...new Set(ids.map((id) => args.text(id, 'the id of an agent')))];
+}
+
 export const METHODS: ReadonlyMap<number, Method> = new Map<number, Method>([
   [METHOD.list, quick(async (node, a) => encodeList(await node.list(options(a[2], OPTIONS.list))))],
-  [METHOD.cluster, quick((node) => Promise.resolve(node.cluster()))],
+  [METHOD.cluster, quick((node, a) => Promise.resolve(node.cluster(wantedAgents(a[2]))))],
   ...CALLS.filter(({ spec }) => !spec.isByHand).map((call): [number, Method] => [call.spec.number, methodOf(call)]),
 ]);
 

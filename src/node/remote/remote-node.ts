@@ -125,8 +125,11 @@ export class RemoteNode {
     return new RemoteWatch(this.#requester).open(fields, options.signal);
   }
 
-  /** State of the cluster when the node answered. */
-  clusterInfo(options?: CallOptions): Promise<ClusterInfo> {
+  /**
+   * State of the cluster when the node answered. `agents`: ids of the only agents to list. Nodes
+   * before 0.6.0 list all agents nevertheless.
+   */
+  clusterInfo(options?: CallOptions & { readonly agents?: readonly string[] }): Promise<ClusterInfo> {
     return this.ask<ClusterInfo>(METHOD.cluster, [], options);
   }
 

@@ -34,7 +34,11 @@ beforeEach(() => {
     logger: SILENT,
     contacts: ['n1:1'],
     given: [],
-    gossip: { members: () => [], subscribe: () => () => undefined } as unknown as GossipDriver,
+    gossip: {
+      activeMembers: () => [],
+      formerMembers: () => [],
+      subscribe: () => () => undefined,
+    } as unknown as GossipDriver,
     transport: {},
     links: {
       keep: (address: string) => kept.add(address),

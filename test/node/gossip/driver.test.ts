@@ -163,8 +163,8 @@ describe('members are remembered', () => {
       () => [a, b, c].every((peer) => [a, b, c].every((other) => peer.state(other) === 'alive')),
       'found',
     );
-    // A remembered peer that does not answer is soon declared dead.
-    await peers.until(() => a.state(contact) === 'dead', 'the one that is gone');
+    // A remembered peer is only an address.
+    expect(a.state(contact)).toBeUndefined();
   });
 
   test('but not members that have left, and no more than the limit', async () => {
@@ -181,9 +181,11 @@ describe('members are remembered', () => {
     await peers.time.pass(6000);
     for (const peer of [a, b]) peer.crash();
     await a.start([]);
-    expect(a.gossip.members()).toHaveLength(1 + MAX_REMEMBERED);
-    expect(a.gossip.member(b.id)?.state).toBe('alive');
-    expect(a.gossip.member(c.id)).toBeUndefined();
+    expect(a.gossip.members()).toHaveLength(1);
+    const remembered = a.gossip.formerMembers().map(({ id }) => id);
+    expect(remembered).toHaveLength(MAX_REMEMBERED);
+    expect(remembered).toContain(b.id);
+    expect(remembered).not.toContain(c.id);
   });
 });
 

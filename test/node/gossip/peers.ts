@@ -122,6 +122,7 @@ export class TestPeer {
         hello: () => this.hello(),
         admit: () => ({ ok: true }),
         frame: (from, channel, frame) => this.frame(from, channel, frame),
+        dialled: (address, _, failure) => this.links.dialled(address, failure),
         peer: (event) => {
           if (event.type === 'up') this.links.up(event.peer);
           if (event.type === 'down') this.links.down(event.peer.id);
@@ -152,6 +153,7 @@ export class TestPeer {
   }
 
   frame(from: string, channel: Channel, frame: Uint8Array): void {
+    this.links.frameReceived(from);
     if (channel === 'ping' || channel === 'gossip') this.gossip.frame(from, frame);
   }
 

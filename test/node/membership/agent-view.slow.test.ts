@@ -36,7 +36,8 @@ test('the health of members is that of its own gossip, before the serving member
     },
     gossip: {
       member: (id: string) => (heard.has(id) ? { state: heard.get(id) } : undefined),
-      members: () => [],
+      activeMembers: () => [],
+      formerMembers: () => [],
       subscribe: () => () => undefined,
     },
     links: { keep: () => undefined, release: () => undefined },
