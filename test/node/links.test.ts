@@ -336,3 +336,21 @@ test('one that the peer made is the peer’s to give up', async () => {
   await harness.pass(10 * 60_000);
   expect(a.transport.peers().map(({ name }) => name)).toEqual(['b']);
 });
+
+test.each([
+  [1000, 1],
+  // A probe would open the link again, which its peer has just closed for being idle.
+  [60_000, 0],
+])('a link that closes %i ms after its last frame is reported as broken %i times', async (idleMs, count) => {
+  const b = await harness.create({ name: 'b' });
+  const links = pool();
+  const broken: string[] = [];
+  links.onBroken((id) => broken.push(id));
+  b.transport.connect(a.transport.address);
+  await harness.pass(100_000);
+  links.frameReceived(b.id);
+  await harness.pass(idleMs);
+  await b.transport.close();
+  await harness.until(() => !links.isLinked(b.id), 'the end of the link');
+  expect(broken).toHaveLength(count);
+});

@@ -190,7 +190,9 @@ export class DeployWorld {
   /** Makes a call through an agent, and opens its watch if it has none. */
   #use(agent: SimNode): void {
     const { checks } = agent.node.readiness();
-    const serving = this.members.filter(({ name }) => checks.some(({ detail }) => detail === `${name} serves it`));
+    const serving = this.cluster.nodes.filter(({ name }) =>
+      checks.some(({ detail }) => detail === `${name} serves it`),
+    );
     const involved = [agent, ...(serving.length > 0 ? serving : this.members)];
     const isExcused = (): boolean => involved.some((node) => this.disturbed.has(node));
     if (isExcused()) return;
