@@ -131,3 +131,14 @@ export interface NodeAccess {
 export function accessOf(node: object): NodeAccess | null {
   return 'access' in node ? (node.access as NodeAccess) : null;
 }
+
+/** Rules for agents, as a member has last told them to an agent. */
+export interface AgentRules {
+  /** Returns ERR_FORBIDDEN, or null if no known rule refuses this. */
+  refusal(needs: readonly Need[]): Error | null;
+}
+
+/** Returns null for a member, and for an agent that has not joined. */
+export function agentRulesOf(node: object): AgentRules | null {
+  return (node as { readonly agentRules?: AgentRules | null }).agentRules ?? null;
+}

@@ -198,6 +198,7 @@ export class LockTable {
       return { status: 'mismatch', kind: existing.record.kind, limit: existing.record.limit };
     }
     const repeated = existing === undefined ? null : repeatedAcquire(existing, operation);
+    if (repeated?.status === 'queued') this.#effects.push({ type: 'resumed', name, waitId: repeated.waitId });
     if (repeated !== null) return repeated;
 
     const lock = existing ?? new LockState(name, freshRecord(operation, this.#floor), null);

@@ -140,6 +140,8 @@ export type LockEffect =
     }
   /** A waiter left the queue without a grant: it was cancelled, or its lease ended. */
   | { readonly type: 'dropped'; readonly name: string; readonly lease: string; readonly waitId: number }
+  /** Another request continues the wait. The state is the same. */
+  | { readonly type: 'resumed'; readonly name: string; readonly waitId: number }
   /** Holders, queue or value changed. */
   | { readonly type: 'changed'; readonly name: string }
   /** The name is not granted until this state-machine time. The driver has to wake it then. */

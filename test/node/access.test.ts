@@ -466,3 +466,62 @@ test('a removed principal renews no lease, so its lock is free after the TTL', a
   await cluster.advance(4000);
   expect((await cluster.run(node.locks.get('job'))).holders).toEqual([]);
 });
+
+test.each([
+  ['loses its place when its token is revoked', false],
+  ['keeps its place if it has gone on with a new token at another member', true],
+])('a waiter between two requests %s', async (_, hasNewToken) => {
+  cluster = await simCluster({ seed: 21 });
+  await cluster.run(access('n1').apply({ enforce: true, principals: { orders: { write: ['job'] } } }));
+  const first = await cluster.run(access('n1').createToken('orders'));
+  const second = await cluster.run(access('n1').createToken('orders'));
+  const as = <T>(name: string, token: string, call: (node: KvorumNode) => Promise<T>): Promise<T> =>
+    cluster.run(runAs(access(name).authenticate(token), () => call(guardNode<KvorumNode>(cluster.node(name).node))));
+  const { locks } = cluster.node('n1').node;
+  const held = await cluster.run(locks.acquire('job', { ttlMs: 60_000 }));
+  const { id: lease } = await as('n2', first.token, (node) => node.leases.grant({ ttlMs: 60_000 }));
+  const wait = (node: KvorumNode): Promise<unknown> =>
+    node.locks.acquire('job', { lease, waitMs: 200, keepPlace: true });
+  await expect(as('n2', first.token, wait)).rejects.toMatchObject({ code: 'ERR_LOCK_HELD' });
+  await expect(as('n3', (hasNewToken ? second : first).token, wait)).rejects.toMatchObject({ code: 'ERR_LOCK_HELD' });
+  await cluster.run(access('n1').revoke(first.id));
+  await cluster.advance(500);
+  await cluster.run(locks.release('job', { token: held.token }));
+  expect((await cluster.run(locks.get('job'))).holders).toMatchObject(hasNewToken ? [{ lease }] : []);
+});
+
+test('an agent checks DHT calls from its start, follows the policy, and keeps it without members', async () => {
+  cluster = await simCluster({ seed: 22, nodes: 1 });
+  const allow = (prefix: string): Promise<unknown> =>
+    cluster.run(access('n1').apply({ enforce: true, principals: { agents: { write: [prefix] } } }));
+  const agent = cluster.add('a1', { role: 'agent' });
+  agent.options = { ...agent.options, dataDir: 'kept' };
+  const outcomes = (name: string): Promise<string[]> => {
+    const { dht } = agent.node;
+    const calls = [dht.put(name, 'x'), dht.get(name), dht.providers(`service/${name}`)];
+    return cluster.run(
+      Promise.all(
+        calls.map((call) =>
+          call.then(
+            () => 'ok',
+            ({ code }: KvorumError) => code,
+          ),
+        ),
+      ),
+    );
+  };
+  const expectOnly = async (allowed: string, refused: string): Promise<void> => {
+    expect(await outcomes(refused)).toEqual(['ERR_FORBIDDEN', 'ERR_FORBIDDEN', 'ERR_FORBIDDEN']);
+    expect(await outcomes(allowed)).toEqual(['ok', 'ok', 'ok']);
+  };
+  await allow('orders/');
+  await cluster.run(agent.start());
+  await expectOnly('orders/a', 'billing/a');
+  await allow('billing/');
+  await cluster.advance(3100);
+  await expectOnly('billing/a', 'orders/a');
+  cluster.node('n1').crash();
+  await cluster.run(agent.close());
+  await cluster.run(agent.start());
+  await expectOnly('billing/a', 'orders/a');
+});

@@ -58,7 +58,7 @@ export class FeedHub {
   /** Returns a topic, which the caller owes a `release`. `key`: set for the topic of a key. */
   join(name: string, key: Key | null): Topic {
     let topic = this.#topics.get(name);
-    if (topic === undefined) {
+    if (topic === undefined || topic.refusal !== null) {
       topic = new Topic(key === null ? this.#opener(name) : this.#key(key), () => this.#changed());
       this.#topics.set(name, topic);
     }
@@ -66,10 +66,25 @@ export class FeedHub {
     return topic;
   }
 
-  release(name: string): void {
-    const topic = this.#topics.get(name);
-    topic?.leave();
-    if (topic?.isUsed === false) this.#topics.delete(name);
+  release(name: string, topic: Topic): void {
+    topic.leave();
+    if (!topic.isUsed && this.#topics.get(name) === topic) this.#topics.delete(name);
+  }
+
+  /**
+   * Makes a small read that needs the permission of a topic, and rejects as that read. A refusal
+   * also ends the streams that have the topic. `stats` and `events` are read for each new stream.
+   */
+  async probe(name: string, key: Key | null): Promise<void> {
+    const options = { ...STALE, timeoutMs: SECOND_MS };
+    try {
+      if (key !== null) await this.#node.get(key, options);
+      else if (name === 'services') await this.#node.list({ ...options, prefix: SERVICES_PREFIX, limit: 1 });
+      else if (name === 'locks') await this.#node.inspect.locks({ ...options, limit: 1 });
+    } catch (error) {
+      this.#topics.get(name)?.failed(error);
+      throw error;
+    }
   }
 
   /** Load of the members with all series. A stream needs it at its start, and for new members. */
@@ -98,15 +113,15 @@ export class FeedHub {
             publish(() => JSON.stringify(cluster), textOfCluster(cluster));
           });
       case 'stats':
-        return (publish) =>
-          poll(async () => {
+        return (publish, failed) =>
+          poll(failed, async () => {
             const latest = await this.#node.inspect.stats({ series: false, status: false });
             this.#reporting = namesOf(latest);
             publish(() => JSON.stringify(latest));
           });
       case 'locks':
-        return (publish) =>
-          poll(async () => {
+        return (publish, failed) =>
+          poll(failed, async () => {
             // Each healthy election with a candidate has a waiter.
             const contended = { sort: 'waiting', exclude: 'election' } as const;
             const { locks, totals } = await this.#node.inspect.locks({ ...STALE, ...contended, limit: MAX_LOCKS });
@@ -119,8 +134,8 @@ export class FeedHub {
   }
 
   #services(): OpenTopic {
-    return (publish) =>
-      this.#watching({ prefix: SERVICES_PREFIX }, SECOND_MS, async () => {
+    return (publish, failed) =>
+      this.#watching({ prefix: SERVICES_PREFIX }, SECOND_MS, failed, async () => {
         const page = await listServices(this.#node, null, MAX_SERVICES, STALE);
         publish(() => JSON.stringify(page), JSON.stringify(page.services));
         return page.revision;
@@ -128,8 +143,8 @@ export class FeedHub {
   }
 
   #key(key: Key): OpenTopic {
-    return (publish) =>
-      this.#watching({ key }, KEY_PAUSE_MS, async () => {
+    return (publish, failed) =>
+      this.#watching({ key }, KEY_PAUSE_MS, failed, async () => {
         const { entry, revision } = await this.#node.get(key, STALE);
         publish(() => keyStateJson(key, entry, revision), String(entry?.modRevision ?? 0));
         return revision;
@@ -143,6 +158,7 @@ export class FeedHub {
   #watching(
     span: { readonly prefix: Key } | { readonly key: Key },
     pauseMs: number,
+    failed: (error: unknown) => void,
     read: () => Promise<number>,
   ): () => void {
     let watch: Watch | null = null;
@@ -163,7 +179,7 @@ export class FeedHub {
     const loop = async (): Promise<void> => {
       while (!signal.aborted) {
         // A node without a snapshot of its own yet, or a watch whose revisions were compacted.
-        await run().catch(() => undefined);
+        await run().catch(failed);
         watch?.close();
         await pause(RETRY_MS, signal);
       }
@@ -212,13 +228,13 @@ function every(intervalMs: number, task: () => void): () => void {
 }
 
 /** Runs `task` every second. A failed run is repeated with the next one. */
-function poll(task: () => Promise<void>): () => void {
+function poll(failed: (error: unknown) => void, task: () => Promise<void>): () => void {
   let isRunning = false;
   return every(SECOND_MS, () => {
     if (isRunning) return;
     isRunning = true;
     void task()
-      .catch(() => undefined)
+      .catch(failed)
       .finally(() => {
         isRunning = false;
       });

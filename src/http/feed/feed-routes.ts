@@ -10,11 +10,13 @@ import { invalidOption, text, TIMEOUT } from '../request/query.ts';
 import type { RequestContext } from '../request/request-context.ts';
 import { READS } from '../request/route.ts';
 import type { Route } from '../request/route.ts';
-import type { NodeAccess } from '../../api/access.ts';
+import { agentRulesOf, type NodeAccess } from '../../api/access.ts';
+import type { KvorumNode } from '../../api/kvorum-node.ts';
 import type { ServerContext } from '../server-context.ts';
 import { feedHubOf, type FeedHub } from './feed-hub.ts';
 import { FeedSource, positionOf, type FeedStart, type Position, type Subscription } from './feed-source.ts';
 import { needsOfServices } from './service-list.ts';
+import { isRefusal } from './topics.ts';
 
 const TOPICS = ['cluster', 'stats', 'events', 'services', 'locks'];
 const MAX_TOPICS = 32;
@@ -48,10 +50,23 @@ async function openSource(
   position: Position | null,
 ): Promise<FeedSource> {
   const permission = await admitToShared(access, () => wanted.flatMap((topic) => needsOfTopic(topic, access)));
+  await Promise.all(wanted.map((topic) => admitAtAgent(node, topic)));
   const caller = currentCaller();
   const visible = new VisibleDetails((needs) => access === null || runAs(caller, () => access.permits(needs)));
   // The streams of all callers share the topics, so the node reads them for itself.
   return await runAs(null, () => sourceOf(feedHubOf(node), wanted, position, { permission, visible }));
+}
+
+/** An agent may have cached the topic. A member decides, or else the last known rules. */
+async function admitAtAgent(node: KvorumNode, topic: Wanted): Promise<void> {
+  const rules = agentRulesOf(node);
+  if (rules === null) return;
+  try {
+    await feedHubOf(node).probe(topic.name, topic.key);
+  } catch (error) {
+    const refusal = isRefusal(error) ? error : rules.refusal(needsOfTopic(topic, null));
+    if (refusal !== null) throw refusal;
+  }
 }
 
 /** Needs of the calls that have the same answers. */

@@ -86,6 +86,8 @@ export class FeedSource implements EventSource {
 
   take(): Buffer | null {
     this.#permission?.check();
+    for (const { topic } of this.#subscriptions) if (topic.refusal !== null) throw topic.refusal;
+    if (this.#hasEvents && this.#hub.events.refusal !== null) throw this.#hub.events.refusal;
     if (this.#stats !== null) {
       const { json } = this.#stats;
       this.#stats = null;
@@ -131,7 +133,7 @@ export class FeedSource implements EventSource {
     if (this.#closed) return;
     this.#closed = true;
     if (this.#wake !== null) this.#hub.forget(this.#wake);
-    for (const { id } of this.#subscriptions) this.#hub.release(id);
+    for (const { id, topic } of this.#subscriptions) this.#hub.release(id, topic);
     if (this.#hasEvents) this.#hub.events.leave();
   }
 

@@ -1,6 +1,8 @@
 /** Recent events of the node, read once for all streams. Each stream has a position in them. */
 import { clearInterval, setInterval } from 'node:timers';
 import type { ClusterEvent, KvorumNode } from '../../api/kvorum-node.ts';
+import type { KvorumError } from '../../errors.ts';
+import { isRefusal } from './topics.ts';
 
 const POLL_MS = 250;
 const MAX_EVENTS = 1000;
@@ -10,6 +12,7 @@ export class RecentEvents {
   readonly #changed: () => void;
   #events: readonly ClusterEvent[] = [];
   #next = 0;
+  #refusal: KvorumError | null = null;
   #users = 0;
   /** Number of times that the last stream has ended. */
   #generation = 0;
@@ -38,6 +41,11 @@ export class RecentEvents {
     // A read that is under way belongs to streams that have ended.
     this.#reading = null;
     this.#generation++;
+  }
+
+  /** Set while a member refuses this agent the events. */
+  get refusal(): KvorumError | null {
+    return this.#refusal;
   }
 
   /** Id of the newest event, 0 for none. */
@@ -70,10 +78,23 @@ export class RecentEvents {
     return this.#reading;
   }
 
+  #refuse(error: KvorumError): void {
+    this.#refusal = error;
+    this.#events = [];
+    this.#next = 0;
+    this.#changed();
+  }
+
   async #readOnce(): Promise<void> {
     const generation = this.#generation;
-    const { events, next } = await this.#node.inspect.events(this.#next === 0 ? {} : { after: this.#next });
+    const { events, next } = await this.#node.inspect
+      .events(this.#next === 0 ? {} : { after: this.#next })
+      .catch((error: unknown) => {
+        if (isRefusal(error) && generation === this.#generation) this.#refuse(error);
+        throw error;
+      });
     if (generation !== this.#generation) return;
+    this.#refusal = null;
     this.#next = next;
     if (events.length === 0) return;
     this.#events = [...this.#events, ...events].slice(-MAX_EVENTS);

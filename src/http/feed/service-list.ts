@@ -72,8 +72,10 @@ class Count {
 export function needsOfServices(access: NodeAccess | null): readonly Need[] {
   const start = textToKey(SERVICES_PREFIX);
   const read = [needRange('read', start, prefixEnd(start))];
+  // An agent reads the instances at a member, and counts them itself.
+  if (access === null) return read;
   const caller = currentCaller();
-  return caller !== null && access?.allows(caller, read) === true ? read : needRole('monitor');
+  return caller !== null && access.allows(caller, read) ? read : needRole('monitor');
 }
 
 export async function listServices(

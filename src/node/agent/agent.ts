@@ -12,6 +12,7 @@ import type { Channel, Hello, PeerCredential, PeerEvent } from '../../transport/
 import { FRAME } from '../peers/frame-kinds.ts';
 import { isAgent } from '../peers/peer-kinds.ts';
 import { loadClusterMap, type ClusterMap } from '../platform/cluster-map.ts';
+import type { AgentRules } from '../../api/access.ts';
 import type { AuditTrail } from '../../api/audit.ts';
 import type { OwnDht } from '../../api/dht.ts';
 import { DhtApi } from '../dht/dht-api.ts';
@@ -111,6 +112,7 @@ export class Agent extends MemberCalls implements KvorumNode {
     this.#upstream = new Upstream({
       send: (to, parts) => this.#runtime.transport.send(to, 'client', parts),
       isWell: (id) => (this.#joined?.discovery.gossip.member(id)?.state ?? 'alive') === 'alive',
+      isUnrestricted: () => this.#joined?.briefing.isUnrestricted === true,
       now: () => env.now(),
       after: (delayMs, task) => env.after(delayMs, task),
       random: () => env.random(),
@@ -161,6 +163,10 @@ export class Agent extends MemberCalls implements KvorumNode {
 
   get limits(): Limits {
     return this.#options.limits;
+  }
+
+  get agentRules(): AgentRules | null {
+    return this.#joined?.briefing ?? null;
   }
 
   // Callers.

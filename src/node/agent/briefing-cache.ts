@@ -5,6 +5,7 @@
 import { KvorumError } from '../../errors.ts';
 import { AccessRules, type AccessPolicy, type Need } from '../../machine/access/policy.ts';
 import type { NodeId } from '../../raft/types.ts';
+import type { AgentRules } from '../../api/access.ts';
 import type { CallOptions } from '../../api/calls.ts';
 import { forbidden } from '../api/access/access-gate.ts';
 import { checkTimeout } from '../api/request-handler.ts';
@@ -37,7 +38,7 @@ export interface BriefingCacheOptions extends Pick<NodeContext, 'env' | 'store' 
   readonly changed: () => void;
 }
 
-export class BriefingCache {
+export class BriefingCache implements AgentRules {
   readonly #options: BriefingCacheOptions;
   /** Members that owe an answer. A frozen member is asked only once. */
   readonly #asked = new WeakSet<RemoteNode>();
@@ -107,9 +108,14 @@ export class BriefingCache {
       this.refresh();
       await this.#pause();
     }
+    const refusal = this.refusal(needs);
+    if (refusal !== null) throw refusal;
+  }
+
+  refusal(needs: readonly Need[]): KvorumError | null {
     const rules = this.#rules;
     const missing = rules?.refused(AGENTS, needs) ?? null;
-    if (rules !== null && missing !== null) throw forbidden(AGENTS, missing, rules.explain(AGENTS, missing));
+    return rules === null || missing === null ? null : forbidden(AGENTS, missing, rules.explain(AGENTS, missing));
   }
 
   close(): void {

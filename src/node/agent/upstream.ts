@@ -28,6 +28,8 @@ export interface UpstreamOptions {
   send(to: NodeId, parts: readonly Uint8Array[]): boolean;
   /** Health of a member by gossip. */
   readonly isWell: (id: NodeId) => boolean;
+  /** The cluster is known to enforce no policy. Default: false. */
+  readonly isUnrestricted?: () => boolean;
   /** Monotonic clock. */
   now(): number;
   /** Returns a function that cancels the task. */
@@ -123,8 +125,10 @@ export class Upstream {
   #serving(): Member {
     if (this.#closed !== null) throw this.#closed;
     const member = this.#find();
-    if (member === null) throw new KvorumError('ERR_NO_LEADER', 'no member of the cluster can be reached');
-    return member;
+    if (member !== null) return member;
+    // This lets a picker turn to the DHT, also from another thread.
+    const details = this.#options.isUnrestricted?.() === true ? { enforce: false } : {};
+    throw new KvorumError('ERR_NO_LEADER', 'no member of the cluster can be reached', { details });
   }
 
   /**

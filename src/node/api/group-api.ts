@@ -22,6 +22,7 @@ import type { Environment } from '../platform/env.ts';
 import type { CallOptions } from '../../api/calls.ts';
 import { EtcdApi } from './etcd/etcd-api.ts';
 import { HistoryCompactor } from './history-compactor.ts';
+import type { KeptPlaces } from './kept-places.ts';
 import { KvApi } from './kv-api.ts';
 import { LeaseExpirer } from './lease-expirer.ts';
 import { LeaseApi } from './lease-api.ts';
@@ -76,6 +77,7 @@ export class GroupApi implements Coordination, MemberPart {
   readonly #shardFeed: ShardFeed;
   readonly #shardKeeper: ShardKeeper;
   readonly #waits = new LockWaits();
+  readonly #places: KeptPlaces;
   readonly #closed = new AbortController();
   /** Runs the timed tasks. The leader calls it at least every `KEEPER_EVERY_MS`. */
   readonly fastTick: () => void;
@@ -104,6 +106,7 @@ export class GroupApi implements Coordination, MemberPart {
     const acquisition = new LockAcquirer(calls, this.#waits, renewals, (error) =>
       warn(error, 'could not release an abandoned lock wait; it ends with its lease'),
     );
+    this.#places = acquisition.places;
     this.leases = new LeaseApi(calls, this.#keeper.lessor, renewals);
     this.locks = new LockApi(calls, acquisition, renewals);
     this.elections = new ElectionApi(calls, acquisition, this.#waits, this.#closed.signal);
@@ -185,12 +188,15 @@ export class GroupApi implements Coordination, MemberPart {
   applied(effects: readonly Effect[], now: number): void {
     for (const effect of effects) {
       this.#keeper.effect(effect, now);
-      if (effect.type === 'lock') this.#waits.effect(effect.effect);
-      else if (effect.type === 'shards') {
+      if (effect.type === 'lock') {
+        this.#waits.effect(effect.effect);
+        this.#places.effect(effect.effect);
+      } else if (effect.type === 'shards') {
         this.#shardKeeper.effect(effect.effect);
         this.#shardFeed.changed(effect.effect.space);
       }
     }
+    this.#places.followPolicy();
     this.watches.catchUp();
   }
 
@@ -199,6 +205,7 @@ export class GroupApi implements Coordination, MemberPart {
     this.#keeper.stateReplaced();
     this.#shardFeed.stateReplaced();
     this.#waits.stateReplaced(this.#options.replica.machine.coordinator.locks);
+    this.#places.stateReplaced();
     this.watches.stateReplaced();
   }
 

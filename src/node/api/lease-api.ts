@@ -70,7 +70,7 @@ export class LeaseApi implements Leases {
         this.#calls.checkLeaseOwner(id);
         const lease = machine.coordinator.leases.get(id);
         if (lease === null) throw gone(id);
-        return this.#info(lease, machine);
+        return this.#info(lease, visibleOwner(lease, machine), machine);
       },
     );
   }
@@ -82,38 +82,37 @@ export class LeaseApi implements Leases {
       options,
       (machine) =>
         machine.kv.estimate().keys(page(machine).reduce((sum, { id }) => sum + 1 + machine.kv.keyCountOf(id), 0)),
-      (machine) => {
-        const visible = VisibleDetails.by(machine.access);
-        return this.#infos(
-          page(machine).map((lease) => [lease, visible.hasOwnerOfLease(lease)]),
+      (machine) =>
+        this.#infos(
+          page(machine).map((lease) => [lease, visibleOwner(lease, machine)]),
           machine,
-        );
-      },
+        ),
     );
   }
 
-  *#infos(leases: readonly (readonly [Lease, showsOwner: boolean])[], machine: Machine): Sliced<readonly LeaseInfo[]> {
+  *#infos(leases: readonly (readonly [Lease, owner: unknown])[], machine: Machine): Sliced<readonly LeaseInfo[]> {
     const infos: LeaseInfo[] = [];
-    for (const [lease, showsOwner] of leases) {
-      const info = yield* this.#info(lease, machine);
-      infos.push(showsOwner ? info : { ...info, owner: null });
-    }
+    for (const [lease, owner] of leases) infos.push(yield* this.#info(lease, owner, machine));
     return infos;
   }
 
-  *#info(lease: Lease, machine: Machine): Sliced<LeaseInfo> {
+  *#info(lease: Lease, owner: unknown, machine: Machine): Sliced<LeaseInfo> {
     const { kv, coordinator } = machine;
     const { id, ttlMs, remainingMs } = lease;
     return {
       id,
       ttlMs,
       remainingMs: this.#lessor.remainingMs(id, this.#calls.env.now()) ?? remainingMs,
-      owner: ownerOfLease(lease, coordinator),
+      owner,
       ...principalOfLease(id, machine),
       keys: yield* kv.keysOf(id, MAX_PAGE),
       locks: coordinator.locks.namesOf(id),
     };
   }
+}
+
+function visibleOwner(lease: Lease, { access, coordinator }: Machine): unknown {
+  return VisibleDetails.by(access).ownerOfLease(lease, ownerOfLease(lease, coordinator));
 }
 
 /**

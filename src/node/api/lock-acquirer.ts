@@ -24,6 +24,7 @@ import {
   type Done,
 } from './request-handler.ts';
 import type { AcquireOptions, LockAnswer } from '../../api/coordination.ts';
+import { KeptPlaces } from './kept-places.ts';
 import type { WaitResult, LockWaits } from './lock-waits.ts';
 import type { Renewals } from './renewals.ts';
 
@@ -52,6 +53,7 @@ interface Claim {
 }
 
 export class LockAcquirer {
+  readonly places: KeptPlaces;
   readonly #calls: RequestHandler;
   readonly #waits: LockWaits;
   readonly #renewals: Renewals;
@@ -66,6 +68,7 @@ export class LockAcquirer {
     this.#waits = waits;
     this.#renewals = renewals;
     this.#abandoned = abandoned;
+    this.places = new KeptPlaces(calls, abandoned);
   }
 
   async acquire(given: string, wanted: LockRequest, options: AcquireOptions): Promise<LockAnswer> {
@@ -150,6 +153,9 @@ export class LockAcquirer {
     const decision = await this.#waitForDecision(name, queued, waitMs, claim.own, signal);
     if (decision !== null) return decision;
     if (kind === null) {
+      // A barrier keeps no holders. Its retries are replayed, so no member would learn of them.
+      const isBarrier = this.#calls.machine.coordinator.locks.get(name)?.kind === 'barrier';
+      if (!isBarrier) await this.places.keep({ name, lease: queued.lease, waitId: queued.waitId });
       signal?.throwIfAborted();
       return { type: 'waited' };
     }

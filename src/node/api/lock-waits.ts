@@ -83,6 +83,7 @@ export class LockWaits {
       case 'changed':
         for (const changed of this.#observers.get(effect.name) ?? []) changed();
         return;
+      case 'resumed':
       case 'delayed':
     }
   }

@@ -167,7 +167,7 @@ export class InspectApi implements Inspection {
         id,
         ttlMs,
         remainingMs: lessor.remainingMs(id, now) ?? remainingMs,
-        owner: visible.hasOwnerOfLease(lease) ? ownerOfLease(lease, coordinator) : null,
+        owner: visible.ownerOfLease(lease, ownerOfLease(lease, coordinator)),
         ...principalOfLease(id, calls.machine),
         keys: kv.keyCountOf(id),
         locks: coordinator.locks.countOf(id),

@@ -41,8 +41,21 @@ export class VisibleDetails {
     return this.hasValueOf(name) || this.#permits(OPERATE);
   }
 
-  hasOwnerOfLease(lease: Pick<Lease, 'principal'>): boolean {
-    return this.#permits(needsOfLease(lease, currentCaller()?.name ?? ''));
+  /**
+   * Returns the owner of a lease; null if it is hidden. A registration over HTTP copies
+   * the address of its instance and a digest of its record into the owner, and these need `read`.
+   */
+  ownerOfLease(lease: Pick<Lease, 'principal'>, owner: unknown): unknown {
+    const needs = needsOfLease(lease, currentCaller()?.name ?? '');
+    if (!this.#permits(needs)) return null;
+    if (needs.length === 0 || typeof owner !== 'object' || owner === null) return owner;
+    const { service, instance } = owner as Readonly<Record<string, unknown>>;
+    const isCopy = typeof service === 'string' && typeof instance === 'string' && 'address' in owner;
+    return isCopy && !this.#hasService(service) ? { service, instance } : owner;
+  }
+
+  #hasService(name: string): boolean {
+    return this.#permits([needKey('read', keyOfService(name.toWellFormed()))]);
   }
 
   /** Returns the event without the owner or the note that the caller may not see. */
@@ -50,7 +63,7 @@ export class VisibleDetails {
     const { kind, subject, detail } = event;
     const { note = null, service } = detail;
     if (kind === 'lock' && !this.hasOwnersOf(subject)) return { ...event, detail: { ...detail, owner: null } };
-    if (note === null || this.#permits([needKey('read', keyOfService(String(service)))])) return event;
+    if (note === null || this.#hasService(String(service))) return event;
     return { ...event, detail: { ...detail, note: null } };
   }
 }
