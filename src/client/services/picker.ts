@@ -18,6 +18,10 @@ import type { ServiceInstance } from './instance.ts';
 import { watchInstances } from './instance-list.ts';
 import { isPassing } from './instance-cache.ts';
 import type { InstanceCache } from './instance-cache.ts';
+import { loadRegistrations } from './registration-loader.ts';
+
+/** Time for which a new picker waits for the registry alone. */
+const WAIT_MS = 1000;
 
 /**
  * Health of the process behind an instance, for example by gossip: a hint that arrives earlier than
@@ -115,6 +119,10 @@ export class Picker implements AsyncDisposable {
   /**
    * Resolves once the instances are known. Rejects if they could not be read within the timeout of
    * a call; the picker continues to try. Rejects with ERR_CLOSED after the end.
+   *
+   * If the registry has not answered after a second, the picker begins with a stale read. If its
+   * agent reaches no member, and no policy is enforced, it begins with the providers of the DHT.
+   * Such instances have no lease, and their revisions are 0.
    */
   ready(): Promise<this> {
     return this.#ready.promise;
@@ -216,13 +224,25 @@ export class Picker implements AsyncDisposable {
   }
 
   async #run(): Promise<void> {
+    const controller = new AbortController();
+    const { signal } = controller;
+    this.#context.caller
+      .pause(WAIT_MS, signal)
+      .then(loadRegistrations)
+      .then(({ standIn }) => standIn(this.#context, this.name, signal, (cache) => this.#update(cache)))
+      // The registry has answered, or the picker has ended. `ready` reports all other trouble.
+      .catch(() => undefined);
     try {
-      for await (const cache of this.#watch) this.#update(cache);
+      for await (const cache of this.#watch) {
+        controller.abort();
+        this.#update(cache);
+      }
       this.#end(new KvorumError('ERR_CLOSED', `the picker of service ${JSON.stringify(this.name)} has ended`));
     } catch (error) {
       const cause = error as Error;
       this.#end(KvorumError.is(cause) ? cause : new KvorumError('ERR_INTERNAL', cause.message, { cause }));
     }
+    controller.abort();
   }
 
   /**

@@ -1,6 +1,6 @@
 /**
- * Loads the code that registers instances, checks their health and counts them, on first use. The
- * simulator provides the code itself, because no file can be loaded in virtual time.
+ * Loads the code that registers, checks and counts instances, and finds them in an outage, on first
+ * use. The simulator provides the code itself, because no file can be loaded in virtual time.
  */
 import type * as Registrations from './registration.ts';
 

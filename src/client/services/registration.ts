@@ -25,6 +25,7 @@ import { warnOfLoopback } from './loopback-warning.ts';
 import { Withdrawals } from './withdrawals.ts';
 
 export { listServices } from './service-catalog.ts';
+export { standIn } from './stand-in.ts';
 
 /** Options of `services.register`. */
 export interface RegisterOptions extends Omit<CallOptions, 'once'> {

@@ -1,9 +1,10 @@
 /** Health of the nodes and agents of a cluster, as the node in this process knows it. */
-import type { Health, Host } from './host.ts';
+import type { Health, Host, HostDht } from './host.ts';
 
 /** Calls of the node that are used here. */
 export interface Neighbour {
   readonly id: string;
+  readonly dht?: HostDht;
   cluster(): { readonly members: readonly { readonly id: string; readonly health: Health }[] };
 }
 
@@ -30,6 +31,10 @@ export class HostHealth implements Host {
 
   get id(): string {
     return this.#node.id;
+  }
+
+  get dht(): HostDht | undefined {
+    return this.#node.dht;
   }
 
   healthOf(id: string): Health | null {

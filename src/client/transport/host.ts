@@ -10,6 +10,15 @@ export interface Host {
    * unknown.
    */
   healthOf(id: string): Health | null;
+  readonly dht?: HostDht | undefined;
+}
+
+/** The call of the DHT that a picker makes. */
+export interface HostDht {
+  providers(
+    name: string,
+    options: { readonly signal: AbortSignal },
+  ): Promise<{ readonly records: readonly { readonly value: Uint8Array; readonly seq: number }[] }>;
 }
 
 /**

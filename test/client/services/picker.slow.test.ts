@@ -4,6 +4,7 @@
  */
 import { afterEach, describe, expect, test } from 'vitest';
 
+import { accessOf } from '../../../src/api/access.ts';
 import { createClient } from '../../../src/client/client.ts';
 import type { Client } from '../../../src/client/client.ts';
 import { text } from '../../../src/client/codec.ts';
@@ -320,4 +321,49 @@ test('an instance that has drained is in no picker, and a drain without a cluste
   expect(picker.instances.map(({ instance }) => instance)).toEqual(['b']);
   for (const node of cluster.nodes) node.pause();
   await cluster.run(b.drain(), 3100);
+});
+
+describe('a new picker in an outage', () => {
+  test('begins with a stale read without a majority, and then follows the registry', async () => {
+    await register(await started(), 'a', { ttl: '5m' });
+    await cluster.advance('1s');
+    cluster.node('n1').crash();
+    cluster.node('n2').crash();
+    const picker = await cluster.run(cluster.client().services.pick('payments').ready());
+    expect(chosenBy(picker)).toEqual(['a']);
+    await cluster.start();
+    await register(cluster.client(), 'b');
+    await cluster.until(() => picker.instances.length === 2, 'the picker has both');
+  });
+
+  /** Returns a client at an agent, after the only member was killed. */
+  async function withoutMembers(enforce: boolean): Promise<Client> {
+    cluster = await simCluster({ seed: 6, nodes: 1 });
+    await cluster.run(accessOf(cluster.node('n1').node)!.apply({ enforce, principals: { agents: { write: [''] } } }));
+    for (const name of ['a', 'b', 'caller']) await cluster.run(cluster.add(name, { role: 'agent' }).start());
+    for (const name of ['a', 'b']) await register(beside(name).scoped('shop/'), name);
+    await cluster.run(cluster.node('a').node.dht.host('shop/payments', 'invalid', '{"address":7}'));
+    await cluster.advance('3s');
+    cluster.node('n1').crash();
+    // All leases are lost by then.
+    await cluster.advance('40s');
+    return beside('caller').scoped('shop/');
+  }
+
+  test('begins with the DHT without members, drops a killed instance, and then follows the registry', async () => {
+    const client = await withoutMembers(false);
+    const picker = await cluster.run(client.services.pick('payments').ready());
+    expect(picker.instances).toMatchObject([{ name: 'payments', address: 'a:1', lease: null }, { address: 'b:1' }]);
+    cluster.node('b').crash();
+    await cluster.until(() => picker.instances.length === 1, 'b is gone');
+    await cluster.run(cluster.node('n1').start());
+    await cluster.advance('40s');
+    expect(picker.instances).toMatchObject([{ instance: 'a', lease: expect.any(String) }]);
+  });
+
+  test('does not use the DHT if the cluster enforces a policy', async () => {
+    const picker = (await withoutMembers(true)).services.pick('payments');
+    await expect(cluster.run(picker.ready())).rejects.toMatchObject({ code: 'ERR_NO_LEADER' });
+    expect(picker.instances).toEqual([]);
+  });
 });
