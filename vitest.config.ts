@@ -47,6 +47,8 @@ function isQuick(file: string): boolean {
 }
 
 function isSelected(file: string, mode: string): boolean {
+  // A step of `.ci/release`.
+  if (file === 'test/integration/mixed-agents.process.test.ts') return mode === 'mixed';
   if (mode === 'wine')
     return file.startsWith('test/suites/platforms/') || (isQuick(file) && !NOT_UNDER_WINE.test(sourceOf(file)));
   return mode !== (isQuick(file) ? 'rest' : 'quick');

@@ -75,7 +75,7 @@ export interface DhtRecord {
   readonly name: string;
   readonly value: Uint8Array;
   /**
-   * Version of the record; the highest wins. It is the author's clock in milliseconds since 1970,
+   * Version of the record; the highest wins. It is the cluster's clock in milliseconds since 1970,
    * or more if an existing record had a higher number.
    */
   readonly seq: number;
@@ -121,14 +121,16 @@ export interface DhtLookupAnswer extends DhtReport {
  * and no quorum.
  *
  * All calls reject with ERR_INVALID_ARGUMENT, ERR_OVERLOADED, ERR_NO_LEADER (the node has not
- * joined its cluster yet), ERR_CLOSED, or the reason of `signal`.
+ * joined its cluster yet), ERR_CLOSED, or the reason of `signal`. At an agent, they reject with
+ * ERR_FORBIDDEN if the policy does not allow them to `agents`.
  */
 export interface NodeDht {
   /** Returns the newest value that was put under a key, a text of 1 to 512 bytes. */
   get(key: string, options?: DhtQueryOptions): Promise<DhtGetAnswer>;
   /**
    * Puts a value of up to 4,096 bytes, and replaces the existing one. Any node of the cluster may
-   * do so, and signs the record. Also rejects with ERR_TOO_LARGE.
+   * do so, and signs the record. Also rejects with ERR_TOO_LARGE, and with ERR_QUOTA
+   * (`details.limit`) if no node has room.
    *
    * @example
    * await node.dht.put('greeting', 'hello');

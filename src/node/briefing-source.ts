@@ -12,7 +12,8 @@ export function briefingSourceOf({ replica }: JoinedNode, { clock, options }: Pe
     throw new KvorumError('ERR_OVERLOADED', 'this member has no state yet; retry soon');
   }
   const policy = machine.access?.record.policy ?? null;
-  if (policy === null && options.initialPolicy !== null) throw awaitingPolicy();
+  const isCatchingUp = softState.leader !== null && !replica.caughtUp;
+  if (policy === null && (options.initialPolicy !== null || isCatchingUp)) throw awaitingPolicy();
   const { revision, accessRevision: policyRevision } = machine;
   return { clockMs: clock.now(), leader: softState.leader, term, revision, policyRevision, policy };
 }

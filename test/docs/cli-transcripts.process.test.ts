@@ -158,3 +158,25 @@ test(
     expect(await terminal.follow('docs/kit-operation.md', stages), ADVICE).toEqual([]);
   },
 );
+
+test(
+  'the built command gives the output of docs/gossip-and-dht.md',
+  { ...needs('posix', program('curl')), timeout: 400_000 },
+  async () => {
+    const terminal = await Terminal.open();
+    await install(terminal);
+    const { first, nodes } = terminal.cluster;
+    const stopOthers = async (): Promise<void> => {
+      await until(async () => (await first.dht.providers('service/payments')).records.length > 0, {
+        what: 'the instance is published',
+      });
+      await Promise.all(nodes.slice(1).map((node) => node.close()));
+    };
+    const stages = [
+      { command: /^kvorum dht put/u, awaits: /3 nodes/u },
+      { command: /^kvorum member list/u, before: stopOthers, awaits: /unreachable[^]*unreachable/u, varies: /\d+$/gmu },
+      { command: /^kvorum dht providers/u, varies: /(?<=^alone: ).*/gmu },
+    ];
+    expect(await terminal.follow('docs/gossip-and-dht.md', stages), ADVICE).toEqual([]);
+  },
+);

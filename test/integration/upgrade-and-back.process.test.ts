@@ -1,7 +1,8 @@
 /**
  * Rolling upgrade from the last release to this version, and back, under load through Kvorum's API
  * and etcd's. Both versions run as their packages have them. Each leads each mixed cluster, and
- * every member has clients. The seed is printed, and can be set with `KVORUM_TEST_SEED`.
+ * every member has clients. Both versions gossip with each other, and share a DHT.
+ * The seed is printed, and can be set with `KVORUM_TEST_SEED`.
  */
 import path from 'node:path';
 import { inspect } from 'node:util';
@@ -19,6 +20,7 @@ import { builtCommand } from '../support/processes/built-command.ts';
 import { history, releasedVersion } from '../support/processes/released-version.ts';
 import { TEST_SEED } from '../support/seed.ts';
 import { EtcdTransactions } from './etcd-transactions.ts';
+import { MixedHints } from './mixed-hints.ts';
 import { report } from './report.ts';
 import { retryingFetch } from './retries.ts';
 import { until } from './until.ts';
@@ -46,6 +48,8 @@ test(
     });
     for (const node of lab.nodes) node.entry = older;
     await lab.startAll();
+    const hints = new MixedHints(lab);
+    await hints.check(lab.nodes[0]!);
 
     const revisionLog = new RevisionLog();
     const client = new KvClient(revisionLog, { staleReads: false });
@@ -96,6 +100,7 @@ test(
           members: expect.arrayContaining([expect.objectContaining({ name: node.name, version })]) as unknown,
         });
         await workUnder(node);
+        await hints.check(node);
         // The next member still runs the other version. It is then stopped as the leader.
         const next = lab.nodes[at + 1];
         if (next !== undefined) await workUnder(next);
