@@ -31,6 +31,7 @@ import type { Discovery } from './transport/endpoints.ts';
 import { entriesOf, entryOf, entryOrNull, keyEntryOf } from './entry.ts';
 import type { Entry, KeyEntry } from './entry.ts';
 import type { Host } from './transport/host.ts';
+import { asText } from './calls/loose-values.ts';
 import { runOptions } from './calls/run-options.ts';
 import type { Lease, LeaseOptions } from './locks/lease.ts';
 import { Locks } from './locks/lock.ts';
@@ -350,7 +351,7 @@ export class Client<V = string, I = V> implements AsyncDisposable {
 
   /** Reads a lease of any client. Rejects with ERR_LEASE_NOT_FOUND. */
   async leaseInfo(id: string, options: Omit<CallOptions, 'once'> = {}): Promise<LeaseInfo> {
-    return withTextKeys(await this.#read(options, (transport, attempt) => transport.leaseGet(id, attempt)));
+    return withTextKeys(await this.#read(options, (transport, attempt) => transport.leaseGet(asText(id), attempt)));
   }
 
   /** Lists the leases of all clients, ordered by id: up to 1000 after the id `after`. */
@@ -365,7 +366,7 @@ export class Client<V = string, I = V> implements AsyncDisposable {
    * ERR_LEASE_NOT_FOUND.
    */
   async revoke(id: string, options: CallOptions = {}): Promise<void> {
-    await this.#write(options, (transport, attempt) => transport.call('leases', 'revoke', [id], attempt));
+    await this.#write(options, (transport, attempt) => transport.call('leases', 'revoke', [asText(id)], attempt));
   }
 
   /**
@@ -440,22 +441,22 @@ export class Client<V = string, I = V> implements AsyncDisposable {
    * position in the queue, and asks again at least every 2 s until `wait` is over.
    */
   semaphore(name: string, permits: number, options: SemaphoreOptions = {}): Promise<Lock> {
-    return withLockRuntime(({ acquireLock }) => acquireLock(this.#context, name, options, permits));
+    return withLockRuntime(({ acquireLock }) => acquireLock(this.#context, asText(name), options, permits));
   }
 
   /** Returns an election, to campaign in it or to observe its leader. Sends nothing. */
   election(name: string): Election {
-    return new Election(this.#context, name);
+    return new Election(this.#context, asText(name));
   }
 
   /** Returns a barrier that opens when `parties` callers have entered. Sends nothing. */
   barrier(name: string, parties: number): Barrier {
-    return new Barrier(this.#context, name, parties);
+    return new Barrier(this.#context, asText(name), parties);
   }
 
   /** Returns a counter, whose additions take effect exactly once. Sends nothing. */
   counter(name: string): Counter {
-    return new Counter(this.#context, name);
+    return new Counter(this.#context, asText(name));
   }
 
   /**

@@ -25,6 +25,7 @@ import type { Codec } from './codec.ts';
 import { entriesOf, entryOrNull, keyEntryOf } from './entry.ts';
 import type { Entry, KeyEntry } from './entry.ts';
 import { invalidOption, KvorumError } from '../errors.ts';
+import { asText } from './calls/loose-values.ts';
 import { checkType } from './calls/run-options.ts';
 import { checkNames } from './calls/unknown-options.ts';
 
@@ -333,7 +334,8 @@ async function compareOf<I>(guard: Guard<I>, codec: Codec<unknown, I>): Promise<
 async function stepOf<I>(operation: Operation<I>, codec: Codec<unknown, I>): Promise<TxnRequestStep> {
   switch (operation.type) {
     case 'put': {
-      const { key, lease: id, prev, contentType = codec.contentType } = operation;
+      const { key, prev, contentType = codec.contentType } = operation;
+      const id = asText(operation.lease);
       checkType('lease', id ?? '', 'string');
       return { put: { key: copied(key), value: await encoded(codec, operation.value), contentType, lease: id, prev } };
     }

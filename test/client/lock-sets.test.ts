@@ -176,7 +176,7 @@ test('another client gets the same tokens for the same idempotency key', async (
   expect((await cluster.run(cluster.client().lock(['b', 'a'], options))).tokens).toEqual(tokens);
 });
 
-test.for([[[]], [['a', 1]], [['a', '']], [Array.from({ length: 129 }, (_, at) => `n${at}`)]])(
+test.for([[[]], [['a', null]], [['a', '']], [Array.from({ length: 129 }, (_, at) => `n${at}`)]])(
   'an invalid list of names is refused, and nothing stays held (%#)',
   async ([names]) => {
     const cluster = await start();

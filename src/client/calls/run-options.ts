@@ -2,19 +2,7 @@
 import { durationMs } from '../../base/duration-option.ts';
 import { invalidOption } from '../../errors.ts';
 import type { CallOptions } from '../options.ts';
-
-/** Types of the options that calls pass on as they are. A name has one type in all calls. */
-const TYPES: Readonly<Record<string, string>> = {
-  revision: 'number',
-  limit: 'number',
-  prev: 'boolean',
-  consistency: 'string',
-  cursor: 'string',
-  after: 'string',
-  contentType: 'string',
-  filter: 'string',
-  lease: 'string',
-};
+import { TYPES } from './loose-values.ts';
 
 /**
  * Throws ERR_INVALID_ARGUMENT for an option of another type, or text that UTF-8 cannot encode. Each

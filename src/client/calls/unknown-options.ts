@@ -8,6 +8,7 @@
  */
 import { warn } from '../../base/warning.ts';
 import { invalidOption } from '../../errors.ts';
+import { convertOptions } from './loose-values.ts';
 
 /** Keys of all members of a union. */
 type KeysOf<O> = O extends unknown ? keyof O : never;
@@ -83,20 +84,24 @@ export function withCheck<A extends unknown[], R>(
   call: string,
   method: (...args: A) => R,
   [at, names]: readonly [number, Names],
+  convert?: typeof convertOptions,
 ): (...args: A) => R {
   return function checked(this: unknown, ...args) {
-    checkNames(call, args[at], names);
+    const options = args[at];
+    checkNames(call, options, names);
+    if (convert && options && typeof options === 'object')
+      args[at] = convert(options as Record<string, unknown>, names);
     return method.apply(this, args);
   };
 }
 
-/** Makes all calls of a class check their options. */
+/** Makes all calls of a class check and convert their options. */
 export function checkCalls<T, const Table extends CallTable<T>>(
   prototype: T,
   table: Table & NoInfer<Exact<T, Table>>,
 ): void {
   const methods = prototype as Record<string, () => unknown>;
   for (const [name, row] of Object.entries<readonly [number, Names]>(table)) {
-    methods[name] = withCheck(name, methods[name]!, row);
+    methods[name] = withCheck(name, methods[name]!, row, convertOptions);
   }
 }

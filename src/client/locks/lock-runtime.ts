@@ -1,5 +1,6 @@
 /** Locks, elections and leases. `lock-loader.ts` loads this file on first use. */
 import { durationMs } from '../../base/duration-option.ts';
+import { asText } from '../calls/loose-values.ts';
 import { CALL, checkCalls } from '../calls/unknown-options.ts';
 import type { ClientContext } from '../client-context.ts';
 import type { CallOptions } from '../options.ts';
@@ -30,7 +31,9 @@ export function acquireLocks(
 ): Promise<Lock | LockSet> {
   const acquireOne = (name: string, given: LockOptions): Promise<LockHandle> =>
     acquireLock(context, name, given, undefined);
-  return Array.isArray(names) ? acquireSet(context, names, options, acquireOne) : acquireOne(names as string, options);
+  return Array.isArray(names)
+    ? acquireSet(context, (names as readonly string[]).map(asText), options, acquireOne)
+    : acquireOne(asText(names as string), options);
 }
 
 export async function acquireLock(
@@ -46,7 +49,7 @@ export async function acquireLock(
     permits,
     delayMs: delayMs ?? 0,
     acquire: (transport, request, attempt) =>
-      transport.call('locks', 'acquire', [name, { ...request, mode, permits, delayMs }], attempt),
+      transport.call('locks', 'acquire', [name, { ...request, mode: mode ?? undefined, permits, delayMs }], attempt),
     renew: (transport, { token }, attempt) => transport.call('locks', 'renew', [name, { token }], attempt),
     release: (transport, held, attempt) =>
       transport.call('locks', 'release', [held.name, { token: held.token }], attempt),
@@ -55,12 +58,18 @@ export async function acquireLock(
   return acquire(context, options, calls, LockHandle);
 }
 
+/** The value of a leader is data, so a Date has the text that it has in JSON. */
+function leaderValue<T>(value: T): T | string {
+  const json: unknown = (value as Partial<Date> | null)?.toJSON?.();
+  return typeof json === 'string' ? json : asText(value);
+}
+
 class TermHandle extends HoldHandle implements Term {
   async proclaim(value: string, options: CallOptions = {}): Promise<void> {
     this.guard();
     const { name, token } = this;
     await this.context.run('write', options, (transport, attempt) =>
-      transport.call('elections', 'proclaim', [name, { token, value }], attempt),
+      transport.call('elections', 'proclaim', [name, { token, value: leaderValue(value) }], attempt),
     );
   }
 
@@ -82,7 +91,7 @@ export function campaign(
     name,
     delayMs: 0,
     acquire: (transport, request, attempt) =>
-      transport.call('elections', 'campaign', [name, { ...request, value }], attempt),
+      transport.call('elections', 'campaign', [name, { ...request, value: leaderValue(value) ?? undefined }], attempt),
     // Renews by token, not by lease: an operator may have broken the election and kept the lease.
     renew: (transport, { token }, attempt) => transport.call('locks', 'renew', [name, { token }], attempt),
     release: (transport, held, attempt) =>

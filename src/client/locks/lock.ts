@@ -3,6 +3,7 @@ import type { Duration } from '../../base/duration-option.ts';
 import type { LockInfo, LockMode } from '../transport/api.ts';
 import type { ClientContext } from '../client-context.ts';
 import type { CallOptions } from '../options.ts';
+import { asNumber, asText } from '../calls/loose-values.ts';
 import { CALL, checkCalls } from '../calls/unknown-options.ts';
 import type { AcquireOptions } from './acquire-options.ts';
 import type { Hold } from './hold.ts';
@@ -79,14 +80,17 @@ export class Locks {
 
   /** Reads the holders and the queue of a lock. Both are empty if the name is not in use. */
   get(name: string, options: CallOptions = {}): Promise<LockInfo> {
-    return this.#context.run('read', options, (transport, attempt) => transport.call('locks', 'get', [name], attempt));
+    return this.#context.run('read', options, (transport, attempt) =>
+      transport.call('locks', 'get', [asText(name)], attempt),
+    );
   }
 
   /** Lists the locks in use, ordered by name: up to 1000 after the name `after`. */
   list(
     options: CallOptions & { readonly prefix?: string | undefined; readonly after?: string | undefined } = {},
   ): Promise<readonly LockInfo[]> {
-    const { prefix = '', after = null } = options;
+    const { after = null } = options;
+    const prefix = asText(options.prefix ?? '');
     return this.#context.run('read', options, (transport, attempt) => transport.lockList({ prefix, after }, attempt));
   }
 
@@ -97,11 +101,11 @@ export class Locks {
    * `token`: only the holder with this fencing token loses the lock, if it still holds it.
    */
   async break(name: string, options: CallOptions & { readonly token?: number | undefined } = {}): Promise<number> {
-    const { token } = options;
+    const token = asNumber(options.token) ?? undefined;
     const { broken } = await this.#context.run('write', options, (transport, attempt) =>
       token === undefined
-        ? transport.call('locks', 'break', [name], attempt)
-        : transport.call('locks', 'breakHolder', [name, { token }], attempt),
+        ? transport.call('locks', 'break', [asText(name)], attempt)
+        : transport.call('locks', 'breakHolder', [asText(name), { token }], attempt),
     );
     return broken;
   }
