@@ -4,7 +4,7 @@
  */
 import { lookup } from 'node:dns/promises';
 import { createServer } from 'node:net';
-import type { AddressInfo, Server } from 'node:net';
+import type { AddressInfo, ListenOptions, Server } from 'node:net';
 
 import type { Logger } from '../api/kvorum-node.ts';
 
@@ -15,6 +15,14 @@ import type { Logger } from '../api/kvorum-node.ts';
 export async function addressesOf(host: string): Promise<readonly string[]> {
   if (host !== 'localhost') return [host];
   return [...new Set((await lookup(host, { all: true })).map(({ address }) => address))];
+}
+
+/**
+ * Workers of `node:cluster` share a fixed HTTP port, as those of any server do. They would share
+ * port 0 too, although each asks for a port of its own.
+ */
+export function isExclusive(port: number): boolean {
+  return port === 0;
 }
 
 /**
@@ -29,6 +37,7 @@ const NO_ADDRESS: ReadonlySet<string | undefined> = new Set(['EADDRNOTAVAIL', 'E
 export async function listenFurther(
   server: Server,
   addresses: readonly string[],
+  exclusive: boolean,
   logger: Logger | undefined,
 ): Promise<readonly Server[]> {
   const { port } = server.address() as AddressInfo;
@@ -38,7 +47,7 @@ export async function listenFurther(
     const listener = createServer({ allowHalfOpen: true, noDelay: true }, (socket) =>
       server.emit('connection', socket),
     );
-    const error = await listen(listener, host, port);
+    const error = await listen(listener, { host, port, exclusive });
     if (error === null) further.push(listener);
     else if (!NO_ADDRESS.has(error.code)) {
       logger?.warn({ err: error, host, port }, 'HTTP API cannot listen on one of the addresses of localhost');
@@ -54,9 +63,9 @@ export function closeServer(server: Server): Promise<void> {
   });
 }
 
-function listen(server: Server, host: string, port: number): Promise<NodeJS.ErrnoException | null> {
+function listen(server: Server, options: ListenOptions): Promise<NodeJS.ErrnoException | null> {
   return new Promise((resolve) => {
     server.on('error', resolve);
-    server.listen({ host, port, exclusive: true }, () => resolve(null));
+    server.listen(options, () => resolve(null));
   });
 }

@@ -8,7 +8,7 @@ import type { FastifyInstance } from 'fastify';
 import { KvorumError } from '../errors.ts';
 import type { KvorumNode, TlsOptions } from '../api/kvorum-node.ts';
 import { createApp } from './app.ts';
-import { addressesOf, closeServer, listenFurther } from './further-addresses.ts';
+import { addressesOf, closeServer, isExclusive, listenFurther } from './further-addresses.ts';
 import { isLoopbackHost } from '../base/hosts.ts';
 import type { GuestPort } from './guest/guest-port.ts';
 import type { ServeOptions } from './options.ts';
@@ -48,9 +48,8 @@ export async function startHttp(node: KvorumNode, options: ServeOptions = {}): P
   try {
     if (plain) {
       const [first = host, ...others] = await addressesOf(host);
-      // Workers of `node:cluster` would share the port otherwise.
-      await app.listen({ host: first, port, exclusive: true });
-      for (const server of await listenFurther(app.server, others, logger)) {
+      await app.listen({ host: first, port, exclusive: isExclusive(port) });
+      for (const server of await listenFurther(app.server, others, isExclusive(port), logger)) {
         further.push({ close: () => closeServer(server) });
       }
       const address = app.server.address() as AddressInfo;

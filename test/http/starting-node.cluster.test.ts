@@ -37,8 +37,9 @@ afterAll(async () => {
   await starting;
 });
 
+/** `no-store` is the mode of an EventSource. */
 const get = (path: string, accept = 'text/event-stream', token = TOKEN): Promise<Response> =>
-  fetch(url + path, { headers: { accept, authorization: `Bearer ${token}` } });
+  fetch(url + path, { cache: 'no-store', headers: { accept, authorization: `Bearer ${token}` } });
 
 const STREAMS = ROUTES.filter(isStream).map(({ path }) => path.replace(/\{\w+\}/u, 'a'));
 
@@ -51,6 +52,15 @@ test.each(STREAMS)('an EventSource gets status 200 from %s', async (path) => {
 test('its stream ends with the error, and has no id that would replace the last one', async () => {
   expect(await (await get('/v1/watch')).text()).toMatch(/^event: error\ndata: \{.*"code":"ERR_NO_LEADER".*\}\n\n$/u);
   expect(await (await get('/metrics', '*/*')).text()).toMatch(/route="\/v1\/watch",status="503"/u);
+});
+
+test.each([
+  [{}, 503],
+  [{ 'last-event-id': 'MS4x' }, 200],
+])('a request for events with %o gets status %i', async (more, status) => {
+  const headers = { accept: 'text/event-stream', authorization: `Bearer ${TOKEN}`, ...more };
+  const answer = await fetch(`${url}/v1/watch`, { headers });
+  expect([answer.status, await answer.text()]).toEqual([status, expect.stringContaining('ERR_NO_LEADER')]);
 });
 
 test('other callers, and errors that last, get their status', async () => {

@@ -11,6 +11,7 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 
 import { connect } from '../../src/client/index.ts';
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
+import { freePorts } from '../support/processes/ports.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
 
 const SOURCES = join(import.meta.dirname, '../../src');
@@ -83,11 +84,15 @@ test('`await using` closes a node', async () => {
   await expect(node.get('a')).rejects.toMatchObject({ code: 'ERR_CLOSED' });
 });
 
-test('workers of node:cluster get ports of their own, or an error', { timeout: 120_000 }, async () => {
-  const folder = testDirectory();
-  writeFileSync(
-    join(folder, 'main.mjs'),
-    `import cluster from 'node:cluster';
+test(
+  'workers of node:cluster share a fixed HTTP port, and neither port 0 nor a peer port',
+  { timeout: 120_000 },
+  async () => {
+    const folder = testDirectory();
+    const [api, health] = await freePorts(2);
+    writeFileSync(
+      join(folder, 'main.mjs'),
+      `import cluster from 'node:cluster';
     import { once } from 'node:events';
     if (cluster.isPrimary) {
       const started = async (taken) => (await once(cluster.fork({ TAKEN: taken }), 'message'))[0];
@@ -101,13 +106,16 @@ test('workers of node:cluster get ports of their own, or an error', { timeout: 1
       const node = await startNode({ ...options, dataDir: 'n' + cluster.worker.id });
       const listen = (port) => HealthServer.listen({ host: '127.0.0.1', port, registry: node.registry });
       const ports = [node.address, node.url, (await listen(0)).url].map((address) => address.split(':').at(-1));
+      await startNode({ ...options, dataDir: 'fixed' + cluster.worker.id, http: { port: ${api} } });
+      await listen(${health});
       process.send({ ports, refusal: await listen(Number(process.env.TAKEN)).then(() => null, ({ code }) => code) });
     }`,
-  );
-  const workers = (await outputOf('main.mjs', folder)) as { ports: string[]; refusal: string | null }[];
-  expect(new Set(workers.flatMap(({ ports }) => ports)).size).toBe(6);
-  expect(workers.map(({ refusal }) => refusal)).toEqual([null, 'ERR_ADDRESS_IN_USE']);
-});
+    );
+    const workers = (await outputOf('main.mjs', folder)) as { ports: string[]; refusal: string | null }[];
+    expect(new Set(workers.flatMap(({ ports }) => ports)).size).toBe(6);
+    expect(workers.map(({ refusal }) => refusal)).toEqual([null, 'ERR_ADDRESS_IN_USE']);
+  },
+);
 
 test('a bundled node says what to mark as external, and writes nothing', { timeout: 120_000 }, async () => {
   const folder = testDirectory();

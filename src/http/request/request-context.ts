@@ -437,12 +437,15 @@ export class RequestContext implements BodyReader, Applicant {
   }
 
   /**
-   * True for a request of a stream that has no time limit, like those of a browser's EventSource.
-   * It reconnects after a stream has ended, but never after another status than 200. So it gets a
-   * passing error as an event. Kvorum's clients always send `timeout`, and need the status.
+   * True for the request of an EventSource. It reconnects after a stream has ended, but never after
+   * another status than 200, so it gets a passing error as an event. Scripts send the same
+   * `Accept`, and need the status. `Last-Event-ID` shows an EventSource, and so does `no-cache`:
+   * the events of elections and services have no ids. Kvorum's clients always send `timeout`.
    */
   get #isEventSource(): boolean {
-    const asksForEvents = this.request.headers.accept?.toLowerCase().includes('text/event-stream') === true;
+    const { accept, 'last-event-id': lastId, 'cache-control': caching } = this.request.headers;
+    if (lastId === undefined && caching !== 'no-cache') return false;
+    const asksForEvents = accept?.toLowerCase().includes('text/event-stream') === true;
     return this.#route.isStream === true && asksForEvents && timeoutIn(this.#rawQuery) === null;
   }
 

@@ -11,6 +11,7 @@ import { clearInterval, setInterval } from 'node:timers';
 import { createServer, type Server } from 'node:tls';
 
 import { stageOf, type CredentialEnd } from '../../base/credential-ends.ts';
+import { isExclusive } from '../further-addresses.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Logger, TlsOptions } from '../../api/kvorum-node.ts';
 import type { ConnectionTable } from '../load-control/connection-table.ts';
@@ -133,7 +134,7 @@ export class TlsListener {
     const { host = '127.0.0.1', port } = this.#options;
     await new Promise<void>((resolve, reject) => {
       this.#server.once('error', reject);
-      this.#server.listen({ host, port, exclusive: true }, resolve);
+      this.#server.listen({ host, port, exclusive: isExclusive(port) }, resolve);
     });
   }
 

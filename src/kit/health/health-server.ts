@@ -7,7 +7,7 @@ import type { Registry } from 'prom-client';
 
 import { KvorumError, messageOf } from '../../errors.ts';
 import { isLoopbackHost, isWildcardHost } from '../../base/hosts.ts';
-import { addressesOf, closeServer, listenFurther } from '../../http/further-addresses.ts';
+import { addressesOf, closeServer, isExclusive, listenFurther } from '../../http/further-addresses.ts';
 import type { Readiness } from './readiness.ts';
 
 export interface HealthServerOptions {
@@ -70,12 +70,12 @@ export class HealthServer {
       const [first = host, ...others] = await addressesOf(host);
       await new Promise<void>((resolve, reject) => {
         this.#server.once('error', reject);
-        this.#server.listen({ host: first, port, exclusive: true }, () => {
+        this.#server.listen({ host: first, port, exclusive: isExclusive(port) }, () => {
           this.#server.off('error', reject);
           resolve();
         });
       });
-      this.#further = await listenFurther(this.#server, others, undefined);
+      this.#further = await listenFurther(this.#server, others, isExclusive(port), undefined);
     } catch (error) {
       const { code, message } = error as NodeJS.ErrnoException;
       const where = `${isIPv6(host) ? `[${host}]` : host}:${port}`;
