@@ -78,6 +78,8 @@ const SILENCE_MS = 50;
  * a slow cluster would get each renewal twice, and stay slow for that reason.
  */
 const OVERDUE_FACTOR = 1.5;
+/** Half the usual limit of an attempt. If late answers come sooner, no call is near its timeout. */
+const MILD_MS = 1500;
 
 /**
  * Errors that settle the outcome of a write, however often it was sent. Some are answers of the
@@ -85,7 +87,7 @@ const OVERDUE_FACTOR = 1.5;
  * refusals that every node gives to the same request at any time. After any other error, another
  * attempt may still have succeeded.
  */
-export const DEFINITE: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
+const DEFINITE: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'ERR_CAS_FAILED',
   'ERR_LOCK_HELD',
   'ERR_LOCK_LOST',
@@ -95,6 +97,11 @@ export const DEFINITE: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'ERR_BAD_KEY',
   'ERR_TOO_LARGE',
 ]);
+
+/** The refusal of a proxy has a `status`. Another attempt may have taken another way. */
+export function isDefinite({ code, details }: KvorumError): boolean {
+  return DEFINITE.has(code) && details['status'] === undefined;
+}
 
 /** Errors of a node that cannot serve a call, while another may. Overload does not count. */
 const NODE_FAULTS: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
@@ -114,6 +121,8 @@ export class Hedging {
    * call has timed out at its first node while its hedge was late too. Null: no sign of slowness.
    */
   slow: RaceTarget | 'all' | null = null;
+  /** Time that this late answer took. */
+  slowMs = 0;
   /** Time that the latest answer to a renewal took, beyond its `extraMs`. */
   renewalMs = 0;
   /** The usual latency: the shortest among the recent answers. */
@@ -141,9 +150,14 @@ export class Hedging {
   /**
    * True if the budget permits a canary. In a slow cluster it must be full: if hundreds of clients
    * spent their savings at once, they would turn a stall into an overload.
+   *
+   * But an answer after 400 ms does not explain a silence of seconds. A starved leader slows all
+   * nodes at first, then hands over, and is the only slow node from then on.
    */
-  mayBeCanary(node: RaceTarget): boolean {
-    return this.budget >= (this.isSlow(node) ? MAX_BUDGET : 1);
+  mayBeCanary(node: RaceTarget, silentMs: number): boolean {
+    const isWorse =
+      this.slow === node && this.slowMs < MILD_MS && silentMs > Math.max(this.slowMs, LATE_FACTOR * this.lateMs);
+    return this.budget >= (this.isSlow(node) && !isWorse ? MAX_BUDGET : 1);
   }
 
   answered(sentAt: number): void {
@@ -293,7 +307,10 @@ export class Race<R extends RaceTarget, T> {
     hedging.answered(run.sentAt);
     const tookMs = hedging.clock.now() - run.sentAt;
     const { isRepeatable, overdueMs, extraMs = 0 } = this.#call;
-    if (isRepeatable) hedging.slow = tookMs >= this.#lateMs ? run.target : null;
+    if (isRepeatable) {
+      hedging.slow = tookMs >= this.#lateMs ? run.target : null;
+      hedging.slowMs = tookMs;
+    }
     if (overdueMs !== undefined) hedging.renewalMs = tookMs - extraMs;
     if (first.state !== 'ended' && first.target !== run.target) {
       // Marking the node lets all its late calls be hedged on credit. No node is marked while the
@@ -307,7 +324,7 @@ export class Race<R extends RaceTarget, T> {
   #failed(run: Run<R>, error: Error): void {
     if (run.state === 'cancelled') return;
     const known = KvorumError.is(error) ? error : null;
-    const isAnswer = known !== null && DEFINITE.has(known.code) && this.#call.isSelfDefeating !== true;
+    const isAnswer = known !== null && isDefinite(known) && this.#call.isSelfDefeating !== true;
     // The losing attempt of a write with a sequence number gets this error if later writes were
     // made since. It shows that the node is alive, and says nothing about the outcome.
     const isForgotten = known?.code === 'ERR_SESSION_EXPIRED';
@@ -399,7 +416,7 @@ export class Race<R extends RaceTarget, T> {
     const isOverdue = this.#untilOverdueMs <= 0;
     const isFree = isOverdue || this.#hasPaid;
     const follows = target.overtakenAt <= hedging.clock.now() - SILENCE_MS;
-    const mayBeCanary = hedging.mayBeCanary(target) && !target.hasCanary;
+    const mayBeCanary = hedging.mayBeCanary(target, this.#silentMs) && !target.hasCanary;
     if (!isOverdue && (this.#silentMs < this.#lateMs || !(isFree || follows || mayBeCanary))) return;
     const next = this.#call.choose(this.#tried) ?? (isOverdue ? this.#call.choose([]) : null);
     if (next === null) return this.#endCanary();

@@ -4,7 +4,7 @@
  */
 import { KvorumError } from '../errors.ts';
 import type { ErrorCode, Outcome } from '../errors.ts';
-import { DEFINITE } from './race.ts';
+import { isDefinite } from './race.ts';
 
 /**
  * - `read`: changes nothing.
@@ -44,6 +44,14 @@ export function isEndpointFault(error: KvorumError): boolean {
   return ENDPOINT_FAULTS.has(error.code);
 }
 
+/**
+ * The node has ended a write because it follows a new leader. So it is the best place for the
+ * retry: the next endpoint may be the sick leader that has just handed over.
+ */
+export function hasNewLeader({ details }: KvorumError): boolean {
+  return details['hasNewLeader'] === true;
+}
+
 /** Returns whether a call may be sent again after `error`. */
 export function mayRepeat(error: KvorumError, kind: CallKind, keyed: boolean): boolean {
   return isTransient(error) && (kind !== 'write' || keyed || error.outcome === 'none');
@@ -56,7 +64,7 @@ export function mayRepeat(error: KvorumError, kind: CallKind, keyed: boolean): b
 export function finalOutcome(error: KvorumError, kind: CallKind, uncertain: boolean): Outcome {
   if (kind === 'read') return 'none';
   if (error.outcome === 'unknown') return 'unknown';
-  return uncertain && !DEFINITE.has(error.code) ? 'unknown' : 'none';
+  return uncertain && !isDefinite(error) ? 'unknown' : 'none';
 }
 
 /** Returns the same error with another outcome, and with `addition` appended to its message. */

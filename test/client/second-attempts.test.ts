@@ -238,6 +238,20 @@ describe('the second attempt', () => {
     expect(time.now() - startMs).toBeLessThan(1000);
   });
 
+  test('is made from savings if a node that was a little slow falls silent, as a starved leader does', async () => {
+    const { client, node, nodes, time } = await warm();
+    for (const each of nodes)
+      each.always(
+        'put',
+        delayed(time, () => 400),
+      );
+    await time.until(client.put('a', '2'));
+    for (const each of nodes) each.always('put', each === node ? never : gives(PUT));
+    const startMs = time.now();
+    await time.until(Promise.all([client.put('a', '3'), client.put('b', '3')]));
+    expect(time.now() - startMs).toBeLessThan(1000);
+  });
+
   test('goes again to a node that has ended it at a change of the leader', async () => {
     const made = await warm(2);
     const { client, nodes, time } = made;

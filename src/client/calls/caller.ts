@@ -6,7 +6,15 @@ import { Backoff } from '../../base/backoff.ts';
 import type { BackoffOptions } from '../../base/backoff.ts';
 import { reasonOf, sleep, within } from '../../base/environment.ts';
 import type { ClientEnvironment } from '../../base/environment.ts';
-import { finalOutcome, isEndpointFault, isTransient, mayRepeat, retryAfterMs, withOutcome } from '../../base/retry.ts';
+import {
+  finalOutcome,
+  hasNewLeader,
+  isEndpointFault,
+  isTransient,
+  mayRepeat,
+  retryAfterMs,
+  withOutcome,
+} from '../../base/retry.ts';
 import type { CallKind } from '../../base/retry.ts';
 import { KvorumError, messageOf } from '../../errors.ts';
 import type { Outcome } from '../../errors.ts';
@@ -304,7 +312,7 @@ export class Caller {
             continue;
           }
           if (!isTransient(error)) throw giveUp(error);
-          failed = race.last;
+          failed = hasNewLeader(error) ? null : race.last;
           last = error;
           options.onFailure?.(error);
           if (!mayRepeat(error, kind, bySession || key !== null)) throw giveUp(error);
@@ -367,6 +375,7 @@ export class Caller {
     if (error === this.#closing || (options.signal?.aborted === true && error === options.signal.reason)) return;
     if (!KvorumError.is(error) || !isTransient(error)) return this.endpoints.answered(endpoint);
     this.#clusterReadAt = -Infinity;
+    if (hasNewLeader(error)) return this.endpoints.answered(endpoint);
     this.endpoints.failed(endpoint, this.environment.now(), retryAfterMs(error));
     endpoint.isSilent ||= error.code === 'ERR_TIMEOUT' || error.code === 'ERR_NO_LEADER';
     if (isDecided) this.endpoints.leaveSilent();

@@ -58,8 +58,8 @@ function drop({ handBack, done }: Proposal): void {
   else done(new KvorumError('ERR_NO_LEADER', 'the leader changed, the write was dropped'), null);
 }
 
-export function outcomeUnknown(why: string): KvorumError {
-  return new KvorumError('ERR_TIMEOUT', `${why}; the write may take effect or not`, { outcome: 'unknown' });
+export function outcomeUnknown(why: string, details = {}): KvorumError {
+  return new KvorumError('ERR_TIMEOUT', `${why}; the write may take effect or not`, { outcome: 'unknown', details });
 }
 
 export class Proposals {
@@ -304,7 +304,9 @@ export class Proposals {
    */
   endRepeatable(leader: NodeId | null): void {
     const why = 'the leader changed after the write was forwarded';
-    this.#endForwarded(why, ({ isRepeatable }, to) => isRepeatable === true && to !== leader);
+    this.#endForwarded(why, ({ isRepeatable }, to) => isRepeatable === true && to !== leader, {
+      hasNewLeader: leader !== null,
+    });
   }
 
   /** The link to `to` closed, so no answer will come. */
@@ -346,7 +348,7 @@ export class Proposals {
     this.#endForwarded('the leader did not answer in time', ({ deadline }) => deadline <= now);
   }
 
-  #endForwarded(why: string, isDue: (proposal: Proposal, to: NodeId) => boolean): void {
+  #endForwarded(why: string, isDue: (proposal: Proposal, to: NodeId) => boolean, details = {}): void {
     for (const [request, forwarded] of this.#forwarded) {
       for (let i = 0; i < forwarded.proposals.length; i++) {
         const proposal = forwarded.proposals[i] as Proposal;
@@ -354,7 +356,7 @@ export class Proposals {
         forwarded.open[i] = false;
         forwarded.openCount--;
         this.#forwardedCount--;
-        proposal.done(outcomeUnknown(why), null);
+        proposal.done(outcomeUnknown(why, details), null);
       }
       if (forwarded.openCount === 0) this.#forwarded.delete(request);
     }

@@ -1,10 +1,14 @@
 /** The voter that can serve best leads, and nothing else moves the lead. */
 import type { Registry } from 'prom-client';
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
 
+import { createClient } from '../../../src/client/client.ts';
+import { text } from '../../../src/client/codec.ts';
 import { Random } from '../../../src/testing/random.ts';
 import type { SimCluster } from '../../../src/testing/sim-cluster.ts';
 import type { SimNode } from '../../../src/testing/sim-node.ts';
+import { SimTransport } from '../../../src/testing/sim-transport.ts';
+import { kitEnvironment } from '../../kit/sim.ts';
 import { SICKNESS_KINDS } from '../../sim/sick-hosts.ts';
 import { TEST_SEED } from '../../support/seed.ts';
 import { hostCluster } from './host-cluster.ts';
@@ -67,6 +71,21 @@ describe('a sick leader', () => {
     infect(sick, 'starved', 1.5);
     await cluster.advance('3s');
     expect(cluster.leader?.name).toBe(followers[1 - slow]!.name);
+  });
+
+  test('gets no calls from the clients of a follower whose writes its handover has ended', async () => {
+    const { cluster, infect } = await hostCluster();
+    const [sick, follower] = [cluster.leader!, followersOf(cluster)[0]!];
+    const [near, far] = [new SimTransport(follower), new SimTransport(sick)];
+    const [nearPuts, farPuts] = [vi.spyOn(near, 'put'), vi.spyOn(far, 'put')];
+    const client = createClient([near, far], text, { environment: { ...kitEnvironment(cluster), random: () => 0 } });
+    await cluster.run(client.put('a', '1'));
+    infect(sick, 'link', 0.7);
+    const handover = sick.node.transferLeadership(follower.name);
+    await cluster.advance(80);
+    await cluster.run(Promise.all([client.put('a', '2'), handover]));
+    await cluster.run(client.put('a', '3'));
+    expect([nearPuts.mock.calls.length, farPuts.mock.calls.length]).toEqual([4, 0]);
   });
 
   test('is named in its log and metrics until it has recovered', async () => {

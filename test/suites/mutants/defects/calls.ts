@@ -17,7 +17,7 @@ export const calls = inArea('replica', [
     name: 'savings-spent-in-a-stall',
     file: RACE,
     about: 'After a late answer, only a full budget pays for a canary.',
-    find: '(this.isSlow(node) ? MAX_BUDGET : 1)',
+    find: '(this.isSlow(node) && !isWorse ? MAX_BUDGET : 1)',
     replace: '1',
   },
   {
