@@ -13,7 +13,7 @@ import { FetchTransport } from './transport/fetch-transport.ts';
 import { forwardingTransport } from './transport/forwarding-transport.ts';
 import { fromEnvironment } from './from-environment.ts';
 import { baseUrlOf } from './transport/http-link.ts';
-import type { SendRequest } from './transport/http-link.ts';
+import type { HttpLinkOptions, SendRequest } from './transport/http-link.ts';
 import { CONNECT_OPTIONS, type ConnectOptions } from './options.ts';
 import { isStreamEndpoint, peerAddressOf, StreamEndpoints, streamEndpoint } from './transport/stream-endpoints.ts';
 import { checkNames } from './calls/unknown-options.ts';
@@ -92,10 +92,12 @@ export function openEndpoints(
   const streams = [...new Set(list.filter(isStreamEndpoint))];
   const urls = [...new Set(list.filter((endpoint) => !isStreamEndpoint(endpoint)).map(baseUrlOf))];
   const peers = streams.length === 0 ? null : new StreamEndpoints({ ...options, token, now: () => environment.now() });
+  const judge: HttpLinkOptions['judge'] = async (answer, sent) =>
+    (await import('./transport/foreign-answer.ts')).judgeForeignAnswer(answer, sent, options.fetch !== undefined);
   const open = (endpoint: string, send: SendRequest = options.fetch ?? fetchOf(endpoint, ca)): ClientTransport =>
     peers !== null && isStreamEndpoint(endpoint)
       ? peers.open(endpoint)
-      : new FetchTransport(endpoint, { fetch: traced(send), token, environment });
+      : new FetchTransport(endpoint, { fetch: traced(send), token, environment, judge });
   // A `fetch` of the user decides by itself where a name leads.
   const openGiven = (endpoint: string): GivenTransport => {
     const transport: GivenTransport = open(endpoint);

@@ -79,9 +79,8 @@ export interface ConnectOptions {
    */
   readonly tracer?: Tracer | undefined;
   /**
-   * Function that sends all HTTP requests. The default is the global `fetch`. On Node.js it is the
-   * faster `node:http`, unless the program has replaced `fetch`, or has given it a proxy, a
-   * dispatcher or an instrumentation.
+   * Function that sends all HTTP requests. The default is the global `fetch`, or on Node.js its
+   * faster dispatcher. A fake for a test needs only the status and the body of a node's answers.
    */
   readonly fetch?: Fetch | undefined;
   /** Clock, timers and random numbers, for tests. Default: the real ones. */

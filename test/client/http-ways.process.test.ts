@@ -1,5 +1,5 @@
 /**
- * On Node.js the client uses `node:http`, unless the program has changed what `fetch` does.
+ * On Node.js a request goes where the global `fetch` would send it, mostly without that function.
  * test/integration/runtimes.process.test.ts runs the client through faults on each way.
  */
 import { execFile } from 'node:child_process';
@@ -10,6 +10,8 @@ import http from 'node:http';
 import https from 'node:https';
 import net, { type AddressInfo } from 'node:net';
 import { networkInterfaces } from 'node:os';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { rootCertificates } from 'node:tls';
 import { promisify } from 'node:util';
 import { afterEach, expect, onTestFinished, test, vi } from 'vitest';
 
@@ -21,7 +23,8 @@ import { needs, program } from '../support/needs.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
 
 interface Dispatcher {
-  compose(interceptor: (dispatch: (a: unknown, b: unknown) => unknown) => unknown): Dispatcher;
+  dispatch(options: object, handler: unknown): unknown;
+  compose(interceptor: (dispatch: Dispatcher['dispatch']) => Dispatcher['dispatch']): Dispatcher;
 }
 
 const DISPATCHER = Symbol.for('undici.globalDispatcher.1');
@@ -44,7 +47,7 @@ async function serve(server: http.Server = http.createServer(), host = '127.0.0.
   onTestFinished(() => server.close().closeAllConnections());
   const { port } = server.address() as AddressInfo;
   // Only `fetch` sends this header.
-  const ways = (): string[] => requests.map(({ headers }) => ('sec-fetch-mode' in headers ? 'fetch' : 'node:http'));
+  const ways = (): string[] => requests.map(({ headers }) => ('sec-fetch-mode' in headers ? 'fetch' : 'direct'));
   return { port, url: `http://127.0.0.1:${port}`, requests, ways };
 }
 
@@ -67,10 +70,6 @@ function setDispatcher(change: (usual: Dispatcher) => Dispatcher): () => void {
   return () => Reflect.set(globalThis, DISPATCHER, usual);
 }
 
-function withAgent(options: object): () => void {
-  return setDispatcher((usual) => new (usual.constructor as new (options: object) => Dispatcher)(options));
-}
-
 /** Each function makes a change, and returns a function that undoes it. */
 const CHANGES: Readonly<Record<string, () => () => unknown>> = {
   'a spy on fetch': () => {
@@ -81,15 +80,39 @@ const CHANGES: Readonly<Record<string, () => () => unknown>> = {
     vi.stubGlobal('fetch', new Proxy(fetch, {}));
     return () => vi.unstubAllGlobals();
   },
-  'a dispatcher with options for its connections': () => withAgent({ connect: { timeout: 5000 } }),
-  'a dispatcher with an interceptor': () =>
-    setDispatcher((usual) => usual.compose((dispatch) => (a: unknown, b: unknown) => dispatch(a, b))),
-  'an instrumentation of fetch': () => {
-    const observe = vi.fn<() => void>();
-    subscribe('undici:request:create', observe);
-    return () => unsubscribe('undici:request:create', observe);
-  },
+  'a dispatcher that can only dispatch': () =>
+    setDispatcher((usual) => ({ dispatch: (a, b) => usual.dispatch(a, b) }) as Dispatcher),
 };
+
+test('the global dispatcher and the instrumentations of fetch see each request', async () => {
+  const [named, other] = [await serve(), await serve()];
+  const observe = vi.fn<() => void>();
+  subscribe('undici:request:create', observe);
+  onTestFinished(() => void unsubscribe('undici:request:create', observe));
+  const undo = setDispatcher((usual) =>
+    usual.compose((dispatch) => (a, b) => dispatch({ ...a, origin: other.url }, b)),
+  );
+  await put(named.url).finally(undo);
+  expect([named.ways(), other.ways(), observe.mock.calls.length]).toEqual([[], ['direct'], 1]);
+});
+
+test('a replaced http.request, as of global-agent or nock, gets neither a call nor its token', async () => {
+  const { url, requests } = await serve();
+  const request = vi.spyOn(http, 'request');
+  await put(url, { token: 'secret' });
+  expect([requests.length, request.mock.calls]).toEqual([1, []]);
+});
+
+test('a write does not take an idle connection that the server has just closed', async () => {
+  const server = http.createServer();
+  const { url, requests } = await serve(server);
+  await using client = connect(url);
+  await client.put('a', 'b', { once: false });
+  await nextTurn();
+  server.closeIdleConnections();
+  await client.put('a', 'b', { once: false });
+  expect(requests).toHaveLength(2);
+});
 
 test.each(Object.keys(CHANGES))('a client uses fetch while the program has %s', async (name) => {
   const { url, ways } = await serve();
@@ -98,7 +121,7 @@ test.each(Object.keys(CHANGES))('a client uses fetch while the program has %s', 
   const undo = CHANGES[name]!();
   await client.put('a', 'b', { once: false }).finally(undo);
   await client.put('a', 'b', { once: false });
-  expect(ways()).toEqual(['node:http', 'fetch', 'node:http']);
+  expect(ways()).toEqual(['direct', 'fetch', 'direct']);
 });
 
 test('a fetch that was replaced before the import of the client is used', async () => {
@@ -129,7 +152,7 @@ test('both ways send the same path, token and trace', async () => {
     await using client = connect(`${url}/below/`, { ...options, ...way });
     await client.put('ö', 'text', { once: false });
   }
-  expect(ways()).toEqual(['node:http', 'fetch']);
+  expect(ways()).toEqual(['direct', 'fetch']);
   for (const request of requests) {
     expect(request.url).toMatch(/^\/below\/v1\/kv\/%C3%B6\?timeout=\d+$/u);
     expect(request.headers).toMatchObject({
@@ -157,17 +180,21 @@ test('like fetch, it checks certificates even if the global agent does not', nee
   await expect(put(`https://127.0.0.1:${port}`)).rejects.toThrow(/certificate/u);
 });
 
-test.each([
-  { keepAliveTimeout: 72_000, idleMs: 71_000 },
-  // This server sends no header `Keep-Alive`.
-  { keepAliveTimeout: 0, idleMs: 4000 },
-])('clients share a connection, which may be idle for $idleMs ms', async ({ keepAliveTimeout, idleMs }) => {
-  const { url, requests } = await serve(http.createServer({ keepAliveTimeout }));
-  const kept = vi.spyOn(http.Agent.prototype, 'keepSocketAlive');
+test('clients share a connection', async () => {
+  const { url, requests } = await serve();
   await put(url);
+  await nextTurn();
   await put(url);
   expect(requests[1]!.socket).toBe(requests[0]!.socket);
-  expect((kept.mock.lastCall![0] as net.Socket).timeout).toBe(idleMs);
+});
+
+test('a call beside an idle connection needs no timer, since a test may fake them', async () => {
+  const { url, requests } = await serve(http.createServer({ keepAliveTimeout: 600_000 }));
+  await put(url);
+  await nextTurn();
+  vi.useFakeTimers();
+  for (let call = 0; call < 3; call++) await put(url);
+  expect(requests).toHaveLength(4);
 });
 
 test('an abort whose reason has no message leaves the reason as it is', async () => {
@@ -184,12 +211,14 @@ test('an abort whose reason has no message leaves the reason as it is', async ()
   expect(await reading).toBe(reason);
 });
 
-test('an attempt whose TLS handshake hangs ends after 10 s, and was not sent', async () => {
+test('with `ca`, an attempt whose TLS handshake hangs ends after 10 s, and was not sent', async () => {
   const server = net.createServer();
   await once(server.listen(0, '127.0.0.1'), 'listening');
   onTestFinished(() => void server.close());
   vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
-  const [transport] = openEndpoints([`https://127.0.0.1:${(server.address() as AddressInfo).port}`], {}).transports;
+  const [transport] = openEndpoints([`https://127.0.0.1:${(server.address() as AddressInfo).port}`], {
+    ca: rootCertificates[0],
+  }).transports;
   const asked = transport!.cluster({ timeoutMs: 60_000, signal: new AbortController().signal, once: null });
   const [socket] = (await once(server, 'connection')) as [net.Socket];
   onTestFinished(() => void socket.destroy());

@@ -181,8 +181,8 @@ describe('a name with several addresses', { ...needs('linux', program('openssl')
   }
 
   test.each([
-    ['http', 'node:http'],
-    ['https', 'node:http'],
+    ['http', 'dispatcher'],
+    ['https', 'dispatcher'],
     ['http', 'fetch'],
     ['https', 'fetch'],
     ['kvorum', 'libp2p'],
@@ -194,7 +194,7 @@ describe('a name with several addresses', { ...needs('linux', program('openssl')
     await using client = connect(`${scheme}://nodes.test:${ports[scheme]}`, { ...OPTIONS, attemptTimeout: '1s' });
     const entries = await Promise.all(Array.from({ length: 20 }, () => client.get('greeting')));
     expect(new Set(entries.map((entry) => entry?.value))).toEqual(new Set(['hello']));
-    expect(counts).toEqual({ shared: 1, byFetch: way === 'fetch' ? 1 : 0 });
+    expect(counts).toEqual({ shared: 1, byFetch: way === 'libp2p' ? 0 : 1 });
   });
 
   test('a proxy of the global fetch is used although this machine cannot resolve the name', async () => {

@@ -24,9 +24,10 @@ const RESULT = { ...ENTRY, revision: 1, created: true, id: '1', lease: '1', toke
 const CODES = ['ERR_KEY_NOT_FOUND', 'ERR_LEASE_NOT_FOUND', 'ERR_LOCK_LOST', 'ERR_FORBIDDEN', 'ERR_COMPACTED', 403];
 const TYPES = ['text/html', 'application/json', 'application/problem+json', 'text/event-stream'];
 
-/** Answers with any status. Many of the bodies are what a node could say. */
+/** Answers with any status except 413. Many of the bodies are what a node could say. */
 function answerAsProxy(response: http.ServerResponse): void {
-  const status = oneOf([200, 200, 201, 204, 301, 302, 307, 401, 404, 410, 502, 200 + Math.floor(random() * 400)]);
+  const any = 200 + Math.floor(random() * 400);
+  const status = oneOf([200, 200, 201, 204, 301, 302, 307, 401, 404, 410, 502, any === 413 ? 414 : any]);
   const problem = JSON.stringify({ code: oneOf(CODES), status, detail: 'forged', outcome: 'none' });
   const event = `id: MS45OTk\ndata: ${JSON.stringify({ revision: 999, events: [{ type: 'put', ...ENTRY }] })}\n\n`;
   const body = oneOf([
@@ -92,7 +93,7 @@ afterAll(async () => {
   await node.close();
 });
 
-test.each(['node:http', 'fetch'])(
+test.each(['dispatcher', 'fetch'])(
   `by %s, watches, waits, locks, pickers and shards outlast all answers (seed ${TEST_SEED})`,
   { timeout: 120_000 },
   async (way) => {

@@ -26,6 +26,7 @@ const MAX_COMPRESSED_BYTES = 48_000;
  * addresses of a name, scopes, the ways of HTTP, and the streams and occasional calls over HTTP.
  */
 const LAZY = new Set([
+  "src/client/connect.ts './transport/foreign-answer.ts'",
   "src/client/scope.ts './scoped-transport.ts'",
   "src/client/cells/connect-cells.ts './open-cells.ts'",
   "src/client/transport/stream-endpoints.ts '../stream/open.ts'",

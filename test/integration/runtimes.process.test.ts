@@ -70,7 +70,7 @@ async function runThroughFaults(runtime: Runtime, way = 'default'): Promise<stri
 }
 
 test.each([
-  ['default', 'node:http'],
+  ['default', 'dispatcher'],
   ['replaced fetch', 'fetch'],
   ['option fetch', 'fetch'],
 ])('on Node.js (%s), a client outlasts the faults of a proxy through %s', async (way, sender) => {

@@ -1,6 +1,5 @@
 /** Gets modules of Node.js, Bun or Deno without an import, which a bundler would follow. */
 import type * as Buffers from 'node:buffer';
-import type * as Channels from 'node:diagnostics_channel';
 import type * as Dns from 'node:dns';
 import type * as Http from 'node:http';
 import type * as Tls from 'node:tls';
@@ -8,7 +7,6 @@ import type * as Zlib from 'node:zlib';
 
 interface Builtins {
   readonly 'node:buffer': typeof Buffers;
-  readonly 'node:diagnostics_channel': typeof Channels;
   readonly 'node:dns': typeof Dns;
   readonly 'node:http': typeof Http;
   readonly 'node:https': typeof Http;

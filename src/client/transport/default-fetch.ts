@@ -1,10 +1,7 @@
-/**
- * Chooses between `node:http` and the global `fetch` for a client without the option `fetch`. The
- * choice is made for each request, because a program may replace `fetch` at any time.
- */
+/** Chooses the way of the requests of a client without the option `fetch`. */
 import { NAMES } from '../../base/name-resolver.ts';
 import { builtin } from './builtin.ts';
-import { isFetchUnchanged } from './global-fetch.ts';
+import { globalFetch } from './global-fetch.ts';
 import type { SendRequest } from './http-link.ts';
 import { nodeFetch, type Authorities } from './node-fetch.ts';
 
@@ -14,16 +11,9 @@ const REFRESH_MS = 60_000;
 /** `isName`: the host of the endpoint is a DNS name of another machine. */
 export function defaultFetch(endpoint: string, ca: Authorities, isName: boolean): SendRequest {
   if (ca !== undefined) return nodeFetch(endpoint, { ca }).fetch;
-  const lazily = (options: Parameters<typeof nodeFetch>[1]): SendRequest => {
-    let opened: SendRequest | undefined;
-    return (url, init) => (opened ??= nodeFetch(endpoint, options).fetch)(url, init);
-  };
-  const direct = lazily({});
-  const global: SendRequest =
-    isName && builtin('node:dns') !== undefined
-      ? nameFetch(new URL(endpoint).hostname, lazily({ lookup: NAMES.lookup }))
-      : (url, init) => fetch(url, init);
-  return (url, init) => (isFetchUnchanged() ? direct : global)(url, init);
+  if (!isName || builtin('node:dns') === undefined) return globalFetch;
+  let direct: SendRequest | undefined;
+  return nameFetch(new URL(endpoint).hostname, (url, init) => (direct ??= nodeFetch(endpoint, {}).fetch)(url, init));
 }
 
 /**
@@ -44,7 +34,7 @@ function nameFetch(hostname: string, direct: SendRequest): SendRequest {
     if (isLate && !isFirst) return direct(url, init);
     isFirst = false;
     try {
-      const response = await fetch(url, init);
+      const response = await globalFetch(url, init);
       isAnswering = true;
       isIndirect = !NAMES.hasAddresses(hostname);
       if (performance.now() >= refreshAt && !isIndirect) {

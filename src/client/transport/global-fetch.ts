@@ -1,57 +1,77 @@
 /**
- * Tells whether a request may bypass the global `fetch`, which takes over twice the CPU of
- * `node:http`. Programs change what `fetch` does: mocks and frameworks replace it, a dispatcher
- * adds a proxy or certificates, and tracers observe it. They expect that to apply to the client.
+ * Sends a request where the global `fetch` would send it, with half of its CPU time.
  *
- * No API reports these changes, and they may precede the import of the client. So this file
- * recognizes the unchanged `fetch` of Node.js by its looks. Anything that it does not recognize,
- * such as Bun, Deno or a later Node.js, keeps `fetch`: a mistake costs only speed.
+ * The `fetch` of Node.js wraps undici's global dispatcher in `Request`, `Response` and web streams.
+ * Proxies, certificates, mocks and tracers belong to that dispatcher, so the client calls it
+ * directly. It calls `fetch` itself if the program has replaced that, and in any runtime that it
+ * does not know, such as Bun, Deno or a later Node.js: a mistake there costs only speed.
  */
-import { builtin } from './builtin.ts';
+import type { IncomingHttpHeaders } from 'node:http';
+import type { Readable } from 'node:stream';
+import type { HttpAnswer } from './http-link.ts';
+import { FETCH_HEADERS, MessageAnswer } from './message-answer.ts';
 
-type Dispatcher = Readonly<Record<symbol | 'dispatch', unknown>>;
-
-/** All copies of undici in a process share the global dispatcher under these keys. */
-const DISPATCHER_KEYS = [1, 2].map((version) => Symbol.for(`undici.globalDispatcher.${version}`));
-
-/** Results for the functions and dispatchers that the process has had. */
-const verdicts = new WeakMap<object, boolean>();
-
-export function isFetchUnchanged(): boolean {
-  const globals = globalThis as unknown as Readonly<Record<symbol, Dispatcher | undefined>>;
-  return (
-    typeof fetch === 'function' &&
-    judge(fetch, isOfNodeJs) &&
-    DISPATCHER_KEYS.every((key) => globals[key] === undefined || judge(globals[key], isDefaultDispatcher)) &&
-    builtin('node:diagnostics_channel')?.hasSubscribers('undici:request:create') === false
-  );
+interface Dispatcher {
+  readonly dispatch: unknown;
+  request?(
+    options: object,
+    done: (error: Error | null, answer: { statusCode: number; headers: IncomingHttpHeaders; body: Readable }) => void,
+  ): void;
 }
 
-function judge<T extends object>(subject: T, test: (subject: T) => boolean): boolean {
-  if (!verdicts.has(subject)) verdicts.set(subject, test(subject));
-  return verdicts.get(subject)!;
+/** Major version of undici → the key under which its copies share the global dispatcher. */
+const KEYS: Readonly<Record<number, symbol>> = {
+  6: Symbol.for('undici.globalDispatcher.1'),
+  7: Symbol.for('undici.globalDispatcher.1'),
+  8: Symbol.for('undici.globalDispatcher.2'),
+};
+
+let last: { readonly fetch: unknown; readonly key: symbol | undefined } | undefined;
+
+/** The choice is made for each request, because a program may change both at any time. */
+export function globalFetch(url: string, init: RequestInit): Promise<HttpAnswer> {
+  if (last?.fetch !== fetch) last = { fetch, key: keyOfDispatcher() };
+  const dispatcher = last.key && (Reflect.get(globalThis, last.key) as Dispatcher | undefined);
+  if (dispatcher?.request === undefined || init.redirect === 'follow') return fetch(url, init);
+  const { method, body, signal } = init;
+  const pathAt = url.indexOf('/', url.indexOf('//') + 2);
+  const headers = { ...FETCH_HEADERS, ...(init.headers as Readonly<Record<string, string>>) };
+  return new Promise((resolve, reject) => {
+    signal?.throwIfAborted();
+    // The dispatcher reports an abort only when it has a connection.
+    const abort = (): void => reject(signal!.reason as Error);
+    signal?.addEventListener('abort', abort);
+    const request = { origin: url.slice(0, pathAt), path: url.slice(pathAt), method, headers, body, signal };
+    const single = agentForFakeTimers(dispatcher, url);
+    (single ?? dispatcher).request!(
+      { ...request, maxRedirections: 0, ...(single && { reset: true }) },
+      (error, answer) => {
+        signal?.removeEventListener('abort', abort);
+        if (error === null) resolve(new MessageAnswer(answer.statusCode, answer.headers, answer.body));
+        else reject(error);
+      },
+    );
+  });
+}
+
+/**
+ * undici waits for `setImmediate` before it uses a connection again, so a call would hang under the
+ * fake timers of a test. Such a call gets an agent of its own, unless the dispatcher is a proxy or
+ * a mock, has an interceptor, or may have certificates.
+ */
+function agentForFakeTimers(usual: Dispatcher, url: string): Dispatcher | undefined {
+  const timer: { readonly name: string } | undefined = globalThis.setImmediate;
+  // Vitest and Sinon mark their timers, and node:test binds its own.
+  if (timer === undefined || !('clock' in timer || timer.name.startsWith('bound '))) return undefined;
+  const Agent = usual.constructor as (new () => Dispatcher) & { readonly prototype: Dispatcher };
+  const isPlain = Agent.name === 'Agent' && usual.dispatch === Agent.prototype.dispatch;
+  return isPlain && url.startsWith('http:') ? new Agent() : undefined;
 }
 
 /** The `fetch` of Node.js is a few lines that load undici. A wrapper or `Proxy` has other text. */
-function isOfNodeJs(candidate: object): boolean {
-  return Function.prototype.toString.call(candidate).includes('internal/deps/undici/undici');
-}
-
-/** Loading undici installs an `Agent` without options, and an import of `node:http` may do that. */
-function isDefaultDispatcher(dispatcher: Dispatcher): boolean {
-  const { name, prototype } = dispatcher.constructor as { readonly name: string; readonly prototype: Dispatcher };
-  // undici 8 puts this adapter of the dispatcher under the older key.
-  if (name === 'Dispatcher1Wrapper') return true;
-  // Interceptors replace `dispatch`.
-  if (name !== 'Agent' || dispatcher.dispatch !== prototype.dispatch) return false;
-  const field = (wanted: string): unknown => {
-    const key = Object.getOwnPropertySymbols(dispatcher).find(({ description }) => description === wanted);
-    return key && dispatcher[key];
-  };
-  const options = field('options') as object | undefined;
-  return (
-    (field('factory') as { readonly name: string } | undefined)?.name === 'defaultFactory' &&
-    options !== undefined &&
-    Object.values(options).every((value) => value === undefined || value === Infinity)
-  );
+function keyOfDispatcher(): symbol | undefined {
+  if (!Function.prototype.toString.call(fetch).includes('internal/deps/undici/undici')) return undefined;
+  // Node.js loads undici, and creates the dispatcher, at the first use of one of its classes.
+  void new Headers();
+  return KEYS[Number.parseInt(process.versions['undici'] ?? '', 10)];
 }

@@ -1,13 +1,13 @@
 /** Sends HTTP requests to one node with common headers, and turns failures into errors. */
 import type { ClientEnvironment } from '../../base/environment.ts';
-import { invalid } from '../../errors.ts';
+import { invalid, KvorumError } from '../../errors.ts';
 import type { Attempt, Stream } from './api.ts';
 import { currentOf } from '../credential-file.ts';
 import type { AnswerBody } from './event-stream.ts';
 import { isOfNode, outageOf, retryAfterOf, type AnswerHead } from './node-answer.ts';
 import { networkError, problemOfText } from './problem.ts';
 import type { ServerSentEvent } from './sse.ts';
-import { malformed, object, parseJson } from './wire-json.ts';
+import { doubts, malformed, object, parseJson } from './wire-json.ts';
 import type { Json } from './wire-json.ts';
 
 /** The used part of the global `fetch`. */
@@ -18,6 +18,7 @@ export type SendRequest<A = HttpAnswer> = (url: string, init: RequestInit) => Pr
 
 /** The used part of a `Response`. */
 export interface HttpAnswer extends AnswerHead {
+  readonly url?: string;
   readonly body: AnswerBody | null;
   text(): Promise<string>;
 }
@@ -27,6 +28,19 @@ export interface HttpLinkOptions<A = HttpAnswer> {
   /** Bearer token; null for none. */
   readonly token: string | null | (() => string | null);
   readonly environment: ClientEnvironment;
+  /**
+   * Gets an answer without the header of a node. Resolves with an answer that counts all the same,
+   * with the error of the attempt, or with null for an outage. Default: always an outage.
+   */
+  readonly judge?: ((answer: A, sent: SentRequest) => Promise<A | KvorumError | null>) | undefined;
+}
+
+export interface SentRequest {
+  readonly base: string;
+  /** Path and query. */
+  readonly path: string;
+  readonly init: RequestInit;
+  readonly fetch: SendRequest;
 }
 
 export interface HttpRequest {
@@ -53,13 +67,15 @@ export class HttpLink<A extends HttpAnswer = HttpAnswer> {
   servedBy: string | null = null;
   readonly #fetch: SendRequest<A>;
   readonly #token: HttpLinkOptions['token'];
+  readonly #judge: HttpLinkOptions<A>['judge'];
   #oldUntil = -Infinity;
 
-  constructor(base: string, { fetch, token, environment }: HttpLinkOptions<A>) {
+  constructor(base: string, { fetch, token, environment, judge }: HttpLinkOptions<A>) {
     this.base = base;
     this.environment = environment;
     this.#fetch = fetch;
     this.#token = token;
+    this.#judge = judge;
   }
 
   /**
@@ -103,7 +119,7 @@ export class HttpLink<A extends HttpAnswer = HttpAnswer> {
     let { path } = request;
     // Probes and metrics refuse the option.
     if (path.startsWith('/v1')) path += `${path.includes('?') ? '&' : '?'}timeout=${timeoutMs}`;
-    // A redirect is no answer of a node, and following it would turn a POST into a GET.
+    // Following any redirect could turn a POST into a GET.
     const init: RequestInit = { method, headers, signal, cache: 'no-store', redirect: 'manual' };
     try {
       const body = json ? JSON.stringify(json) : request.body;
@@ -122,13 +138,19 @@ export class HttpLink<A extends HttpAnswer = HttpAnswer> {
     } catch (error) {
       throw networkError(error, this.base, false);
     }
-    if (isOfNode(answer)) {
-      this.servedBy = answer.headers.get('x-served-by');
-      return answer;
+    if (!isOfNode(answer)) {
+      const { base } = this;
+      const verdict = await this.#judge?.(answer, { base, path, init, fetch: this.#fetch }).catch((cause: unknown) =>
+        outageOf(answer, base, cause),
+      );
+      if (!verdict || KvorumError.is(verdict)) {
+        discard(answer);
+        throw verdict ?? outageOf(answer, base);
+      }
+      answer = verdict;
     }
-    // The page may be endless. Cancelling fails if it has broken off, which is fine.
-    answer.body?.cancel?.().catch(() => undefined);
-    throw outageOf(answer, this.base);
+    this.servedBy = answer.headers.get('x-served-by');
+    return answer;
   }
 
   /** Returns the JSON object of the answer. */
@@ -142,6 +164,7 @@ export class HttpLink<A extends HttpAnswer = HttpAnswer> {
     }
     // If a node fails in the middle of a long answer, a proxy may end that answer in good order.
     if (json === undefined) throw outageOf(answer, this.base);
+    if (!isOfNode(answer)) doubts.set(json, outageOf(answer, this.base));
     return object(json, 'the answer');
   }
 
@@ -186,6 +209,11 @@ export class HttpLink<A extends HttpAnswer = HttpAnswer> {
       attempt.signal.removeEventListener('abort', abort);
     }
   }
+}
+
+/** The page may be endless. Cancelling fails if it was read or has broken off, which is fine. */
+export function discard({ body }: HttpAnswer): void {
+  body?.cancel?.().catch(() => undefined);
 }
 
 /** Base URL of an endpoint, without a trailing slash. Throws ERR_INVALID_ARGUMENT. */

@@ -1,24 +1,28 @@
-/** Gives an `IncomingMessage` of `node:http` the parts of a `Response` that the client uses. */
-import type { IncomingMessage } from 'node:http';
+/** Gives an answer of `node:http` or undici the parts of a `Response` that the client uses. */
+import type { IncomingHttpHeaders } from 'node:http';
 import type { Readable } from 'node:stream';
 import { builtin } from './builtin.ts';
 import type { AnswerBody } from './event-stream.ts';
 import type { HttpAnswer } from './http-link.ts';
+
+/** Headers that `fetch` would add. Firewalls refuse requests without a `User-Agent`. */
+export const FETCH_HEADERS = { 'user-agent': 'node', 'accept-encoding': 'gzip', 'cache-control': 'no-cache' };
 
 /** An answer whose body is unread. Its readers reject if the body breaks off. */
 export class MessageAnswer implements HttpAnswer, AnswerBody {
   readonly status: number;
   readonly headers: HttpAnswer['headers'];
   readonly body: AnswerBody = this;
-  readonly #incoming: IncomingMessage;
+  readonly #incoming: Readable;
   readonly #bytes: Readable;
 
-  constructor(incoming: IncomingMessage) {
-    this.status = incoming.statusCode ?? 0;
-    this.headers = { get: (name) => incoming.headers[name]?.toString() ?? null };
-    this.#incoming = incoming;
+  constructor(status: number, headers: IncomingHttpHeaders, incoming: Readable) {
+    this.status = status;
+    this.headers = { get: (name) => headers[name]?.toString() ?? null };
+    // A reader gets the error from the stream, even if it begins later.
+    this.#incoming = incoming.on('error', () => undefined);
     // Nodes do not compress, but a proxy may.
-    this.#bytes = incoming.headers['content-encoding'] === 'gzip' ? unzipped(incoming) : incoming;
+    this.#bytes = headers['content-encoding'] === 'gzip' ? unzipped(incoming) : incoming;
   }
 
   text(): Promise<string> {

@@ -7,6 +7,8 @@
  * send with every answer. Any other answer is an outage of the endpoint. Its outcome is unknown
  * whatever its status, since a proxy may show any page after it has passed the request on.
  *
+ * The client makes three exceptions: see foreign-answer.ts.
+ *
  * `X-Served-By` would not do: caches and gateways send that header too.
  */
 import { KvorumError } from '../../errors.ts';
@@ -25,7 +27,7 @@ export function isOfNode({ headers }: AnswerHead): boolean {
 }
 
 /** Returns the error for an answer that is not a node's, or whose body is cut off or replaced. */
-export function outageOf(head: AnswerHead, endpoint: string): KvorumError {
+export function outageOf(head: AnswerHead, endpoint: string, cause?: unknown): KvorumError {
   const { status } = head;
   // The query of a login page may have secrets.
   const target = head.headers.get('location')?.split('?')[0];
@@ -35,6 +37,7 @@ export function outageOf(head: AnswerHead, endpoint: string): KvorumError {
   const retryAfterMs = Math.min(retryAfterOf(head), MAX_REST_MS);
   return new KvorumError('ERR_UNAVAILABLE', message, {
     outcome: 'unknown',
+    cause,
     details: { status, ...(retryAfterMs > 0 && { retryAfterMs }) },
   });
 }

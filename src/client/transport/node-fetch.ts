@@ -1,7 +1,6 @@
 /**
- * Sends the requests of a client over `node:http`, without `Request`, `Response` and web streams.
- * Unlike the global `fetch`, it can also choose the address of a name, and trust authorities that
- * change while the process runs.
+ * Sends the requests of a client over `node:http`. Unlike the global `fetch`, it can choose the
+ * address of a name, and trust authorities that change while the process runs.
  *
  * A request on a connection that the server has just closed fails with an unknown outcome. It is
  * not repeated here, because only the caller knows whether it may take effect twice.
@@ -11,9 +10,9 @@ import type { LookupFunction } from 'node:net';
 import { NAMES } from '../../base/name-resolver.ts';
 import { currentOf } from '../credential-file.ts';
 import { builtin } from './builtin.ts';
-import { createAgent, sharedAgent } from './http-agents.ts';
+import { createAgent } from './http-agents.ts';
 import type { SendRequest } from './http-link.ts';
-import { MessageAnswer } from './message-answer.ts';
+import { FETCH_HEADERS, MessageAnswer } from './message-answer.ts';
 
 /** Certificates in PEM format, to trust beside the authorities of the process. */
 export type Authorities = string | (() => string) | undefined;
@@ -39,7 +38,6 @@ export function nodeFetch(endpoint: string, { ca, lookup }: { ca?: Authorities; 
   let pool: { readonly ca: string | undefined; readonly agent: Agent } | null = null;
   const currentAgent = (): Agent => {
     const text = isSecure ? currentOf(ca) : undefined;
-    if (text === undefined && lookup === undefined) return sharedAgent(http);
     if (pool === null || pool.ca !== text) {
       // An authority may have been removed, so no connection is used again.
       void close();
@@ -55,13 +53,7 @@ export function nodeFetch(endpoint: string, { ca, lookup }: { ca?: Authorities; 
         port,
         method,
         path: basePath + url.slice(endpoint.length),
-        headers: {
-          // Firewalls refuse requests without it.
-          'user-agent': 'node',
-          'accept-encoding': 'gzip',
-          'cache-control': 'no-cache',
-          ...(headers as Readonly<Record<string, string>>),
-        },
+        headers: { ...FETCH_HEADERS, ...(headers as Readonly<Record<string, string>>) },
         agent: currentAgent(),
         lookup: lookup ?? NAMES.lookup,
       });
@@ -73,13 +65,10 @@ export function nodeFetch(endpoint: string, { ca, lookup }: { ca?: Authorities; 
         // After status 101, Node.js closes the connection without an error.
         if (!isAnswered) reject(new Error('the connection was closed without an answer'));
       });
-      request.on('error', (error: NodeJS.ErrnoException) => {
-        // The error has no message if several addresses of a name have failed.
-        reject(error.message === '' ? new Error(error.code, { cause: error }) : error);
-      });
+      request.on('error', reject);
       request.on('response', (incoming) => {
         isAnswered = true;
-        resolve(new MessageAnswer(incoming));
+        resolve(new MessageAnswer(incoming.statusCode ?? 0, incoming.headers, incoming));
       });
       if (!request.reusedSocket) limitConnecting(request, isSecure ? 'secureConnect' : 'connect');
       // Before a body of text, Node.js would write the headers in UTF-8 instead of Latin-1.

@@ -52,5 +52,6 @@ function neverSent(error: unknown, depth: number): boolean {
 function reasonText(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
   const { cause } = error;
-  return cause instanceof Error && cause.message !== '' ? cause.message : error.message;
+  // The error has no message if several addresses of a name have failed.
+  return (cause instanceof Error && cause.message) || error.message || String(Reflect.get(error, 'code') ?? error.name);
 }

@@ -13,6 +13,9 @@ export function malformed(what: string): KvorumError {
   return new KvorumError('ERR_INTERNAL', `the answer is not what the API says: ${what}`, { outcome: 'unknown' });
 }
 
+/** Body without the header of a node → the outage that it is if it lacks a field of its call. */
+export const doubts = new WeakMap<Json, KvorumError>();
+
 export function object(value: unknown, what: string): Json {
   if (typeof value === 'object' && value !== null && !Array.isArray(value)) return value as Json;
   throw malformed(`${what} is not an object`);
@@ -36,13 +39,13 @@ export function jsonOf(data: string): Json {
 export function number(json: Json, name: string): number {
   const value = json[name];
   if (typeof value === 'number' && Number.isFinite(value)) return value;
-  throw malformed(`"${name}" is not a number`);
+  throw doubts.get(json) ?? malformed(`"${name}" is not a number`);
 }
 
 export function string(json: Json, name: string): string {
   const value = json[name];
   if (typeof value === 'string') return value;
-  throw malformed(`"${name}" is not text`);
+  throw doubts.get(json) ?? malformed(`"${name}" is not text`);
 }
 
 export function stringOrNull(json: Json, name: string): string | null {
@@ -52,13 +55,13 @@ export function stringOrNull(json: Json, name: string): string | null {
 export function boolean(json: Json, name: string): boolean {
   const value = json[name];
   if (typeof value === 'boolean') return value;
-  throw malformed(`"${name}" is not true or false`);
+  throw doubts.get(json) ?? malformed(`"${name}" is not true or false`);
 }
 
 export function array(json: Json, name: string): readonly unknown[] {
   const value = json[name];
   if (Array.isArray(value)) return value;
-  throw malformed(`"${name}" is not a list`);
+  throw doubts.get(json) ?? malformed(`"${name}" is not a list`);
 }
 
 function decodedBase64(written: string): Uint8Array {

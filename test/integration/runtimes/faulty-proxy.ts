@@ -13,14 +13,14 @@ import { onTestFinished } from 'vitest';
 export interface FaultyProxy {
   readonly url: string;
   /** Functions that have sent requests. */
-  readonly senders: ReadonlySet<'fetch' | 'node:http'>;
+  readonly senders: ReadonlySet<'fetch' | 'dispatcher'>;
 }
 
 /** Longer than any test, so that an idle connection that keeps its process alive is noticed. */
 const KEEP_ALIVE_MS = 300_000;
 
 export async function startFaultyProxy(nodeUrl: string, host = '127.0.0.1'): Promise<FaultyProxy> {
-  const senders = new Set<'fetch' | 'node:http'>();
+  const senders = new Set<'fetch' | 'dispatcher'>();
   const spoiled = new Set<string>();
   const answer = async (url: string, incoming: http.IncomingMessage, response: http.ServerResponse): Promise<void> => {
     const { 'content-length': _, 'keep-alive': __, ...unsized } = incoming.headers;
@@ -42,7 +42,7 @@ export async function startFaultyProxy(nodeUrl: string, host = '127.0.0.1'): Pro
     const { method, url = '' } = request;
     const { host: _, ...headers } = request.headers;
     // Only the `fetch` of Node.js sends this header.
-    senders.add('sec-fetch-mode' in headers ? 'fetch' : 'node:http');
+    senders.add('sec-fetch-mode' in headers ? 'fetch' : 'dispatcher');
     const onward = http.request(nodeUrl + url, { method, headers }, (incoming) => {
       incoming.on('error', () => response.destroy());
       void answer(url, incoming, response);
