@@ -33,7 +33,7 @@ export const status: CommandDeclaration<typeof OPTIONS> = {
   summary: 'show all nodes: role, leader, term, revision, health',
   description:
     'Ask each endpoint for its own view of the cluster, even while some nodes are down.\n' +
-    'Exit code 0 if a node answers and knows a leader, 5 otherwise.',
+    'Exit code 0 if a node answers and knows a leader, 1 if the token is refused, and 5 otherwise.',
   args: [],
   options: OPTIONS,
   examples: [
