@@ -62,7 +62,7 @@ import { idsOf, type LastHello } from './peer-dispatcher.ts';
 import { openPeerPort, type PeerPort } from './peer-port.ts';
 import type { NodeAccess } from '../api/access.ts';
 import type { AuditTrail } from '../api/audit.ts';
-import { awaitingPolicy } from './api/access/initial-policy.ts';
+import { awaitingPolicy, lacksPolicy } from './api/access/initial-policy.ts';
 import { currentCaller } from './platform/caller.ts';
 import { pendingAccess } from './api/access/pending-access.ts';
 import { guardNode } from './api/access/guarded-node.ts';
@@ -352,7 +352,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
 
   /** See initial-policy.ts. */
   get #awaitsPolicy(): boolean {
-    return this.#options.initialPolicy !== null && (this.#joined?.keptPolicy.rules() ?? null) === null;
+    return this.#options.initialPolicy !== null && lacksPolicy(this.#joined?.keptPolicy.rules() ?? null);
   }
 
   /** `agents`: ids of the only agents to list. */

@@ -3,11 +3,14 @@ import { afterEach, expect, test } from 'vitest';
 
 import { accessOf, type Caller } from '../../src/api/access.ts';
 import type { KvorumNode } from '../../src/api/kvorum-node.ts';
+import { parsePolicy } from '../../src/machine/access/policy.ts';
 import { guardNode } from '../../src/node/api/access/guarded-node.ts';
+import { originOf } from '../../src/node/backup/store-content.ts';
 import { runAs } from '../../src/node/platform/caller.ts';
 import { resolveOptions } from '../../src/node/platform/options.ts';
 import { SimCluster } from '../../src/testing/sim-cluster.ts';
 import type { SimNode } from '../../src/testing/sim-node.ts';
+import { addNode, restoreDisk } from './backup/simulated-backup.ts';
 
 const ANONYMOUS: Caller = { name: 'anonymous', tokenId: null };
 const POLICY = { enforce: true, principals: { root: { roles: ['admin'] } } };
@@ -109,3 +112,31 @@ test('a wrong initial policy keeps the node from starting', () => {
     'an agent has no',
   );
 });
+
+test.each([false, true])(
+  'an import from etcd (authentication: %s) only adds its users to the policy',
+  async (enforce) => {
+    make(1, undefined);
+    const [few, all] = [[{ access: 'read', key: 'a' }], [{ access: 'readwrite', key: 'a', end: null }]];
+    const principals = { root: {}, app: { keyRoles: ['reader', 'taken'] } };
+    const policy = parsePolicy({ enforce, open: !enforce, principals, keyRoles: { reader: few, taken: few } });
+    async function* versions(): AsyncGenerator<never[]> {
+      yield [];
+    }
+    const member = addNode(cluster, 'r1', { initialPolicy: { ...POLICY, keyRoles: { taken: all } } });
+    const origin = originOf({ revision: 1, compactedRevision: 0, leases: [], policy, versions });
+    member.copyFrom(await restoreDisk(cluster, 'r1', origin));
+    void member.start();
+    expect(await servedUntil([member], () => member.state === 'running' && member.node.readiness().ready)).toEqual([]);
+    expect(accessOf(member.node)!.policy()).toEqual({
+      enforce: true,
+      principals: { ...POLICY.principals, app: { keyRoles: ['reader'] } },
+      keyRoles: { reader: few, taken: all },
+    });
+
+    // An operator may still open the cluster.
+    await cluster.run(accessOf(member.node)!.apply({ open: true, principals: {} }));
+    await cluster.advance(3000);
+    expect(accessOf(member.node)!.policy()).toMatchObject({ open: true });
+  },
+);

@@ -56,6 +56,8 @@ export interface AccessRecord {
    * Once set, the field stays, since older versions of the key have hashes.
    */
   readonly passwords?: Readonly<Record<string, StoredPassword>>;
+  /** The policy has the users and roles of an etcd, and nobody has changed it since. */
+  readonly isImported?: true;
 }
 
 /** Caller of an operation, as it is written into its command. */
@@ -342,8 +344,13 @@ export function readRecord(value: Uint8Array): AccessRecord {
   try {
     const record: unknown = JSON.parse(new TextDecoder().decode(value));
     if (isRecord(record)) {
-      const { policy, revoked, passwords } = record;
-      return { policy, revoked, ...(passwords !== undefined && { passwords }) };
+      const { policy, revoked, passwords, isImported } = record;
+      return {
+        policy,
+        revoked,
+        ...(passwords !== undefined && { passwords }),
+        ...(isImported === true && { isImported }),
+      };
     }
   } catch {
     // Not JSON.

@@ -131,6 +131,7 @@ export class GroupApi implements Coordination, MemberPart {
       new InitialPolicy({
         policy: options.initialPolicy,
         access: this.access,
+        rules: options.rules,
         now: () => env.now(),
         failed: (error) => warn(error, 'storing the initial access policy failed, retrying'),
       });
@@ -141,7 +142,13 @@ export class GroupApi implements Coordination, MemberPart {
       this.#shardKeeper.tick(leaderTerm());
       settings.tick(leaderTerm());
       compactor.tick(leaderTerm());
-      if (initialPolicy !== null && replica.softState.leader !== null && replica.caughtUp) initialPolicy.tick();
+      if (
+        initialPolicy !== null &&
+        replica.softState.leader !== null &&
+        replica.caughtUp &&
+        replica.trust.mark === null
+      )
+        initialPolicy.tick();
     };
   }
 

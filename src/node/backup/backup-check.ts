@@ -44,7 +44,7 @@ export function originOfFile(reader: SnapshotReader): Origin {
  * trust in locks and shards that the file lacks.
  */
 export function originOfEtcdFile(content: StoreContent & { readonly isOfKvorum: boolean }): Origin {
-  const origin = { ...originOf(content), isImport: !content.isOfKvorum };
+  const origin = originOf(content, !content.isOfKvorum);
   return { ...origin, records: restorable(origin, (why) => corrupt(`the snapshot is damaged: ${why}`)) };
 }
 

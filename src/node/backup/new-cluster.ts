@@ -18,7 +18,7 @@ import type { SnapshotHeader } from '../../storage/snapshot-file/snapshot-format
 import type { AppliedPosition, GroupStore, StateRecord, Store } from '../../storage/types.ts';
 import { makeClusterMap, stageClusterMap, withFeatureLevel, type ClusterMap } from '../platform/cluster-map.ts';
 import { commit, openIdentity } from '../platform/identity.ts';
-import { lineageAfter, stageFirstStart, type FirstStart } from '../platform/lineage.ts';
+import { lineageAfter, stageFirstStart, tokenIssuersOf, type FirstStart } from '../platform/lineage.ts';
 import { loadMachine } from '../replica/load-machine.ts';
 
 /** The state to begin with. */
@@ -93,8 +93,8 @@ export async function createClusterFrom(store: Store, origin: Origin, options: N
   const time = machine.time - leadMs;
   const wallTime = options.wallTime();
   const above = largestNumber(machine, time, wallTime, options.above);
-  const map = await createMember(store, cluster, options);
-  const keepsTokens = (map.lineage?.tokenIssuers.length ?? 0) > 0;
+  const map = await createMember(store, origin, options);
+  const keepsTokens = !isImport && (map.lineage?.tokenIssuers.length ?? 0) > 0;
   const configuration = configurationOf(map);
   const endedLeases = machine.enterCluster({
     above,
@@ -132,13 +132,15 @@ async function copyState(store: Store, { log, state }: GroupStore, { position, r
 /** Creates the identity of the only member, and the map of its cluster. */
 async function createMember(
   store: Store,
-  former: Origin['cluster'],
+  { cluster: former, isImport = false }: Origin,
   { name, address, createKey, startId, endTokens = false, madeBy = 'restore' }: NewClusterOptions,
 ): Promise<ClusterMap> {
   const { id, peerId } = await openIdentity(store, createKey, startId);
+  // An import from etcd makes a first cluster, for which `kvorum init` has signed its token.
+  const tokenIssuers = isImport && !endTokens ? tokenIssuersOf(undefined) : [];
   const map = {
     ...withFeatureLevel(makeClusterMap([{ id, name, peerId, address }]), FEATURE_LEVEL),
-    lineage: former === undefined ? { ancestors: [], tokenIssuers: [] } : lineageAfter(former, !endTokens),
+    lineage: former === undefined ? { ancestors: [], tokenIssuers } : lineageAfter(former, !endTokens),
   };
   stageClusterMap(store, map);
   stageFirstStart(store, madeBy);

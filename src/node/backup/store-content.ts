@@ -63,11 +63,20 @@ function versionOf(record: StateRecord, reader: RecordReader): StoredVersion {
 }
 
 /** Returns the state for a new cluster. Its policy takes the revision after the content. */
-export function originOf(content: StoreContent): Origin {
-  return { position: POSITION, records: stateRecords(content), entries: [], committed: POSITION.index, isImport: true };
+export function originOf(content: StoreContent, isImport = true): Origin {
+  return {
+    position: POSITION,
+    records: stateRecords(content, isImport),
+    entries: [],
+    committed: POSITION.index,
+    isImport,
+  };
 }
 
-async function* stateRecords(content: StoreContent): AsyncGenerator<readonly StateRecord[], void, undefined> {
+async function* stateRecords(
+  content: StoreContent,
+  isImport: boolean,
+): AsyncGenerator<readonly StateRecord[], void, undefined> {
   const { compactedRevision, policy } = content;
   const writer = new RecordWriter();
   const recordOf = (version: HistoryRecord): StateRecord => ({
@@ -87,7 +96,7 @@ async function* stateRecords(content: StoreContent): AsyncGenerator<readonly Sta
     [chunk, bytes] = [[], 0];
   }
   const revision = policy === null ? content.revision : content.revision + 1;
-  if (policy !== null) chunk.push(recordOf(policyVersion(policy, revision)));
+  if (policy !== null) chunk.push(recordOf(policyVersion(policy, revision, isImport)));
   const settings = { keepMs: DEFAULT_KEEP_MS, quotaBytes: DEFAULT_QUOTA_BYTES, floor: compactedRevision, marks: [] };
   yield [
     ...chunk,
@@ -97,8 +106,8 @@ async function* stateRecords(content: StoreContent): AsyncGenerator<readonly Sta
   ];
 }
 
-function policyVersion(policy: AccessPolicy, revision: number): HistoryRecord {
-  const record: AccessRecord = { policy, revoked: {} };
+function policyVersion(policy: AccessPolicy, revision: number, isImported: boolean): HistoryRecord {
+  const record: AccessRecord = { policy, revoked: {}, ...(isImported && { isImported }) };
   return {
     revision,
     subOperation: 0,

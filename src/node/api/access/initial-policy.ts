@@ -8,10 +8,13 @@
  *
  * The member does not check calls by the option meanwhile. It may have just joined a cluster whose
  * policy has changed since, and would admit a principal that was removed long ago.
+ *
+ * The users and roles of an imported etcd are no policy that an operator has chosen here: with
+ * authentication off, they let everybody in. So they count as none, and are added to the option.
  */
 import type { NodeAccess } from '../../../api/access.ts';
 import { KvorumError } from '../../../errors.ts';
-import type { AccessPolicy } from '../../../machine/access/policy.ts';
+import type { AccessPolicy, AccessRules } from '../../../machine/access/policy.ts';
 import { runAs } from '../../platform/caller.ts';
 
 /** Pause after a failed attempt, such as one below the feature level of access control. */
@@ -20,6 +23,8 @@ const RETRY_MS = 1000;
 export interface InitialPolicyOptions {
   readonly policy: AccessPolicy;
   readonly access: Pick<NodeAccess, 'revision' | 'apply'>;
+  /** Policy of the state; null for none. */
+  readonly rules: () => AccessRules | null;
   readonly now: () => number;
   readonly failed: (error: unknown) => void;
 }
@@ -34,10 +39,13 @@ export class InitialPolicy {
 
   /** Called periodically while this member knows a leader and has caught up. */
   tick(): void {
-    const { access, failed, now, policy } = this.#options;
-    if (access.revision !== 0 || now() < this.#nextMs) return;
+    const { access, failed, now, policy, rules } = this.#options;
+    if (now() < this.#nextMs) return;
     this.#nextMs = Infinity;
-    runAs(null, () => access.apply(policy, { ifRevision: 0 }))
+    const stored = rules();
+    if (!lacksPolicy(stored)) return;
+    const merged = stored === null ? policy : withImported(policy, stored.record.policy);
+    runAs(null, () => access.apply(merged, { ifRevision: access.revision }))
       .catch((error: unknown) => {
         // Another member was first.
         if (!KvorumError.is(error, 'ERR_CAS_FAILED')) failed(error);
@@ -46,6 +54,28 @@ export class InitialPolicy {
         this.#nextMs = now() + RETRY_MS;
       });
   }
+}
+
+/** True if a cluster with these rules takes the initial policy. */
+export function lacksPolicy(rules: AccessRules | null): boolean {
+  return rules === null || rules.record.isImported === true;
+}
+
+/** Adds the users and roles of etcd whose names are free. It is enforced if either one was. */
+function withImported(own: AccessPolicy, imported: AccessPolicy): AccessPolicy {
+  const enforce = own.enforce || imported.enforce;
+  // The role with the same name in the own policy may allow more than that of etcd did.
+  const isFree = (role: string): boolean => !Object.hasOwn(own.keyRoles ?? {}, role);
+  const users = Object.entries(imported.principals).map(
+    ([name, rules]) =>
+      [name, { ...rules, ...(rules.keyRoles && { keyRoles: rules.keyRoles.filter(isFree) }) }] as const,
+  );
+  return {
+    enforce,
+    open: own.open === true && !enforce,
+    principals: { ...Object.fromEntries(users), ...own.principals },
+    keyRoles: { ...imported.keyRoles, ...own.keyRoles },
+  };
 }
 
 /** Error for a restricted caller of a member that waits for a policy. Clients retry. */

@@ -38,7 +38,7 @@ export function pendingAccess(
     hadExpired: (caller) => current()?.hadExpired(caller) ?? false,
     ended: (caller) => current()?.ended(caller) ?? null,
     explain: (principal, needs) => current()?.explain(principal, needs) ?? null,
-    allows: (caller, needs) => current()?.allows(caller, needs) ?? false,
+    allows: (caller, needs) => !awaitsPolicy() && (current()?.allows(caller, needs) ?? false),
     permits: (needs) => current()?.permits(needs) ?? true,
     check: (needs) => {
       if (needs.length > 0 && awaitsPolicy() && currentCaller() !== null) throw awaitingPolicy();
