@@ -204,7 +204,8 @@ export const ERRORS = {
    * The node has too many requests, bytes or proposals at once, or its event loop is late; or a
    * limit of the cluster is reached (docs/limits.md); or a service of `kvorum/kit` has too many
    * runs, or too many waiting calls of an HTTP client. Remedy: Wait as long as `Retry-After` says.
-   * If it lasts, see docs/troubleshooting.md#overload.
+   * If it lasts, see docs/troubleshooting.md#overload. With `isFull`, a table of the cluster is
+   * full, and other calls are welcome; with `isLasting`, it stays full until you delete from it.
    */
   ERR_OVERLOADED: { status: 503, title: 'Overloaded', retryable: true },
   /** The node is closing. Remedy: Call another node. */

@@ -165,6 +165,11 @@ export interface GrantOptions extends MutationOptions {
   readonly ttlMs?: number | undefined;
   /** Any JSON up to 4 KiB; `get` returns it. */
   readonly owner?: unknown;
+  /**
+   * The lease is for one put, and other keys of the same principal may share it: never renew or
+   * revoke it. It lasts up to an eighth longer than `ttlMs`. Clients use this for `put` with `ttl`.
+   */
+  readonly forKey?: boolean | undefined;
 }
 
 /**

@@ -103,6 +103,9 @@ const value = text('Value that the leader publishes to observers', 0, MAX_TEXT_B
 const GRANT = {
   ttlMs: duration('Time to live of the lease unless it is renewed', MIN_TTL_MS, MAX_TTL_MS, DEFAULT_TTL_MS),
   owner,
+  forKey: flag(
+    'The lease is for one put, and other keys may share it: never renew or revoke it. It lasts up to an eighth longer than ttl',
+  ),
 } satisfies FieldsOf<GrantOptions>;
 
 const ACQUIRE = {

@@ -175,6 +175,11 @@ export class Client<V = string, I = V> implements AsyncDisposable {
     return entryOrNull(entry, this.#codec);
   }
 
+  /** @internal Grants a lease for many keys. It outlives the client, and no put shares it. */
+  grantKeyLease(ttlMs: number): Promise<string> {
+    return withLockRuntime(({ keyLeasesOf }) => keyLeasesOf(this.#context.root.caller).grant(ttlMs, {}));
+  }
+
   /** @internal Principal that has written the newest version of a key. Null without a policy. */
   async authorOf(key: string): Promise<string | null> {
     const { author } = await this.#read({}, (transport, attempt) => transport.get({ key, isAuthor: true }, attempt));

@@ -166,9 +166,9 @@ export interface PutOptions extends WriteOptions {
   readonly lease?: string | { readonly id: string } | undefined;
   /**
    * Deletes the key after this time unless it is put again: 1 s to 24 h. The client does not renew
-   * it. The key may live up to an eighth longer, because the puts of a client share a few leases,
-   * and a change of the leader starts the time anew. A put with `once: { key }` takes a lease of
-   * its own. A later put without `ttl` makes the key permanent. Default: permanent.
+   * it. The key may live up to an eighth longer, because the puts of a principal share leases, and
+   * a change of the leader adds up to five minutes. To end the key, delete it, and leave its lease
+   * alone. A later put without `ttl` makes the key permanent. Default: permanent.
    */
   readonly ttl?: Duration | undefined;
   /** Media type of the value. Default: `contentType` of the codec. */

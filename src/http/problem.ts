@@ -34,7 +34,9 @@ export function problemOf(error: KvorumError, requestId: string, status: number 
     // Details never override a standard member. Values that JSON cannot represent are left out.
     if (text !== undefined && !STANDARD.has(name)) json += `,${JSON.stringify(name)}:${text}`;
   }
-  return { status, json: `${json}}`, retryAfter: status === 503 || status === 429 ? 1 : null };
+  // Clients and proxies pause all calls to a node that sends Retry-After.
+  const isBusy = (status === 503 || status === 429) && error.details['isFull'] !== true;
+  return { status, json: `${json}}`, retryAfter: isBusy ? 1 : null };
 }
 
 /**

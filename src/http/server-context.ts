@@ -28,7 +28,8 @@ import { HttpMetrics } from './metrics.ts';
 import type { ShedReason, TlsState } from './metrics.ts';
 import type { ServeOptions } from './options.ts';
 import { RefusalLog } from './refusal-log.ts';
-import { TtlLeases } from './ttl-leases.ts';
+import { TtlLeases } from '../node/api/ttl-leases.ts';
+import { realEnvironment } from '../node/platform/env.ts';
 
 /** Headers that scripts of other origins may read. */
 const EXPOSED = [
@@ -134,7 +135,7 @@ export class ServerContext {
   constructor(node: KvorumNode, options: ServeOptions, documents: Documents) {
     this.documents = documents;
     this.node = guardNode(node);
-    this.ttlLeases = new TtlLeases(this.node);
+    this.ttlLeases = new TtlLeases(this.node, realEnvironment);
     this.access = accessOf(this.node);
     this.audit = auditOf(node);
     this.options = options;

@@ -15,7 +15,7 @@ import { LockTable } from '../lock/lock-table.ts';
 import type { At, Holder } from '../lock/types.ts';
 import { ShardTable } from '../shard/shard-table.ts';
 import { isGivenNumber, reusableIdOf } from './first-number.ts';
-import { MAX_COUNTERS, MAX_LEASES, MAX_LOCK_RECORDS, MAX_QUEUE } from './limits.ts';
+import { COUNTERS_FULL, MAX_COUNTERS, MAX_LEASES, MAX_LOCK_RECORDS, MAX_QUEUE } from './limits.ts';
 import type { RecordTable } from './record-table.ts';
 import { ShardCommands } from './shard-commands.ts';
 import { shardRecords } from './shard-tables.ts';
@@ -104,6 +104,11 @@ export class Coordinator {
     return this.#leaseRecords.size;
   }
 
+  /** Number of lock names in use, waiters and shared holders. */
+  get lockRecordCount(): number {
+    return this.#lockRecords.size + this.#contenderRecords.size;
+  }
+
   get counterCount(): number {
     return this.#counterRecords.size;
   }
@@ -153,7 +158,10 @@ export class Coordinator {
 
   // Leases
 
-  grant({ ttlMs, owner }: OperationOf<'leaseGrant'>, at: At): CommandResult {
+  grant({ ttlMs, owner, shared }: OperationOf<'leaseGrant'>, at: At): CommandResult {
+    if (shared !== undefined && this.leases.has(shared)) {
+      return { ok: true, type: 'lease', revision: this.#kv.revision, id: shared, ttlMs };
+    }
     const shortage = this.#leaseShortage();
     if (shortage !== null) return shortage;
     const id = this.#grant(ttlMs, owner, false, at);
@@ -323,8 +331,9 @@ export class Coordinator {
 
   #fullFor({ name, wait }: LockAcquire): string | null {
     if (wait && this.locks.waiting(name) >= MAX_QUEUE) return `${MAX_QUEUE} are waiting for ${name} already`;
-    const records = this.#lockRecords.size + this.#contenderRecords.size;
-    return records >= MAX_LOCK_RECORDS ? `there are ${MAX_LOCK_RECORDS} locks and places in queues already` : null;
+    return this.lockRecordCount >= MAX_LOCK_RECORDS
+      ? `there are ${MAX_LOCK_RECORDS} locks and places in queues already`
+      : null;
   }
 
   release({ name, kind, holder }: OperationOf<'lockRelease'>, at: At): CommandResult {
@@ -406,7 +415,7 @@ export class Coordinator {
 
   add({ name, delta }: OperationOf<'counterAdd'>): CommandResult {
     if (this.#counterRecords.size >= MAX_COUNTERS && !this.counters.has(name)) {
-      return this.#refuse('ERR_OVERLOADED', `there are ${MAX_COUNTERS} counters already`);
+      return this.#refuse('ERR_OVERLOADED', COUNTERS_FULL);
     }
     const value = this.counters.add(name, delta);
     if (value !== null) return { ok: true, type: 'counter', revision: this.#kv.revision, value };

@@ -5,7 +5,7 @@
  */
 
 /** Highest feature level that this version supports. */
-export const FEATURE_LEVEL = 6;
+export const FEATURE_LEVEL = 7;
 
 /**
  * From this level on, replicas check the callers of commands against the access policy. All members
@@ -21,6 +21,12 @@ export const SMALL_SPACES_FEATURE_LEVEL = 5;
 
 /** From this level on, all members can read a data directory with value files. */
 export const VALUE_FILES_FEATURE_LEVEL = 6;
+
+/**
+ * From this level on, a grant can name a shared lease, no refusal by a full table is stored as a
+ * result, and the shards of a leaving instance go to a newer version at once (ADR 0066).
+ */
+export const LONG_LIFE_FEATURE_LEVEL = 7;
 
 /** Feature level of the first release. A cluster keeps it until an `upgrade` command raises it. */
 export const FIRST_FEATURE_LEVEL = 2;

@@ -20,6 +20,7 @@
  * - ERR_INVARIANT: a malformed entry, which the proposer should have refused
  * - ERR_CORRUPT: damaged data
  */
+import { pack } from '../base/msgpack.ts';
 import { KvorumError, invariant } from '../errors.ts';
 import { storedChecksum, xxh32 } from '../kv/checksum.ts';
 import { isHistoryKey } from '../kv/record.ts';
@@ -39,12 +40,14 @@ import {
   ETCD_FEATURE_LEVEL,
   FEATURE_LEVEL,
   FIRST_FEATURE_LEVEL,
+  LONG_LIFE_FEATURE_LEVEL,
   featureLevelMessage,
 } from './feature-level.ts';
 import { numberOffset, shardNumberOf } from './first-number.ts';
 import { faultOf, faultOfOnce } from './limits.ts';
 import { parseMembers, type AppliedMemberMap } from './members.ts';
 import { decodeMeta, encodeMeta, isMetaKey, metaKey, type MetaRecord } from './meta.ts';
+import { encodeOperation } from './operations.ts';
 import { decodeResult, encodeResult } from './result.ts';
 import { RevisionTimes } from './revision-times.ts';
 import type {
@@ -333,6 +336,7 @@ export class Machine {
     this.#coordinator.hasPrincipals = hasPrincipals;
     this.#coordinator.principal = principal;
     this.#coordinator.limited = principal !== null && this.access?.enforce === true ? principal : null;
+    this.#coordinator.shards.table.prefersSuccessors = this.#featureLevel >= LONG_LIFE_FEATURE_LEVEL;
     // Without a policy, versions take no space for an author.
     this.kv.author = this.accessRevision === 0 ? null : principal;
     const begun =
@@ -350,7 +354,7 @@ export class Machine {
    * policy is checked earlier, and its refusals are not stored.
    */
   *#executeOnce(given: Once, command: DecodedCommand, at: At, term: number): Sliced<CommandResult> {
-    const { operation, body } = command;
+    const { operation } = command;
     const { once, leases } = this.#coordinator;
     const fault = faultOfOnce(given);
     if (fault !== null) return this.#refuse('ERR_INVALID_ARGUMENT', fault);
@@ -358,7 +362,7 @@ export class Machine {
       return this.#sessionExpired(given.session);
     const foreign = 'session' in given ? this.#refusalOfLease(command, given.session) : null;
     if (foreign !== null) return foreign;
-    const fingerprint = fingerprintOf(operation.type, body);
+    const fingerprint = fingerprintOf(operation.type, requestOf(command));
     const owner = 'key' in given ? this.#ownerOfKey(given.key) : null;
     const verdict =
       'session' in given
@@ -377,8 +381,9 @@ export class Machine {
     }
     const begun = this.#execute(operation, at, term);
     const result = 'ok' in begun ? begun : yield* begun;
-    // The share of the caller may be free soon, so a retry gets another answer.
-    if (this.#coordinator.limited !== null && !result.ok && result.code === 'ERR_OVERLOADED') return result;
+    // The table may have room soon, so a retry gets another answer.
+    const forgetsFull = this.#featureLevel >= LONG_LIFE_FEATURE_LEVEL || this.#coordinator.limited !== null;
+    if (forgetsFull && !result.ok && result.code === 'ERR_OVERLOADED') return result;
     const lowestUnanswered = 'key' in given ? 0 : given.lowestUnanswered;
     const record = { fingerprint, index: at.index, time: at.time, lowestUnanswered, result: encodeResult(result) };
     if ('key' in given) once.storeKey(given.key, record, owner);
@@ -687,6 +692,13 @@ export class Machine {
     }
     this.#ready = true;
   }
+}
+
+/** Returns the body of a command without the part that the proposing member has chosen. */
+function requestOf({ operation, body }: DecodedCommand): Uint8Array | null {
+  if (operation.type !== 'leaseGrant' || operation.shared === undefined) return body;
+  const { shared: _, ...request } = operation;
+  return pack(encodeOperation(request));
 }
 
 /**

@@ -16,6 +16,7 @@ import {
   firstGrantAt,
   grantedAt,
   MAX_LOSSES,
+  newestInstance,
   newestVersion,
   waitAfter,
 } from './shard-waits.ts';
@@ -67,6 +68,8 @@ export interface InstanceSync {
 }
 
 export class ShardTable {
+  /** False at the feature levels whose replicas let every new instance settle first. */
+  prefersSuccessors = true;
   readonly #records: Records;
   readonly #spaces = new Map<string, Space>();
   readonly #spaceOfLease = new Map<LeaseNumber, Space>();
@@ -473,8 +476,8 @@ export class ShardTable {
     // Once balancing may begin, shards beyond the quotas would move again.
     const isWaiting = balanceAt(space.record, staying) > at.time;
     const newest = isWaiting ? newestVersion(staying) : null;
-    const give = (shards: readonly number[], avoided: LeaseNumber): void => {
-      const ready = space.candidates().filter(({ lease }) => settled.size === 0 || settled.has(lease));
+    const give = (shards: readonly number[], avoided: LeaseNumber, takers = settled): void => {
+      const ready = space.candidates().filter(({ lease }) => settled.size === 0 || takers.has(lease));
       const candidates = ready.length > 1 ? ready.filter(({ lease }) => lease !== avoided) : ready;
       for (const { shard, lease } of assign(shards, candidates, newest)) {
         if ((space.shards[shard] as Shard).owner === 0) this.#grant(space, shard, lease, at, 0);
@@ -482,8 +485,27 @@ export class ShardTable {
       }
     };
     for (const shard of open) if (avoid.has(shard)) give([shard], avoid.get(shard) as LeaseNumber);
-    const rest = open.filter((shard) => !avoid.has(shard));
+    const { appVersion } = newestInstance(staying);
+    const successors = staying.filter((one) => one.appVersion === appVersion).map(({ lease }) => lease);
+    const isEarly = this.prefersSuccessors && settled.size > 0 && successors.some((lease) => !settled.has(lease));
+    const replaced = new Set(isEarly ? this.#leftByOtherVersions(space, open, appVersion) : []);
+    const rest = open.filter((shard) => !avoid.has(shard) && !replaced.has(shard));
     if (rest.length > 0) give(rest, 0);
+    if (replaced.size > 0) give([...replaced], 0, new Set([...settled, ...successors]));
+  }
+
+  /**
+   * Returns the shards that a leaving instance of another version owns, or has just released.
+   *
+   * In a rolling update, an old instance leaves as soon as its successor has joined. If that had to
+   * settle first, the shards would go to other old instances, and move again with them.
+   */
+  #leftByOtherVersions(space: Space, shards: readonly number[], appVersion: string | null): readonly number[] {
+    const released = new Map(this.#ended.map(({ shard, owner }) => [shard, owner]));
+    return shards.filter((shard) => {
+      const owner = space.instances.get(released.get(shard) ?? (space.shards[shard] as Shard).owner);
+      return owner?.leaving === true && owner.appVersion !== appVersion;
+    });
   }
 
   #balance(space: Space, staying: readonly Instance[], at: At): void {

@@ -53,12 +53,17 @@ export function balanceAt({ instancesChangedAt, stabilizationMs }: SpaceRecord, 
   return instancesChangedAt + (isMixed ? Math.max(MIXED_VERSIONS_WAIT_MS, stabilizationMs) : stabilizationMs);
 }
 
+/** Returns the instance that has joined last. */
+export function newestInstance(staying: readonly Instance[]): Instance {
+  return staying.reduce((last, one) => (one.joinedAt >= last.joinedAt ? one : last));
+}
+
 /**
  * Returns a test for instances with the newest application version, which is that of the instance
  * that joined last. That also suits a rollback. Null if all versions are equal.
  */
 export function newestVersion(staying: readonly Instance[]): ((candidate: Candidate) => boolean) | null {
-  const newest = staying.reduce((last, one) => (one.joinedAt >= last.joinedAt ? one : last));
+  const newest = newestInstance(staying);
   if (staying.every(({ appVersion }) => appVersion === newest.appVersion)) return null;
   const leases = new Set(
     staying.filter(({ appVersion }) => appVersion === newest.appVersion).map(({ lease }) => lease),

@@ -5,22 +5,29 @@ import { failure } from './fake-time.ts';
 import type { Asked, Scene } from './fake-transport.ts';
 import { fails, gives, never, scene } from './fake-transport.ts';
 
+/** The node lends no leases, as one of 0.5.0 over HTTP. */
 function storing(): Scene {
   const made = scene();
   let lease = 600;
-  made.node.always('leaseGrant', ({ request }) => ({ id: String(lease++), ...(request as { ttlMs: number }) }));
+  made.node.always('leaseGrant', (asked) =>
+    isLoan(asked) ? fails('ERR_INVALID_ARGUMENT')(asked) : { id: String(lease++), ...(asked.request as object) },
+  );
   made.node.always('put', gives({ revision: 7, created: true }));
   return made;
 }
 
+const isLoan = ({ request }: Asked): boolean => 'forKey' in (request as object);
 const leasesOf = (puts: readonly Asked[]): unknown[] =>
   puts.map(({ request }) => (request as { lease: string | undefined }).lease);
 /** Granted leases, without those of the client's sessions. */
 const granted = (made: Scene): unknown[] =>
-  made.node.of('leaseGrant').flatMap(({ request }) => {
-    const { ttlMs } = request as { ttlMs: number };
-    return ttlMs === 60_000 ? [] : [ttlMs];
-  });
+  made.node
+    .of('leaseGrant')
+    .filter((asked) => !isLoan(asked))
+    .flatMap(({ request }) => {
+      const { ttlMs } = request as { ttlMs: number };
+      return ttlMs === 60_000 ? [] : [ttlMs];
+    });
 
 test('puts of the same TTL share a lease, which lasts long enough for the last of them', async () => {
   const made = storing();
@@ -48,6 +55,26 @@ test('puts for the longest TTL share a lease, which each of them renews first', 
     { lease },
     { lease },
   ]);
+});
+
+test.each([
+  { node: 'lends', ttlMs: 4_050_000, loans: 1000 },
+  { node: 'ignores forKey', ttlMs: 3_600_000, loans: 1 },
+])('at a node that $node, a busy client asks for $loans loans, and then for one lease', async ({ ttlMs, loans }) => {
+  const made = storing();
+  const grant = made.node.answerOf('leaseGrant');
+  made.node.always('leaseGrant', (asked) => (isLoan(asked) ? { id: '7', ttlMs } : grant(asked)));
+  await made.time.until(Promise.all(Array.from({ length: 1100 }, () => made.client.put('a', '1', { ttl: '1h' }))));
+  expect(leasesOf(made.node.of('put')).filter((lease) => lease === '7')).toHaveLength(loans);
+  expect(granted(made)).toEqual([4_005_000]);
+});
+
+test('a put whose borrowed lease was revoked takes a lease of the client', async () => {
+  const made = storing();
+  made.node.next('leaseGrant', gives({ id: '7', ttlMs: 4_050_000 }));
+  made.node.next('put', fails('ERR_LEASE_NOT_FOUND'));
+  await made.time.until(made.client.put('a', '1', { ttl: '1h' }));
+  expect(leasesOf(made.node.of('put'))).toEqual(['7', '601']);
 });
 
 test('the lease is neither renewed nor revoked, also when the client is closed', async () => {

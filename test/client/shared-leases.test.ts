@@ -2,8 +2,8 @@
 import { describe, expect, test } from 'vitest';
 
 import { MAX_TTL_MS } from '../../src/api/limits.ts';
-import { SharedLeases } from '../../src/client/locks/shared-leases.ts';
-import type { LeaseCalls } from '../../src/client/locks/shared-leases.ts';
+import { MAX_PUTS_A_LEASE, SharedLeases } from '../../src/api/shared-leases.ts';
+import type { LeaseCalls } from '../../src/api/shared-leases.ts';
 import { KvorumError } from '../../src/errors.ts';
 
 const SECOND = 1000;
@@ -106,6 +106,12 @@ describe('keys live for their TTL, and up to an eighth longer, with few leases',
     expect(cluster.faults).toEqual([]);
     expect(cluster.most).toBeLessThan(500);
   });
+});
+
+test.each([1, 24])('a lease of %i h takes a bounded number of puts', async (hours) => {
+  const cluster = new Cluster();
+  const ids = await Promise.all(Array.from({ length: MAX_PUTS_A_LEASE + 5 }, () => cluster.put(hours * HOUR)));
+  expect([ids.indexOf('2'), cluster.granted]).toEqual([MAX_PUTS_A_LEASE, 2]);
 });
 
 test('a revoked lease is replaced once, with and without renewals', async () => {

@@ -38,6 +38,12 @@ test.for([FIRST_RELEASE, '4ff985d'])(
         onTestFinished(() => client.close());
         return client;
       };
+      // An old node lends no lease, and either client repeats the put of the other.
+      await fresh().put('plain', 'x', { ttl: '1h' });
+      const keyed = { ttl: '1h', once: { key: 'k' } };
+      // The client of the first release has no `ttl`.
+      const other = commit === FIRST_RELEASE ? fresh() : direct;
+      expect(await fresh().put('keyed', 'x', keyed)).toEqual(await other.put('keyed', 'x', keyed));
       for (const name of NAMES) {
         expect([await fresh().counter(name).add(2), await direct.counter(name).get()]).toEqual([2, 2]);
         expect(await fresh().counter(name).get()).toBe(2);

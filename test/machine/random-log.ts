@@ -100,6 +100,10 @@ const coordination: fc.Arbitrary<(scene: Scene) => Operation> = fc.oneof(
       return { type: 'leaseGrantAs', id, ttlMs: 1 + (scene.random % 99) };
     }),
   },
+  {
+    weight: 1,
+    arbitrary: scenes((scene) => ({ type: 'leaseGrant', ttlMs: 9, owner: null, shared: someLease(scene) })),
+  },
   { weight: 1, arbitrary: scenes((scene) => ({ type: 'leaseRevoke', lease: someLease(scene) })) },
   {
     weight: 2,

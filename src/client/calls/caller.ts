@@ -283,7 +283,7 @@ export class Caller {
             choose: (tried) => this.#chooseOther(tried, deadline, options),
             ended: (at, error) => {
               this.#attemptEnded(at, error, options, race.isOver);
-              turns?.end(at, error === null || (KvorumError.is(error) && !isTransient(error)));
+              turns?.end(at, error === null || (KvorumError.is(error) && isAnswer(error)));
             },
             overtaken: (slow, _, sentAt) => this.#overtaken(slow, kind, sentAt),
           },
@@ -311,12 +311,17 @@ export class Caller {
             }
             continue;
           }
-          if (!isTransient(error)) throw giveUp(error);
+          if (!isTransient(error) || error.details['isLasting'] === true) throw giveUp(error);
           failed = hasNewLeader(error) ? null : race.last;
           last = error;
           options.onFailure?.(error);
           if (!mayRepeat(error, kind, bySession || key !== null)) throw giveUp(error);
           if (error.outcome === 'unknown') uncertain = true;
+          if (isAnswer(error) && !uncertain && options.slot === undefined) {
+            // Its number would hold back the window of the session while the table is full.
+            slot?.end();
+            slot = null;
+          }
           const { lookup } = this.endpoints;
           if (lookup !== null) {
             await this.#pause(Math.min(LOOKUP_WAIT_MS, (deadline - this.environment.now()) / 2), options, lookup);
@@ -373,7 +378,7 @@ export class Caller {
     if (error === null) return this.endpoints.answered(endpoint);
     // The client has ended the attempt itself.
     if (error === this.#closing || (options.signal?.aborted === true && error === options.signal.reason)) return;
-    if (!KvorumError.is(error) || !isTransient(error)) return this.endpoints.answered(endpoint);
+    if (!KvorumError.is(error) || isAnswer(error)) return this.endpoints.answered(endpoint);
     this.#clusterReadAt = -Infinity;
     if (hasNewLeader(error)) return this.endpoints.answered(endpoint);
     this.endpoints.failed(endpoint, this.environment.now(), retryAfterMs(error));
@@ -650,6 +655,11 @@ export type Calls = Pick<
   Caller,
   'run' | 'pause' | 'waitFor' | 'reportBroken' | 'closing' | 'environment' | 'options' | 'stop' | 'close'
 >;
+
+/** True if an error says nothing against its endpoint. A full table is the same on all nodes. */
+function isAnswer(error: KvorumError): boolean {
+  return !isTransient(error) || error.details['isFull'] === true;
+}
 
 function noAnswer({ transport }: Endpoint, budgetMs: number): KvorumError {
   return new KvorumError('ERR_TIMEOUT', `no answer from ${transport.endpoint} within ${Math.round(budgetMs)} ms`, {

@@ -1,14 +1,24 @@
 /**
  * Leases for keys with a TTL (`put` with `ttl`). The client does not renew them for its own sake,
  * and they outlive it.
+ *
+ * Leases of its own would pile up if clients come and go: three cold starts a second, each with one
+ * key for a day, fill the table of leases. So a client borrows a lease from a member for each of
+ * its first puts. A busy client then saves that request, and fills leases of its own.
  */
 import { MAX_TTL_MS, MIN_TTL_MS } from '../../api/call-table/client-limits.ts';
+import type { GrantOptions, LeaseAnswer } from '../../api/coordination.ts';
+import { MIN_LENT_TTL_MS, SharedLeases } from '../../api/shared-leases.ts';
 import { leaseNow } from '../../base/environment.ts';
-import { withErrorOutcome } from '../../base/retry.ts';
-import { invalidOption } from '../../errors.ts';
+import { withErrorOutcome, type CallKind } from '../../base/retry.ts';
+import { invalidOption, KvorumError } from '../../errors.ts';
 import type { Calls, RunOptions } from '../calls/caller.ts';
 import { ownerOf } from './owner.ts';
-import { SharedLeases } from './shared-leases.ts';
+
+/** Number of puts for which a client borrows a lease. */
+const BORROWED_PUTS = 1000;
+
+type Granted = Pick<LeaseAnswer, 'id' | 'ttlMs'>;
 
 const BY_CLIENT = new WeakMap<Calls, KeyLeases>();
 
@@ -22,6 +32,9 @@ export function keyLeasesOf(caller: Calls): KeyLeases {
 export class KeyLeases {
   readonly #caller: Calls;
   readonly #shared: SharedLeases;
+  #borrowsLeft = BORROWED_PUTS;
+  /** The first request for a loan, which shows whether the members lend. Never rejects. */
+  #firstLoan: Promise<unknown> | null = null;
 
   constructor(caller: Calls) {
     this.#caller = caller;
@@ -40,16 +53,22 @@ export class KeyLeases {
     const { once } = run;
     if (typeof once === 'object') {
       // A repeated put must have the same lease, so the lease gets an idempotency key of its own.
-      return write(
-        await withErrorOutcome('none', this.#grant(ttlMs, { ...run, once: { key: `${once.key}:lease` } })),
-        remaining(),
-      );
+      const keyed = (): RunOptions => ({ ...remaining(), once: { key: `${once.key}:lease` } });
+      const lent = ttlMs < MIN_LENT_TTL_MS ? null : await this.#requestLoan('write', ttlMs, keyed());
+      return write(lent?.id ?? (await withErrorOutcome('none', this.grant(ttlMs, keyed()))), remaining());
+    }
+    const borrowed = ttlMs < MIN_LENT_TTL_MS || this.#borrowsLeft === 0 ? null : await this.#borrow(ttlMs, remaining);
+    try {
+      if (borrowed !== null) return await write(borrowed, remaining());
+    } catch (error) {
+      // The lease was revoked a moment ago.
+      if (!KvorumError.is(error, 'ERR_LEASE_NOT_FOUND')) throw error;
     }
     return this.#shared.use(
       ttlMs,
       {
         // Other puts may wait for the grant, so a short time limit of this one must not end it.
-        grant: (leaseMs) => this.#grant(leaseMs, { timeoutMs: Math.max(run.timeoutMs ?? 0, options.timeoutMs) }),
+        grant: (leaseMs) => this.grant(leaseMs, { timeoutMs: Math.max(run.timeoutMs ?? 0, options.timeoutMs) }),
         wait: (granted) => withErrorOutcome('none', caller.waitFor(granted, remaining())),
         renew: (lease) =>
           withErrorOutcome(
@@ -63,11 +82,39 @@ export class KeyLeases {
     );
   }
 
-  async #grant(ttlMs: number, run: RunOptions): Promise<string> {
+  /** Returns a lease for one put; null if the client has to use its own. */
+  async #borrow(ttlMs: number, remaining: () => RunOptions): Promise<string | null> {
+    if (this.#firstLoan !== null) await this.#caller.waitFor(this.#firstLoan, remaining());
+    if (this.#borrowsLeft === 0) return null;
+    this.#borrowsLeft--;
+    const loan = this.#requestLoan('idempotent', ttlMs, remaining()).then((lease) => {
+      // On its peer port, a node of 0.5.0 ignores `forKey`, and would grant a lease for each put.
+      if (lease === null || lease.ttlMs <= Math.ceil(ttlMs)) this.#borrowsLeft = 0;
+      return lease?.id ?? null;
+    });
+    this.#firstLoan ??= Promise.allSettled([loan]);
+    return loan;
+  }
+
+  /** Returns null if the node refuses `forKey`, as one of 0.5.0 does over HTTP. */
+  async #requestLoan(kind: CallKind, ttlMs: number, run: RunOptions): Promise<Granted | null> {
+    try {
+      return await withErrorOutcome('none', this.#request(kind, { ttlMs, forKey: true }, run));
+    } catch (error) {
+      if (KvorumError.is(error, 'ERR_INVALID_ARGUMENT')) return null;
+      throw error;
+    }
+  }
+
+  /** Grants a lease that no other client knows. */
+  async grant(ttlMs: number, run: RunOptions): Promise<string> {
+    return (await this.#request('write', { ttlMs }, run)).id;
+  }
+
+  #request(kind: CallKind, lease: Pick<GrantOptions, 'ttlMs' | 'forKey'>, run: RunOptions): Promise<Granted> {
     const owner = ownerOf(this.#caller, run);
-    const lease = await this.#caller.run('write', run, (transport, attempt) =>
-      transport.call('leases', 'grant', [{ ttlMs, owner }], attempt),
+    return this.#caller.run(kind, run, (transport, attempt) =>
+      transport.call('leases', 'grant', [{ ...lease, owner }], attempt),
     );
-    return lease.id;
   }
 }

@@ -62,8 +62,8 @@ const PUT_QUERY = {
   lease: text('Id of a lease: the key is deleted when it ends'),
   ttl: duration(
     'The key is deleted after this time, or up to an eighth later, unless it is put again: 1s to 24h. A later ' +
-      'put without ttl keeps it for good. The puts of a caller share a few leases, but with an Idempotency-Key ' +
-      'each put needs a lease of its own. Not together with lease or Kvorum-Session',
+      'put without ttl keeps it for good. The puts of a caller share leases. ' +
+      'Not together with lease or Kvorum-Session',
     MIN_TTL_MS,
     MAX_TTL_MS,
   ),
@@ -247,7 +247,7 @@ async function putFor(
     );
   }
   // A retry of the put must use the same lease, so the grant has a derived idempotency key.
-  const granted = node.leases.grant({ ttlMs, timeoutMs, once: { key: `${once.key}:lease` } });
+  const granted = node.leases.grant({ ttlMs, forKey: true, timeoutMs, once: { key: `${once.key}:lease` } });
   // If it fails, the key was not put.
   const { id } = await withErrorOutcome('none', granted);
   return await node.put(key, body, { ...options, lease: id });

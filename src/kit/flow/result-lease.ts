@@ -1,5 +1,5 @@
 /**
- * Lease of the results of finished runs, which are kept for a day. The results of two hours share a
+ * Lease of the results of finished runs, which are kept for a day. The results of an hour share a
  * lease, because a lease for each would be expensive for the cluster.
  *
  * A reserve lets runs end in a full store: the end of a run makes room, but the cluster refuses it
@@ -10,11 +10,10 @@ import type { KitContext } from '../types.ts';
 
 /** Longest time for which the result of a run makes a start of its id do nothing. */
 export const RESULT_MS = 24 * 3_600_000;
-/**
- * TTL of the key that brings the lease. The client adds an eighth, within which further puts share
- * the lease: together 24 h.
- */
-const TTL_MS = (RESULT_MS * 8) / 9;
+/** TTL of the lease. It leaves time for changes of the leader, which prolong a lease. */
+const TTL_MS = RESULT_MS - 16 * 60_000;
+/** Results that share a lease. One entry deletes them all, and other calls wait for it. */
+const MAX_RESULTS = 5000;
 /** Time for which this process uses a lease. */
 const SHARED_MS = 3_600_000;
 /** Value of the reserve. Results up to this size can be stored in a full store. */
@@ -22,7 +21,7 @@ const RESERVE = '-'.repeat(64 * 1024);
 
 export class ResultLease {
   readonly #context: KitContext;
-  #lease: { readonly id: Promise<string>; readonly until: number } | null = null;
+  #lease: { readonly id: Promise<string>; readonly until: number; uses: number } | null = null;
 
   /** The last write was refused because the store is full. */
   #isFull = false;
@@ -49,13 +48,14 @@ export class ResultLease {
   /** Resolves with the id of a lease that lasts for at least 20 hours. */
   id(): Promise<string> {
     const now = this.#context.environment.now();
-    if (this.#lease === null || now >= this.#lease.until) {
-      const lease = { id: this.#grant(), until: now + SHARED_MS };
+    if (this.#lease === null || now >= this.#lease.until || this.#lease.uses === MAX_RESULTS) {
+      const lease = { id: this.#grant(), until: now + SHARED_MS, uses: 0 };
       lease.id.catch(() => {
         if (this.#lease === lease) this.#lease = null;
       });
       this.#lease = lease;
     }
+    this.#lease.uses++;
     return this.#lease.id;
   }
 
@@ -87,12 +87,7 @@ export class ResultLease {
   }
 
   async #grant(): Promise<string> {
-    const { client, keys, instance } = this.#context;
-    const key = keys.leased + encodeURIComponent(instance?.name ?? '');
-    await client.put(key, '', { ttl: TTL_MS });
-    const entry = await client.get(key);
-    const lease = entry?.lease ?? null;
-    if (lease === null) throw new Error(`the key ${key} has no lease`);
+    const lease = await this.#context.client.grantKeyLease(TTL_MS);
     void this.#putReserve();
     return lease;
   }

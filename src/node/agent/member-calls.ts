@@ -140,7 +140,8 @@ export abstract class MemberCalls {
     const { group, method, spec, args } = call;
     const options = args[spec.takes.length] as ForwardedOptions | undefined;
     const repetition = repetitionOf(call, options);
-    if (isPlainGrant(call, options)) {
+    // A lease for a key may have the keys of others.
+    if (isPlainGrant(call, options) && options?.forKey !== true) {
       // A lease that cannot be revoked expires.
       const revoke = (lease: T): void => void this.leases.revoke((lease as LeaseAnswer).id).catch(() => undefined);
       return await this.#timed(options, repetition, action, revoke);

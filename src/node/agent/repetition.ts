@@ -8,6 +8,7 @@ import { checkTimeout } from '../api/request-handler.ts';
 /** Options that decide how long an agent waits for a call, and whether it may repeat the call. */
 export interface ForwardedOptions extends MutationOptions {
   readonly waitMs?: number | undefined;
+  readonly forKey?: boolean | undefined;
 }
 
 /** Permits several attempts of a call. */

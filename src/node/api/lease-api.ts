@@ -1,10 +1,14 @@
 /** Calls for leases. */
 import { MAX_PAGE } from '../../api/limits.ts';
+import { MAX_LIFE, MIN_LENT_TTL_MS } from '../../api/shared-leases.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Lease } from '../../kv/leases.ts';
 import type { Sliced } from '../../kv/slices.ts';
 import type { Coordinator } from '../../machine/coordinator.ts';
+import { needsOfGrant } from '../../machine/access/needs.ts';
+import { LONG_LIFE_FEATURE_LEVEL } from '../../machine/feature-level.ts';
 import type { Machine } from '../../machine/machine.ts';
+import type { Operation } from '../../machine/types.ts';
 import { currentCaller } from '../platform/caller.ts';
 import {
   checkLeaseId,
@@ -16,32 +20,58 @@ import {
   written,
   type RequestHandler,
 } from './request-handler.ts';
-import type { LeaseAnswer, LeaseInfo, Leases, MutationOptions, Written } from '../../api/coordination.ts';
+import type { GrantOptions, LeaseAnswer, LeaseInfo, Leases, MutationOptions, Written } from '../../api/coordination.ts';
 import { VisibleDetails } from './access/visible-details.ts';
 import type { Lessor } from './lessor.ts';
 import type { Renewals } from './renewals.ts';
 import type { CallOptions, StateOptions } from '../../api/calls.ts';
+import { TtlLeases } from './ttl-leases.ts';
+
+type Grant = Extract<Operation, { type: 'leaseGrant' }>;
 
 export class LeaseApi implements Leases {
   readonly #calls: RequestHandler;
   readonly #lessor: Lessor;
   readonly #renewals: Renewals;
+  /** Leases that this member lends to clients, for their keys with a TTL. */
+  readonly #lent: TtlLeases;
 
   constructor(calls: RequestHandler, lessor: Lessor, renewals: Renewals) {
     this.#calls = calls;
     this.#lessor = lessor;
     this.#renewals = renewals;
+    this.#lent = new TtlLeases({ leases: this }, calls.env);
   }
 
-  async grant(
-    options: MutationOptions & { readonly ttlMs?: number; readonly owner?: unknown } = {},
-  ): Promise<LeaseAnswer> {
-    const operation = {
-      type: 'leaseGrant',
-      ttlMs: checkTtl(options.ttlMs),
-      owner: encodeOwner(options.owner),
-    } as const;
-    const result = typed(await this.#calls.propose(operation, options), 'lease');
+  async grant(options: GrantOptions = {}): Promise<LeaseAnswer> {
+    const grant = { type: 'leaseGrant', ttlMs: checkTtl(options.ttlMs), owner: encodeOwner(options.owner) } as const;
+    if (options.forKey !== true || !this.#lends(grant, options)) return await this.#propose(grant, options);
+    return await this.#lent.use(grant.ttlMs, checkTimeout(options.timeoutMs), async (id, timeoutMs) => {
+      const exists = (): boolean => this.#calls.machine.coordinator.leases.has(id);
+      // This node may not have applied the grant yet.
+      if (!exists()) await this.#calls.confirm({ timeoutMs, signal: options.signal });
+      if (!exists()) throw gone(id);
+      // A repetition must get the same lease from any member, so the log records the choice.
+      if (options.once !== undefined) return await this.#propose({ ...grant, shared: id }, { ...options, timeoutMs });
+      // By the longer TTL, a client tells this answer from that of a release that ignores `forKey`.
+      return { revision: this.#calls.machine.revision, id, ttlMs: Math.ceil(grant.ttlMs * MAX_LIFE) };
+    });
+  }
+
+  /** A caller that may create no lease gets the refusal of an ordinary grant. */
+  #lends(grant: Grant, { once }: GrantOptions): boolean {
+    const { access, featureLevel } = this.#calls.machine;
+    const caller = currentCaller();
+    if (
+      caller !== null &&
+      (access?.refusal(caller, needsOfGrant(grant, access.record.policy, caller.name)) ?? null) !== null
+    )
+      return false;
+    return grant.ttlMs >= MIN_LENT_TTL_MS && (once === undefined || featureLevel >= LONG_LIFE_FEATURE_LEVEL);
+  }
+
+  async #propose(grant: Grant, options: MutationOptions): Promise<LeaseAnswer> {
+    const result = typed(await this.#calls.propose(grant, options), 'lease');
     return { ...written(result), id: result.id, ttlMs: result.ttlMs };
   }
 

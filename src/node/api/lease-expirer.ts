@@ -8,11 +8,22 @@
 import { KvorumError } from '../../errors.ts';
 import type { Effect } from '../../machine/types.ts';
 import type { RequestHandler } from './request-handler.ts';
-import { Lessor, type Expiry } from './lessor.ts';
+import { Lessor, MAX_BATCH, type Expiry } from './lessor.ts';
 import type { StateClock } from '../replica/state-clock.ts';
 
 export const KEEPER_EVERY_MS = 100;
 const CHECKPOINT_EVERY_MS = 5000;
+/** Pause after a full command of checkpoints. It bounds their cost: all leases take 200 s. */
+const FULL_CHECKPOINT_EVERY_MS = 1000;
+/**
+ * Keys from which an expiry takes no further large lease. All other calls wait for the entry, and
+ * after a burst of puts or a change of the leader, many leases are due in the same moment.
+ */
+const MAX_EXPIRED_KEYS = 5000;
+/** Keys up to which a lease is small, and never waits: it may be a registration, or etcd's lock. */
+const FEW_KEYS = 10;
+/** Longest pause after an expiry with `MAX_EXPIRED_KEYS`. */
+const MAX_REST_MS = 500;
 /**
  * Time after which a late tick or a blocked log is a stall. Leases do not run during a stall, since
  * their renewals may be unread, or time out in the queue.
@@ -41,7 +52,9 @@ export class LeaseExpirer {
   #lastTick: number;
   /** Last tick at which the log was not blocked, and the end of the time that leases got back. */
   #moved = { appliedIndex: -1, at: 0, creditedUntil: 0 };
-  #lastCheckpoint = 0;
+  /** Time from which large leases may expire again. */
+  #restsUntil = 0;
+  #nextCheckpoint = CHECKPOINT_EVERY_MS;
   #checkpointing = false;
 
   constructor(options: LeaseExpirerOptions) {
@@ -108,7 +121,7 @@ export class LeaseExpirer {
     if (term === null) return;
     this.#expire(term, now);
     this.#endLockDelays(now);
-    if (now - this.#lastCheckpoint >= CHECKPOINT_EVERY_MS && !this.#checkpointing) this.#checkpoint(term, now);
+    if (now >= this.#nextCheckpoint && !this.#checkpointing) this.#checkpoint(term, now);
   }
 
   /** Returns the time for which the log has stood still, without the part that was returned. */
@@ -124,14 +137,35 @@ export class LeaseExpirer {
   }
 
   #expire(term: number, now: number): void {
-    const due = this.lessor.due(now);
+    let keys = 0;
+    const due = this.lessor.due(now, (lease) => {
+      const more = this.#deferrableKeysOf(lease);
+      if (more > 0 && (now < this.#restsUntil || keys >= MAX_EXPIRED_KEYS)) return false;
+      keys += more;
+      return true;
+    });
     if (due.length === 0) return;
+    const isLong = keys >= MAX_EXPIRED_KEYS;
+    if (isLong) this.#restsUntil = Infinity;
     this.#options.calls
       .propose({ type: 'leaseExpire', term, leases: due }, { timeoutMs: PROPOSAL_TIMEOUT_MS })
       // A lease that was renewed meanwhile has a new counter and a new deadline. If the counter is
       // the same, the expiry was refused, and the lease is due again.
       .then(() => this.lessor.notEnded(due))
-      .catch((error: unknown) => this.#notEnded(due, error));
+      .catch((error: unknown) => this.#notEnded(due, error))
+      .finally(() => {
+        // Other calls, and followers that are slower, get as much time as the entry took.
+        const end = this.#options.calls.env.now();
+        if (isLong) this.#restsUntil = end + Math.min(end - now, MAX_REST_MS);
+      });
+  }
+
+  /** Returns the number of keys of a lease; 0 if somebody may wait for its end. */
+  #deferrableKeysOf(lease: string): number {
+    const { kv, coordinator } = this.#options.calls.machine;
+    const keys = kv.keyCountOf(lease);
+    if (keys <= FEW_KEYS || coordinator.locks.namesOf(lease).length > 0) return 0;
+    return coordinator.shards.table.spaceOf(Number(lease)) === undefined ? keys : 0;
   }
 
   #notEnded(due: readonly Expiry[], error: unknown): void {
@@ -160,8 +194,8 @@ export class LeaseExpirer {
   }
 
   #checkpoint(term: number, now: number): void {
-    this.#lastCheckpoint = now;
     const leases = this.lessor.checkpoints(now);
+    this.#nextCheckpoint = now + (leases.length === MAX_BATCH ? FULL_CHECKPOINT_EVERY_MS : CHECKPOINT_EVERY_MS);
     if (leases.length === 0) return;
     this.#checkpointing = true;
     this.#options.calls

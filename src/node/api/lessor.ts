@@ -17,14 +17,18 @@ import type { Lease } from '../../kv/leases.ts';
 const CHECKPOINT_FROM_MS = 60_000;
 /** Part of the TTL that a lease uses up before it is checkpointed again. */
 const CHECKPOINT_EVERY = 0.25;
+/** Most used time without a checkpoint. A minute is left of five, for leases that are due too. */
+const MAX_UNSAVED_MS = 240_000;
 /** Limit on the leases in one command. */
-const MAX_BATCH = 1000;
+export const MAX_BATCH = 1000;
 
 interface Counted {
   readonly lease: Lease;
   deadline: number;
   /** The expiry was proposed, and has not been refused. */
   ending: boolean;
+  /** Remaining time in the checkpoint that this node has proposed; 0 for none. */
+  proposedMs: number;
 }
 
 export interface Expiry {
@@ -47,8 +51,11 @@ export class Lessor {
 
   /** Sets the deadline of a lease that was granted, renewed or checkpointed. */
   alive(lease: Lease, now: number): void {
-    const deadline = now + lease.remainingMs;
-    this.#leases.set(lease.id, { lease, deadline, ending: false });
+    const before = this.#leases.get(lease.id);
+    // Hundreds of checkpoints must not each prolong a lease by the time of their commit.
+    const isOwn = before?.proposedMs === lease.remainingMs && before.lease.counter === lease.counter;
+    const deadline = isOwn ? before.deadline : now + lease.remainingMs;
+    this.#leases.set(lease.id, { lease, deadline, ending: false, proposedMs: 0 });
     this.#nextDeadline = Math.min(this.#nextDeadline, deadline);
   }
 
@@ -78,14 +85,17 @@ export class Lessor {
     return counted === undefined ? null : Math.max(0, Math.round(counted.deadline - now));
   }
 
-  /** Leases whose expiry is due and not yet proposed. `notEnded` makes them due again. */
-  due(now: number): readonly Expiry[] {
+  /**
+   * Leases whose expiry is due and not yet proposed. `notEnded` makes them due again. A lease that
+   * `takes` refuses stays due.
+   */
+  due(now: number, takes: (lease: string) => boolean): readonly Expiry[] {
     if (now < this.#nextDeadline) return [];
     const due: Expiry[] = [];
     let next = Number.POSITIVE_INFINITY;
     for (const counted of this.#leases.values()) {
       if (counted.ending) continue;
-      if (counted.deadline > now || due.length === MAX_BATCH) {
+      if (counted.deadline > now || due.length === MAX_BATCH || !takes(counted.lease.id)) {
         next = Math.min(next, counted.deadline);
         continue;
       }
@@ -114,10 +124,18 @@ export class Lessor {
     const checkpoints: Checkpoint[] = [];
     for (const { lease, deadline, ending } of this.#leases.values()) {
       if (lease.ttlMs < CHECKPOINT_FROM_MS || ending) continue;
+      const everyMs = Math.min(lease.ttlMs * CHECKPOINT_EVERY, MAX_UNSAVED_MS);
       const remainingMs = Math.round(deadline - now);
-      if (remainingMs <= 0 || lease.remainingMs - remainingMs < lease.ttlMs * CHECKPOINT_EVERY) continue;
+      if (remainingMs <= 0 || lease.remainingMs - remainingMs < everyMs) continue;
       checkpoints.push({ lease: lease.id, counter: lease.counter, remainingMs });
       if (checkpoints.length === MAX_BATCH) break;
+    }
+    for (const { lease, remainingMs } of checkpoints) {
+      const counted = this.#leases.get(lease)!;
+      counted.proposedMs = remainingMs;
+      // To the end of the map, so that leases take turns if more are due than a command holds.
+      this.#leases.delete(lease);
+      this.#leases.set(lease, counted);
     }
     return checkpoints;
   }

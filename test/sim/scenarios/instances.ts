@@ -18,7 +18,8 @@ export const rollingUpdateMovesOnce: Scenario = {
     const replaced: OrderService[] = [];
     for (const { service } of old) {
       replaced.push(await story.instance(`${service.process.name}-new`, { version: '2', ttl: 10_000 }));
-      await story.advance(4000);
+      // Every second old instance stops before its successor has settled.
+      await story.advance(replaced.length % 2 === 0 ? 4000 : 1000);
       await story.run(service.process.client.close());
       service.process.kill();
     }

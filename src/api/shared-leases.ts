@@ -3,10 +3,17 @@
  * of the cluster, so puts share them. A key lives for at least its TTL, and up to an eighth longer.
  *
  * A put takes any lease that ends in that last eighth. So the ends of the leases keep a distance,
- * and there are few hundred at most, however many puts and different TTLs there are.
+ * and a few hundred at most take puts, however many different TTLs there are.
  */
-import { MAX_TTL_MS } from '../../api/call-table/client-limits.ts';
-import { KvorumError } from '../../errors.ts';
+import { MAX_TTL_MS } from './call-table/client-limits.ts';
+import { KvorumError } from '../errors.ts';
+
+/** Puts that share one lease. One entry deletes their keys, which takes about 0.1 s for so many. */
+export const MAX_PUTS_A_LEASE = 10_000;
+/** Shortest TTL for which a member lends its leases. Shorter leases end before they pile up. */
+export const MIN_LENT_TTL_MS = 300_000;
+/** Longest life of a key, as a multiple of its TTL. */
+export const MAX_LIFE = 1.125;
 
 export interface LeaseCalls {
   /** Grants a lease that other puts will share. */
@@ -21,6 +28,9 @@ interface SharedLease {
   /** Time on the lease clock at which it ends, or until which it can be renewed. */
   readonly end: number;
   readonly isRenewed: boolean;
+  puts: number;
+  /** It could not be granted. */
+  hasFailed: boolean;
 }
 
 export class SharedLeases {
@@ -39,7 +49,7 @@ export class SharedLeases {
   async use<T>(ttlMs: number, calls: LeaseCalls, write: (lease: string) => Promise<T>): Promise<T> {
     for (;;) {
       const now = this.#now();
-      let mostMs = ttlMs * 1.125;
+      let mostMs = ttlMs * MAX_LIFE;
       // A lease cannot outlast the longest TTLs. So each put gives it the whole time again, as long
       // as no key lives for too long.
       const isRenewed = mostMs + ttlMs > MAX_TTL_MS * 2;
@@ -50,6 +60,7 @@ export class SharedLeases {
       );
       // Not the latest end: a later put for the same moment has a shorter TTL, and less time left.
       const lease = known ?? this.#grant(now, leastMs + (mostMs - leastMs) * 0.9, isRenewed, calls);
+      if (++lease.puts === MAX_PUTS_A_LEASE) this.#forget(lease);
       let id: string | null = null;
       try {
         id = await calls.wait(lease.id);
@@ -58,8 +69,8 @@ export class SharedLeases {
       } catch (error) {
         const isGone = KvorumError.is(error, 'ERR_LEASE_NOT_FOUND');
         if (isGone) this.#forget(lease);
-        // A lease that was not granted is forgotten already. Otherwise this put has timed out.
-        const isUseless = isGone || (id === null && !this.#leases.includes(lease));
+        // If the grant is still under way, this put has timed out.
+        const isUseless = isGone || (id === null && lease.hasFailed);
         if (known === undefined || !isUseless) throw error;
       }
     }
@@ -67,9 +78,12 @@ export class SharedLeases {
 
   #grant(now: number, forMs: number, isRenewed: boolean, calls: LeaseCalls): SharedLease {
     const id = calls.grant(Math.min(Math.ceil(forMs), MAX_TTL_MS));
-    const lease = { id, end: now + forMs, isRenewed };
+    const lease = { id, end: now + forMs, isRenewed, puts: 0, hasFailed: false };
     this.#leases = [...this.#leases.filter(({ end }) => end > now), lease];
-    id.catch(() => this.#forget(lease));
+    id.catch(() => {
+      lease.hasFailed = true;
+      this.#forget(lease);
+    });
     return lease;
   }
 

@@ -1,0 +1,151 @@
+/** Leases that last for long, or have many keys, on virtual time. */
+import { describe, expect, onTestFinished, test } from 'vitest';
+
+import type { Lease } from '../../src/kv/leases.ts';
+import { LONG_LIFE_FEATURE_LEVEL } from '../../src/machine/feature-level.ts';
+import { Lessor, MAX_BATCH } from '../../src/node/api/lessor.ts';
+import { runAs } from '../../src/node/platform/caller.ts';
+import { simCluster, type SimCluster, type SimClusterOptions } from '../../src/testing/index.ts';
+import { TEST_SEED } from '../support/seed.ts';
+
+const MINUTE = 60_000;
+const DAY = 1440 * MINUTE;
+
+async function begin(options: SimClusterOptions): Promise<SimCluster> {
+  const cluster = await simCluster(options);
+  onTestFinished(() => cluster.close());
+  return cluster;
+}
+
+describe('lent leases', () => {
+  test.each([0, 1, 2].map((more) => TEST_SEED + more))(
+    'cold starts share few leases through crashes, and each key gets its TTL (seed %i)',
+    async (seed) => {
+      const cluster = await begin({ seed });
+      const rng = cluster.random.fork();
+      const ends = new Map<string, number>();
+      const coldStart = async (key: string, ttl: number, once: { key: string } | undefined): Promise<number> => {
+        await using client = cluster.client({ timeout: '30s' });
+        return (await client.put(key, 'x', { ttl, once })).revision;
+      };
+      const invoke = async (key: string): Promise<void> => {
+        const [ttl, once] = [rng.pick([60 * MINUTE, DAY]), rng.chance(0.5) ? { key } : undefined];
+        ends.set(key, cluster.now + ttl);
+        const revision = await coldStart(key, ttl, once);
+        if (once !== undefined) expect(await coldStart(key, ttl, once)).toBe(revision);
+      };
+      for (let round = 0; round < 3; round++) {
+        const puts = Promise.all(Array.from({ length: 30 }, (_, at) => invoke(`${round}-${at}`)));
+        await cluster.advance(rng.between(0, 30));
+        const victim = rng.pick(cluster.nodes);
+        victim.crash();
+        await cluster.run(Promise.all([puts, victim.start()]));
+      }
+      await cluster.advance('3s');
+      const leases = (await cluster.run(cluster.leader!.node.leases.list())).filter(({ keys }) => keys.length > 0);
+      // Two TTLs in each of six processes.
+      expect(leases.length).toBeLessThanOrEqual(12);
+      const early = leases.flatMap(({ keys, remainingMs }) =>
+        keys.map((key) => ends.get(key)! - cluster.now - remainingMs),
+      );
+      expect(early).toHaveLength(ends.size);
+      expect(Math.max(...early)).toBeLessThanOrEqual(0);
+    },
+  );
+
+  test('a member lends neither a revoked lease, nor that of another principal', async () => {
+    const cluster = await begin({ nodes: 1 });
+    const { leases } = cluster.node('n1').node;
+    const borrow = async (name: string): Promise<string> =>
+      (await cluster.run(runAs({ name, tokenId: null }, () => leases.grant({ ttlMs: DAY / 2, forKey: true })))).id;
+    const first = await borrow('a');
+    expect(await borrow('a')).toBe(first);
+    expect(await borrow('b')).not.toBe(first);
+    await cluster.run(leases.revoke(first));
+    expect(await borrow('a')).not.toBe(first);
+  });
+
+  test.each([
+    { featureLevel: LONG_LIFE_FEATURE_LEVEL - 1, count: 2 },
+    { featureLevel: LONG_LIFE_FEATURE_LEVEL, count: 1 },
+  ])(
+    'at level $featureLevel, two idempotency keys take $count, and earlier clients can repeat them',
+    async ({ featureLevel, count }) => {
+      const cluster = await begin({ platform: (_, platform) => ({ ...platform, featureLevel }) });
+      const grant = async (name: string, key: string, forKey?: true): Promise<string> =>
+        (await cluster.run(cluster.node(name).node.leases.grant({ ttlMs: DAY, forKey, once: { key } }))).id;
+      const ids = [await grant('n1', 'a', true), await grant('n1', 'b', true)];
+      expect(new Set(ids).size).toBe(count);
+      expect([await grant('n2', 'a', true), await grant('n3', 'b')]).toEqual(ids);
+    },
+  );
+});
+
+test('large leases that are due together expire in turns, and a lock does not wait for them', async () => {
+  const cluster = await begin({ nodes: 1 });
+  const { node } = cluster.node('n1');
+  const ids: string[] = [];
+  for (const hundreds of [50, 50, 1, 1]) {
+    const { id: lease } = await cluster.run(node.leases.grant({ ttlMs: 10_000 }));
+    ids.push(lease);
+    for (let at = 0; at < hundreds; at++) {
+      const puts = Array.from({ length: 100 }, (_, i) => ({ put: { key: `${lease}/${at}/${i}`, value: '', lease } }));
+      await cluster.run(node.txn({ then: puts }));
+    }
+  }
+  await cluster.run(node.locks.acquire('a', { lease: ids[3] }));
+  await cluster.run(Promise.all(ids.map((id) => node.leases.renew(id))));
+  const { revision } = node.head();
+  await cluster.advance('11s');
+  const left = [1, 2, 3].map(
+    async (more) => (await node.list({ prefix: '', countOnly: true, revision: revision + more })).count,
+  );
+  expect(await cluster.run(Promise.all(left))).toEqual([5100, 100, 0]);
+});
+
+describe('checkpoints', () => {
+  const leaseOf = (id: number): Lease => ({
+    id: String(id),
+    ttlMs: DAY,
+    remainingMs: DAY,
+    counter: 0,
+    owner: null,
+    ofLock: false,
+  });
+
+  /** Returns the time at which a lease of a day is due, if each commit takes a second. */
+  function endUnderLeadersOf(termMs: number): number {
+    const lessor = new Lessor();
+    let lease = leaseOf(1);
+    for (let now = 0; now < 2 * DAY; now += 5000) {
+      if (now % termMs === 0) lessor.reset([lease], now);
+      if (lessor.due(now, () => true).length > 0) return now;
+      for (const { remainingMs } of lessor.checkpoints(now)) {
+        lease = { ...leaseOf(1), remainingMs };
+        lessor.alive(lease, now + 1000);
+      }
+    }
+    return Infinity;
+  }
+
+  test('do not prolong a lease under one leader', () => {
+    expect(endUnderLeadersOf(Infinity)).toBe(DAY);
+  });
+
+  test('let a lease end although the leader changes each hour', () => {
+    const lateMs = endUnderLeadersOf(60 * MINUTE) - DAY;
+    expect(lateMs).toBeGreaterThanOrEqual(0);
+    expect(lateMs).toBeLessThan(24 * 5 * MINUTE);
+  });
+
+  test('reach all leases in turns, in commands of a bounded size', () => {
+    const lessor = new Lessor();
+    lessor.reset(
+      Array.from({ length: 3 * MAX_BATCH }, (_, id) => leaseOf(id)),
+      0,
+    );
+    const commands = [1, 2, 3].map(() => lessor.checkpoints(5 * MINUTE));
+    expect(commands.map(({ length }) => length)).toEqual([MAX_BATCH, MAX_BATCH, MAX_BATCH]);
+    expect(new Set(commands.flat().map(({ lease }) => lease)).size).toBe(3 * MAX_BATCH);
+  });
+});
