@@ -301,17 +301,17 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: kvorum }
             exp_annotations:
-              summary: 'The keys and values take more than 80 % of the quota'
+              summary: 'The store takes more than 80 % of its quota, or of a limit'
               description: >-
-                At 100 % the store accepts deletes only. Delete keys, or raise the quota.
+                At 100 % new keys, leases or counters are refused. Run `kvorum doctor`, which says what to delete.
       - eval_time: 12m
         alertname: KvorumStoreFilling
         exp_alerts:
           - exp_labels: { severity: warning, job: kvorum }
             exp_annotations:
-              summary: 'The keys and values take more than 95 % of the quota'
+              summary: 'The store takes more than 95 % of its quota, or of a limit'
               description: >-
-                At 100 % the store accepts deletes only. Delete keys, or raise the quota.
+                At 100 % new keys, leases or counters are refused. Run `kvorum doctor`, which says what to delete.
       - eval_time: 10m
         alertname: KvorumBackupTooOld
         exp_alerts:

@@ -170,8 +170,8 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: 'The keys and values{{ with $labels.cell }} in cell {{ . }}{{ end }} take more than {{ if eq $value 2.0 }}95{{ else }}80{{ end }} % of the quota'
-          description: At 100 % the store accepts deletes only. Delete keys, or raise the quota.
+          summary: 'The store{{ with $labels.cell }} in cell {{ . }}{{ end }} takes more than {{ if eq $value 2.0 }}95{{ else }}80{{ end }} % of its quota, or of a limit'
+          description: At 100 % new keys, leases or counters are refused. Run `kvorum doctor`, which says what to delete.
 
       - alert: KvorumBackupTooOld
         expr: max by (job, cell, subject) (kvorum_finding{alert="KvorumBackupTooOld"})

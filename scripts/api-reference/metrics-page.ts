@@ -29,7 +29,7 @@ const TOPICS = [
     text: 'The label `group` is the number of the Raft group, which is always `1`.',
   },
   { title: 'Keys and storage', pattern: /^(?:kv|store|overlay|budget|backup|last_backup)_/u },
-  { title: 'Coordination', pattern: /^(?:lease|lock|watch|once|shard)/u },
+  { title: 'Coordination', pattern: /^(?:lease|lock|watch|once|shard|table)/u },
   {
     title: 'Peers and clients',
     pattern: /^(?:peer|client|caller|secret|link|agent)/u,

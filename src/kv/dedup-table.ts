@@ -185,6 +185,25 @@ export class DedupTable {
     return this.#bytes;
   }
 
+  /**
+   * Returns the used part of the table: 1 if it refuses the next key of the largest owner. Keys
+   * that have expired at `time` do not count, since an idle cluster drops none.
+   */
+  usedAt(time: number): number {
+    let [first, end] = [this.#head, this.#order.length];
+    while (first < end) {
+      const middle = (first + end) >>> 1;
+      if (this.#keys.get(this.#order[middle]!)!.time > time - KEEP_KEYS_MS) end = middle;
+      else first = middle + 1;
+    }
+    const { maxKeys, maxBytes } = this.#limits;
+    let used = 0;
+    for (const { keys, keyBytes } of [NO_SHARE, ...this.#shares.values()]) {
+      used = Math.max(used, (this.#keys.size + keys) / maxKeys, (this.#bytes + keyBytes) / maxBytes);
+    }
+    return (used * (this.#order.length - first)) / Math.max(1, this.#keys.size);
+  }
+
   /** Hash of the whole content, independent of the order of insertion: an unsigned 32-bit word. */
   get digest(): number {
     return this.#digest;

@@ -72,11 +72,20 @@ export class LeaseTable {
   }
 
   countOf(principal: string): number {
+    return this.#countsByPrincipal().get(principal) ?? 0;
+  }
+
+  /** Most leases of one principal. */
+  get largestShare(): number {
+    return [...this.#countsByPrincipal().values()].reduce((most, count) => Math.max(most, count), 0);
+  }
+
+  #countsByPrincipal(): ReadonlyMap<string, number> {
     if (this.#counts === null) {
       this.#counts = new Map();
       for (const [, record] of this.#records.entries()) this.#addToCount(record, 1);
     }
-    return this.#counts.get(principal) ?? 0;
+    return this.#counts;
   }
 
   #addToCount({ principal = null }: LeaseRecord, more: 1 | -1): void {

@@ -3,6 +3,7 @@ import type { Registry } from 'prom-client';
 import { SICKNESSES } from '../api/members.ts';
 import { STALL_REASONS } from '../api/replica-status.ts';
 import { LiveMetrics } from '../base/live-metrics.ts';
+import { tableUsage } from '../machine/table-usage.ts';
 import type { DiskChecker } from './inspect/disk-checker.ts';
 import type { Inspector } from './inspect/inspector.ts';
 import type { StallMonitor } from './health/stall-monitor.ts';
@@ -122,6 +123,16 @@ export function registerMetrics(registry: Registry, sources: MetricsSources): vo
   gauge('kvorum_kv_quota_bytes', 'Quota of the store, 0 for none.', () => kv().settings.quotaBytes);
   gauge('kvorum_kv_compacted_revision', 'The oldest revision that can be read.', () => kv().compactedRevision);
   gauge('kvorum_leases', 'Leases that have not expired.', () => coordinator().leaseCount);
+  metrics.gauges(
+    'kvorum_table_used_ratio',
+    'Used part of the limit of leases, counters, locks, idempotency keys or shard spaces. At 1, some caller is refused.',
+    ['group', 'table'],
+    (report) => {
+      const { clock, loading, machine, trust } = replica;
+      if (loading || trust.mark !== null) return;
+      for (const [table, used] of Object.entries(tableUsage(machine, clock.now()))) report({ group, table }, used);
+    },
+  );
   gauge(
     'kvorum_lock_waits',
     'Callers that wait on this node for a lock, an election or a barrier.',

@@ -1,4 +1,5 @@
 /** Checks of what the members need: disks, quota, clocks, backups and open files. */
+import type { Table } from '../../machine/table-usage.ts';
 import { BACKUP_FAILURES, type BackupFailure } from '../backup/repository/repository.ts';
 import { each, fail, secondsOf, warn, type Check, type Problem } from './problems.ts';
 import type { MemberVitals } from './vitals.ts';
@@ -49,18 +50,46 @@ function medium({ metrics }: MemberVitals): Problem | null {
 
 /** History makes room by itself, so only the present values count. All members have the same. */
 export const checkQuota: Check = ({ nodes }) => {
-  const appliedOf = ({ metrics }: MemberVitals): number => metrics?.max('kvorum_raft_applied_index') ?? 0;
   const measured = nodes.filter(({ metrics }) => (metrics?.max('kvorum_kv_quota_bytes') ?? null) !== null);
   // An earlier release does not tell its live bytes from its history.
   const exact = measured.filter(({ metrics }) => metrics!.max('kvorum_kv_live_bytes') !== null);
-  const metrics = (exact.length > 0 ? exact : measured).toSorted((a, b) => appliedOf(b) - appliedOf(a))[0]?.metrics;
+  const metrics = newestOf(exact.length > 0 ? exact : measured);
   const quota = metrics?.max('kvorum_kv_quota_bytes') ?? null;
   if (quota === null) return null;
   const part = (metrics?.max('kvorum_kv_live_bytes') ?? metrics?.max('kvorum_kv_bytes') ?? 0) / quota;
-  if (quota === 0 || part < 0.8) return 'the store is below 80 % of its quota';
-  const message = `the store has ${percent(part)} of its quota`;
-  return [(part < 0.95 ? warn : fail)(message, 'delete keys, or raise --quota', 'KvorumStoreFilling')];
+  const problems = [
+    ...filling(quota === 0 ? 0 : part, `the store has ${percent(part)} of its quota`, 'delete keys, or raise --quota'),
+    ...fillingTables(nodes),
+  ];
+  return problems.length > 0 ? problems : 'the store is below 80 % of its quota';
 };
+
+const TABLE_ADVICE: Readonly<Record<Table, string>> = {
+  leases: 'find their owners with `kvorum lease list`, and end unused leases with `kvorum lease revoke ID`',
+  counters: 'counters never expire: list them with GET /v1/counters, and run `kvorum counter NAME --delete`',
+  locks: 'find their holders with `kvorum lease list`, and end unused leases with `kvorum lease revoke ID`',
+  idempotency_keys: 'each is kept for an hour: leave out `once` where the retries of the client are enough',
+  shard_spaces: 'find unused spaces with `kvorum shards list`, and run `kvorum shards delete SPACE`',
+};
+
+function fillingTables(nodes: readonly MemberVitals[]): Problem[] {
+  const newest = newestOf(nodes.filter(({ metrics }) => (metrics?.max('kvorum_table_used_ratio') ?? null) !== null));
+  return Object.entries(TABLE_ADVICE).flatMap(([table, help]) => {
+    const part = newest?.max('kvorum_table_used_ratio', `table="${table}"`) ?? 0;
+    const message = `the ${table.replace('_', ' ')} have reached ${percent(part)} of their limit`;
+    return filling(part, message, help).map((problem) => ({ ...problem, subjects: [table] }));
+  });
+}
+
+function filling(part: number, message: string, help: string): Problem[] {
+  return part < 0.8 ? [] : [(part < 0.95 ? warn : fail)(message, help, 'KvorumStoreFilling')];
+}
+
+/** Returns the metrics of the member that has applied the most. */
+function newestOf(nodes: readonly MemberVitals[]): MemberVitals['metrics'] {
+  const appliedOf = ({ metrics }: MemberVitals): number => metrics?.max('kvorum_raft_applied_index') ?? 0;
+  return nodes.toSorted((a, b) => appliedOf(b) - appliedOf(a))[0]?.metrics ?? null;
+}
 
 export const checkClocks: Check = ({ nodes }) => {
   const offsets = nodes.flatMap(({ clockOffset }) => (clockOffset === null ? [] : [clockOffset]));

@@ -34,6 +34,7 @@ const VITALS = [
   'kvorum_store_last_sync_seconds',
   'kvorum_store_pending_write_seconds',
   'kvorum_store_usual_sync_seconds',
+  'kvorum_table_used_ratio',
   'kvorum_tls_not_after_seconds',
   'kvorum_tls_replacement_refused',
 ] as const;
