@@ -27,9 +27,13 @@ export class Absence {
     this.#silenceMs = Math.max(SILENT_PERIODS * probeIntervalMs, stallMs);
   }
 
-  /** True while the messages that arrive may be old. */
+  /** True while the messages that arrive may be old. A node that was alone has no old messages. */
   get isReturning(): boolean {
-    return this.#returningUntilMs !== null;
+    return this.#returningUntilMs !== null && this.hasStale;
+  }
+
+  get hasStale(): boolean {
+    return this.#stale.size > 0;
   }
 
   isAway(nowMs: number): boolean {
@@ -60,8 +64,9 @@ export class Absence {
     this.#stale.add(slot);
   }
 
-  confirm(slot: number): void {
-    if (!this.isReturning) this.#stale.delete(slot);
+  /** Returns true if this ends the staleness of the entry. */
+  confirm(slot: number): boolean {
+    return !this.isReturning && this.#stale.delete(slot);
   }
 
   /** Removes the entry of a member that is gone. */

@@ -27,6 +27,8 @@ export interface Context {
   readonly isRefusing: (id: MemberId) => boolean;
   readonly counters: Counters;
   readonly random: () => number;
+  /** Notes that a member is there, if its entry was stale. */
+  refresh(slot: number): void;
   send(to: PeerId, channel: Channel, message: GossipMessage): void;
   /** Returns the updates to piggyback on the next message, with `first` in front. */
   updates(first?: MemberUpdate): readonly MemberUpdate[];

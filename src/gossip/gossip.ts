@@ -134,6 +134,7 @@ class GossipNode implements GossipCore {
       counters: this.#counters,
       random,
       send: (to, channel, message) => this.#effects.push({ kind: 'send', to, channel, message }),
+      refresh: (slot) => this.#refresh(slot),
       updates: (first) => this.#updates(first),
       suspect: (slot, incarnation, nowMs) => this.#suspect(slot, incarnation, nowMs),
     };
@@ -189,6 +190,8 @@ class GossipNode implements GossipCore {
     const phase = this.#absence.onMessage(nowMs);
     if (phase === 'returning') this.#onReturn(nowMs);
     else if (phase === 'returned' && !this.#leaving) this.#pushPull.pull(from);
+    const sender = this.#absence.hasStale ? this.#table.slotOf(this.#options.idOf(from) ?? '') : undefined;
+    if (sender !== undefined) this.#refresh(sender);
     switch (message.type) {
       case 'ping':
         this.#applyUpdates(message.updates, nowMs);
@@ -373,6 +376,13 @@ class GossipNode implements GossipCore {
     if (!this.#leaving && table.size > 1) this.#refute(this.#own);
   }
 
+  /** Passes a stale entry on once it is confirmed: the member may have joined through this node. */
+  #refresh(slot: number): void {
+    const table = this.#table;
+    if (this.#absence.confirm(slot) && table.rankOf(slot) === RANK.alive)
+      this.#broadcasts.put(slot, table.updateOf(slot));
+  }
+
   // Members that are gone.
 
   /** Returns false for a member that is gone for longer than `gossipToTheDeadMs`. */
@@ -503,7 +513,7 @@ class GossipNode implements GossipCore {
     const table = this.#table;
     const known = table.slotOf(update.id);
     if (known === undefined && this.#former.isOutdated(update)) return;
-    if (known !== undefined && update.incarnation >= table.updateOf(known).incarnation) this.#absence.confirm(known);
+    if (known !== undefined && update.incarnation >= table.updateOf(known).incarnation) this.#refresh(known);
     if (known !== undefined && update.incarnation <= table.updateOf(known).incarnation) return;
     if (this.#options.idOf(update.peerId) !== update.id) return this.refuse('badIdentity');
     if (!this.#verified(update, update.peerId)) return;

@@ -174,7 +174,7 @@ export class Prober {
       if (from !== probe.peerId && probe.helpers?.includes(from) !== true) return;
       if (this.#isKnown(probe)) {
         this.#context.table.setHealth(probe.slot, ack.health);
-        this.#context.absence.confirm(probe.slot);
+        this.#context.refresh(probe.slot);
       }
       if (this.#extras.delete(ack.sequence)) return;
       this.#context.awareness.apply(-1);

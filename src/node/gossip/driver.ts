@@ -112,7 +112,8 @@ export class GossipDriver {
       idOf: (peerId) => signatures.idOf(peerId),
       isLinked: (id) => options.links.isLinked(id),
       isRefusing: (id) => options.links.isRefusing(id),
-      isExpected: (id) => options.isExpected?.(id) === true,
+      // An unknown peer with a link would pass for a newcomer.
+      isExpected: (id) => options.isExpected?.(id) === true || options.links.isLinked(id),
     });
     this.#timer = new DueTimer({
       env,

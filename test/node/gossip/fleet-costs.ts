@@ -1,5 +1,6 @@
 /**
- * Measures on simulated time what agents cost, and fails if a cost grows. Each part takes minutes.
+ * Measures on simulated time what agents cost, and how often running nodes are taken for dead.
+ * `traffic` and `churn` fail if a cost grows. Each part takes minutes.
  *
  *     node --expose-gc test/node/gossip/fleet-costs.ts traffic|churn|deaths
  */

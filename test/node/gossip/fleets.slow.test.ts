@@ -127,6 +127,19 @@ test('an agent that was suspended while the members were replaced finds them by 
   expect(aliveAt(agent!)).toEqual(['a1', 'n2']);
 });
 
+test.each(['alone', 'frozen'])('agents that join a member that was %s for long soon know each other', async (how) => {
+  fleet = await Fleet.start({ nodes: 1 });
+  const [first] = await fleet.addAgents(1);
+  await fleet.advance('3s');
+  if (how === 'frozen') fleet.node('n1').pause();
+  await fleet.run(first!.close());
+  await fleet.advance('20s');
+  fleet.node('n1').resume();
+  const agents = await fleet.addAgents(4);
+  await fleet.advance('4s');
+  expect(agents.map(aliveAt)).toEqual(agents.map(() => ['a2', 'a3', 'a4', 'a5', 'n1']));
+});
+
 test('an agent describes the other agents as a member does, also after their restart', async () => {
   fleet = await Fleet.start({ nodes: 1 });
   const [agent] = await fleet.addAgents(1);
