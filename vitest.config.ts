@@ -16,6 +16,12 @@ const QUICK = new Set([
   'test/sim/few-seeds.test.ts',
 ]);
 
+/** Files that only `.ci/release dht` runs. Cheaper tests make the same checks with each change. */
+const DHT_STEP = new Set([
+  'test/integration/mixed-agents.process.test.ts',
+  'test/integration/no-members.process.test.ts',
+]);
+
 /**
  * Sizes of the long runs, by `--mode`. A script of package.json cannot set variables on Windows.
  */
@@ -47,8 +53,7 @@ function isQuick(file: string): boolean {
 }
 
 function isSelected(file: string, mode: string): boolean {
-  // A step of `.ci/release`.
-  if (file === 'test/integration/mixed-agents.process.test.ts') return mode === 'mixed';
+  if (mode === 'dht' || DHT_STEP.has(file)) return mode === 'dht' && DHT_STEP.has(file);
   if (mode === 'wine')
     return file.startsWith('test/suites/platforms/') || (isQuick(file) && !NOT_UNDER_WINE.test(sourceOf(file)));
   return mode !== (isQuick(file) ? 'rest' : 'quick');

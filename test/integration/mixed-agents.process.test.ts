@@ -1,5 +1,5 @@
 /**
- * `.ci/release mixed`: gossip and the DHT in a rolling upgrade and back, with an agent of each
+ * `.ci/release dht`: gossip and the DHT in a rolling upgrade and back, with an agent of each
  * version. upgrade-and-back.process.test.ts makes the same checks with members only.
  */
 import { expect, onTestFinished, test } from 'vitest';

@@ -1,4 +1,4 @@
-/** Services find each other through the DHT while all members are killed. */
+/** `.ci/release dht`: services find each other through the DHT while all members are killed. */
 import { once } from 'node:events';
 import { readFile } from 'node:fs/promises';
 import path from 'node:path';
