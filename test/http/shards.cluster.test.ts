@@ -204,7 +204,7 @@ test('a stream that cannot begin is answered with a problem, for an EventSource 
   const headers = { accept: 'text/event-stream' };
   const answer = await send('/v1/shards/a?timeout=4s', { headers });
   expect([answer.status, answer.json['code']]).toEqual([503, 'ERR_NO_LEADER']);
-  const event = await send('/v1/shards/a', { headers });
+  const event = await send('/v1/shards/a', { headers: { ...headers, 'cache-control': 'no-cache' } });
   expect([event.status, event.text]).toEqual([200, expect.stringMatching(/^event: error\ndata: .*ERR_NO_LEADER/mu)]);
 });
 
