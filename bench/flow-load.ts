@@ -27,8 +27,10 @@ async function open(connectionString: string): Promise<Kit.Database> {
 }
 
 const db = options.database === null ? undefined : await open(options.database);
+// Another checkout may lack the option.
+const strict = options.checkout === null ? true : undefined;
 // The rows of an earlier cluster would look like a restore.
-const bench = service(db === undefined ? 'bench' : `bench-${Date.now()}`, { ...clusterOptions(options), db });
+const bench = service(db === undefined ? 'bench' : `bench-${Date.now()}`, { ...clusterOptions(options), db, strict });
 const flow = bench.flow('steps', async (run, isMeasured: boolean) => {
   await runSteps((name, work) => run.step(name, work), isMeasured);
 });

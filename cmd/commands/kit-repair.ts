@@ -84,6 +84,7 @@ export const retry: CommandDeclaration<typeof OPEN_OPTIONS> = {
   summary: 'try a failing step or undo again now',
   description:
     'End the pause of the failing steps or undos of a run, and replay a stuck run.\n' +
+    'If an invalid message holds the run, drop that message.\n' +
     'With a topic and a key in place of FLOW and ID, try the parked event again, like `kvorum kit replay`.\n' +
     EXITS,
   args: ARGS,

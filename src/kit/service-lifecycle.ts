@@ -4,6 +4,7 @@ import { sleep, within } from '../base/environment.ts';
 import { randomId } from '../base/random-id.ts';
 import { isTransient } from '../base/retry.ts';
 import { KvorumError } from '../errors.ts';
+import { inBackground } from './background-context.ts';
 import { CellsStart } from './cells-start.ts';
 import { checkDatabaseLayout } from './cells/database-layout.ts';
 import { checkStartOnCluster } from './cells/moved-mark.ts';
@@ -36,6 +37,7 @@ export class ServiceLifecycle {
   #cellsStart: CellsStart | null = null;
   #starting: Promise<void> | null = null;
   #hasStarted = false;
+  #onEnd: (() => void) | undefined;
   #closing: Promise<void> | null = null;
 
   constructor(parts: ServiceParts, connection: ServiceConnection) {
@@ -59,11 +61,14 @@ export class ServiceLifecycle {
     if (!this.#hasStarted) this.#connection.client(0);
   }
 
-  start(options: StartOptions): Promise<void> {
-    return (this.#starting = this.#start(options));
+  /** `onEnd` is called when the service begins to close, or its start has failed. */
+  start(options: StartOptions, onEnd?: () => void): Promise<void> {
+    this.#onEnd = onEnd;
+    return (this.#starting = inBackground(() => this.#start(options)));
   }
 
   close(delayMs: number, server: RequestServer | undefined): Promise<void> {
+    this.#onEnd?.();
     this.#readiness.closing();
     this.#connection.isClosing = true;
     return (this.#closing ??= this.#close(delayMs, server));
@@ -82,6 +87,7 @@ export class ServiceLifecycle {
       this.#readiness.started(producer);
       this.#hasStarted = true;
     } catch (error) {
+      this.#onEnd?.();
       await this.#stop();
       throw error;
     }

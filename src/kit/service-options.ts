@@ -80,6 +80,26 @@ export interface ServiceOptions<Db = unknown> {
    * With 0, the service deletes no rows either: delete those of both tables yourself.
    */
   readonly keepRuns?: Duration | undefined;
+  /**
+   * True: where the kit may repeat or lose an effect, the run stops. Default false: it goes on.
+   * Either way, `kvorum_kit_doubts_total` counts the doubt, and the process gets a warning, once
+   * for each flow and code. `strict` also makes `onBug: 'hold'` the default.
+   *
+   * - KVORUM_UNKNOWN_OUTCOME: a step with an undo has run out of attempts, and may have taken
+   *   effect. It is repeated until it succeeds or is refused, and the run is stuck meanwhile. A
+   *   refusal is a `NonRetryableError`, or an error with the `status` or `statusCode` 400, 402, 404
+   *   or 422. From 23 hours after its start, or a longer `retryFor`, only `retry` repeats the step,
+   *   also before an undo.
+   * - KVORUM_REPEATED_ID: `kit_runs` has a finished run of the id. The start gets the outcome of
+   *   that run, and the child of another parent fails with ERR_CAS_FAILED.
+   * - KVORUM_LATE_COPY: the database has not stored a commit within a second. The run waits. If all
+   *   connections of a PostgreSQL pool are in use, the kit opens one more, with the same options.
+   * - KVORUM_UNNAMED_SLEEP: a sleep has a number or date, and no name. The run is held, unless it
+   *   has begun without `strict`.
+   *
+   * The second and third need a database, and `keepRuns` above 0.
+   */
+  readonly strict?: boolean | undefined;
   /** Default of the option `onBug` of all flows. */
   readonly onBug?: FlowOptions['onBug'];
   /**
@@ -156,6 +176,7 @@ const SERVICE_OPTIONS: OptionNames<ServiceOptions> = {
   outboxRetention: true,
   maxRuns: true,
   keepRuns: true,
+  strict: true,
   onBug: true,
   onError: true,
   tracer: true,
@@ -193,7 +214,8 @@ export const START_OPTIONS: OptionNames<StartOptions> = {
 export function checkServiceOptions(options: ServiceOptions): void {
   checkOptions('service', options, SERVICE_OPTIONS);
   checkOptions('service', options.connect ?? {}, CONNECT_OPTIONS, 'connect');
-  const { db, onBug = 'fail', publishes, tracer } = options;
+  const { db, onBug = 'fail', publishes, strict = false, tracer } = options;
+  if (typeof strict !== 'boolean') throw invalidOption('strict', 'must be true or false');
   if (onBug !== 'fail' && onBug !== 'hold') throw invalidOption('onBug', "must be 'fail' or 'hold'");
   if (tracer !== undefined && typeof (tracer as Partial<ActiveTracer> | null)?.startActiveSpan !== 'function') {
     throw invalidOption('tracer', "must be a Tracer of OpenTelemetry, such as trace.getTracer('orders')");

@@ -143,6 +143,7 @@ export class ServiceParts {
       service: this.#service,
       environment: this.#clock.environment,
       database: this.#options.db ?? null,
+      isStrict: this.#options.strict === true,
       keys: new ServiceKeys(this.#service, isCell),
       cell: isCell ? { index, count, contextOf: (key) => this.cellOf(key).context } : undefined,
       get client() {

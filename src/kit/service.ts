@@ -4,6 +4,7 @@ import type { Registry } from 'prom-client';
 import { durationMs } from '../base/duration-option.ts';
 import type { SchemaInput, SchemaOutput, StandardSchema } from '../client/index.ts';
 import { KvorumError } from '../errors.ts';
+import { inBackground } from './background-context.ts';
 import type { Cache, CacheOptions } from './calls/cache.ts';
 import type { HttpClient, HttpClientOptions } from './calls/http-client.ts';
 import type { OpenBreaker } from './calls/http-clients.ts';
@@ -22,6 +23,7 @@ import { checkOptions } from './options.ts';
 import type { OptionNames } from './options.ts';
 import { warnOfInheritedCluster, warnOfOwnCluster } from './own-node.ts';
 import { checkProducer, workOfProducer } from './producer-start.ts';
+import { noteInstance } from './second-instance.ts';
 import { ServiceConnection } from './service-connection.ts';
 import { ServiceLifecycle } from './service-lifecycle.ts';
 import { checkServiceOptions, START_OPTIONS } from './service-options.ts';
@@ -168,9 +170,11 @@ export class Service<Db = unknown> implements AsyncDisposable {
     checkOptions('flow', options, FLOW_OPTIONS);
     if (this.#isProducer) throw workOfProducer();
     const name = typeof contract === 'object' && contract !== null ? nameOfFlow(contract, this.name) : contract;
-    const { onBug = this.#options.onBug } = options;
+    const { onBug = this.#options.onBug ?? (this.#options.strict === true ? 'hold' : 'fail') } = options;
     const [flow] = this.#parts.cells.map(({ flows }) =>
-      flows.declare(name, work as FlowFunction<Input, Output>, { ...(options as FlowOptions), onBug }),
+      inBackground(() =>
+        flows.declare(name, work as FlowFunction<Input, Output>, { ...(options as FlowOptions), onBug }),
+      ),
     );
     this.#parts.settings.declareFlow(name);
     for (const { shards } of this.#parts.cells) shards.workAdded();
@@ -180,7 +184,8 @@ export class Service<Db = unknown> implements AsyncDisposable {
   /**
    * Starts a run unless the id exists, and waits for its result. Rejects with the failure of the
    * run. A finished run returns its result again while that is stored: up to a day, for the newest
-   * 390 runs of each shard, and until the cluster is restored.
+   * 390 runs of each shard, and until the cluster is restored. In a strict service with a database,
+   * it does so for `keepRuns`.
    *
    * @example
    * const receipt = await orders.execute(checkout, order.id, order);
@@ -249,7 +254,7 @@ export class Service<Db = unknown> implements AsyncDisposable {
 
   /**
    * Tries the failing steps or undos of a run at once, and replays a stuck run. Refused if an
-   * attempt has been under way for 2 s.
+   * attempt has been under way for 2 s. If an invalid message holds the run, drops that message.
    */
   async retry(flow: Flow<unknown, unknown>, id: string, options: RepairOptions = {}): Promise<RepairResult> {
     return await this.#repair('retry', flow, id, options);
@@ -309,7 +314,10 @@ export class Service<Db = unknown> implements AsyncDisposable {
     this.#isProducer = producer;
     if (this.#connection.hasOwnNode) warnOfOwnCluster(this.name, this.#options);
     else warnOfInheritedCluster(this.name, this.#options);
-    return this.#lifecycle.start(options);
+    return this.#lifecycle.start(
+      options,
+      this.#parts.home.hasWork() ? noteInstance(this.name, this.#options) : undefined,
+    );
   }
 
   /**

@@ -10,6 +10,7 @@ import { Backoff } from '../base/backoff.ts';
 import { pause } from '../base/environment.ts';
 import { randomId } from '../base/random-id.ts';
 import type { EndOfShard, Shard, ShardCheck, ShardInstance } from '../client/index.ts';
+import { inBackground } from './background-context.ts';
 import { isOutage, keepTrying } from './keep-trying.ts';
 import { cellShard } from './cells/cell-shard.ts';
 import { SHARDS, STANDBY_NAME, STANDBY_SPACE } from './keys.ts';
@@ -139,7 +140,7 @@ export class ShardHost {
       shards: isStandby ? STANDBY_SHARDS : SHARDS / (cell?.count ?? 1),
       ttl: LEASE_TTL,
       drainTimeout: DRAIN_TIMEOUT,
-      onAcquire: (shard) => (isStandby ? () => undefined : this.#acquire(inService(shard))),
+      onAcquire: (shard) => (isStandby ? () => undefined : inBackground(() => this.#acquire(inService(shard)))),
       onClock: (reading) => {
         this.#hooks?.set(reading);
         for (const listener of this.#onRenewal) listener();

@@ -17,6 +17,8 @@ export interface KitEnvironment extends ClientEnvironment {
   readonly takeFlow?: ((service: string, flow: object) => void) | undefined;
   /** @internal Memory for the runs that only wait. Tests evict runs with a small value. */
   readonly maxIdleBytes?: number | undefined;
+  /** @internal Gets each doubt of a run, in place of the warnings. */
+  readonly onDoubt?: ((cause: string, id: string) => void) | undefined;
 }
 
 /** Name of the function that failed, and what it worked on. */
@@ -54,6 +56,8 @@ export interface KitContext {
   readonly environment: KitEnvironment;
   /** Null for a service without a database. */
   readonly database: Database | null;
+  /** See `ServiceOptions.strict`. */
+  readonly isStrict?: boolean;
   readonly keys: ServiceKeys;
   /** Client of the cluster. Throws ERR_CLOSED before `start` and after `close`. */
   readonly client: Client;

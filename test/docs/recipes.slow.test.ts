@@ -34,7 +34,7 @@ async function worker(
   const code = stripTypeScriptTypes(/```ts skip\n([^]*?)```/u.exec(section)![1]!);
   const app = await cluster.startProcess(
     async (options) => {
-      const orders = service('orders', options);
+      const orders = service('orders', { ...options, strict: true });
       const names = { orders, client: options.cluster, z, NonRetryableError, oneAtATime, ...clients };
       Reflect.apply(compileFunction(code, Object.keys(names)), null, Object.values(names));
       await orders.start();
@@ -56,10 +56,15 @@ async function passDays(...days: number[]): Promise<void> {
 
 test('a subscription is charged monthly except in a pause, and ends after four declines', async () => {
   const charge = (_id: string, month: number): boolean => calls.push(`charge ${month}`) > 0 && month < 3;
-  const call = await worker('Monthly billing', { bank: { charge }, mail: { remind: () => note('remind') } });
+  const remind = (): never => {
+    note('remind');
+    throw new NonRetryableError('the address is not valid');
+  };
+  const call = await worker('Monthly billing', { bank: { charge }, mail: { remind } });
   const flow = { name: 'subscription' };
   await call((orders) => orders.startRun(flow, '1', {}));
   await passDays(20);
+  await call((orders) => orders.send(flow, '1', 'change', 'mistyped'));
   await call((orders) => orders.send(flow, '1', 'change', 'pause'));
   await passDays(20);
   await call((orders) => orders.send(flow, '1', 'change', 'resume'));

@@ -1,10 +1,14 @@
 /** Transactions of `kvorum/kit` on a real PostgreSQL, also while the server is killed. */
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 
 import { REAL_ENVIRONMENT } from '../../src/base/environment.ts';
 import type { Client } from '../../src/client/index.ts';
+import { startNode } from '../../src/index.ts';
 import { DatabaseLosses } from '../../src/kit/flow/copies/database-losses.ts';
 import { describeFinishedRun } from '../../src/kit/flow/record/describe-run.ts';
 import {
@@ -17,7 +21,7 @@ import {
 } from '../../src/kit/flow/record/runs-table.ts';
 import type { RunRow } from '../../src/kit/flow/record/runs-table.ts';
 import { KitMetrics } from '../../src/kit/health/metrics.ts';
-import { kitTableStatements, postgres } from '../../src/kit/index.ts';
+import { kitTableStatements, postgres, service } from '../../src/kit/index.ts';
 import type { Database, Sql } from '../../src/kit/index.ts';
 import { ServiceKeys } from '../../src/kit/keys.ts';
 import { noteDeletion, Outbox, unpublishedMessages } from '../../src/kit/tx/outbox.ts';
@@ -67,6 +71,40 @@ describe('PostgreSQL', needs('postgres'), () => {
     };
     return new Transactions({ ...context, instance: null, client: null as unknown as Client, report }, () => undefined);
   }
+
+  test.each([1, 3])('strict runs go on while their steps hold all %i connections of the pool', async (max) => {
+    const dataDir = mkdtempSync(join(tmpdir(), 'kvorum-'));
+    onTestFinished(() => rmSync(dataDir, { recursive: true, force: true }));
+    await using node = await startNode({ dataDir, listen: '127.0.0.1:0' });
+    const name = `strict${max}`;
+    await open().query(`create database ${name}`);
+    const pool = new pg.Pool({ connectionString: new URL(name, server.url).href, max });
+    pools.push(pool);
+    await using shop = service(name, { cluster: node.client(), db: postgres(pool), strict: true });
+    const allHeld = Promise.withResolvers<void>();
+    let [held, payments] = [0, 0];
+    const pay = shop.flow('pay', (run) => run.step('pay', () => ++payments));
+    const order = shop.flow('order', (run) =>
+      run.step('hold', async () => {
+        const connection = await pool.connect();
+        try {
+          if (++held === max) allHeld.resolve();
+          await allHeld.promise;
+          await run.step('inner', () => null);
+          return await shop.execute(pay, run.id);
+        } finally {
+          connection.release();
+        }
+      }),
+    );
+    await shop.start();
+    const executeAll = (): Promise<number[]> =>
+      Promise.all(['a', 'b', 'c', "d\0'"].map((id) => shop.execute(order, id)));
+    const results = await executeAll();
+    await node.client().deleteRange({ prefix: new ServiceKeys(name).allResults });
+    expect(await executeAll()).toEqual(results);
+    expect(payments).toBe(4);
+  });
 
   describe('with a cluster', () => {
     transactionSuite({

@@ -105,6 +105,14 @@ describe.each(['a kill', 'an orderly deploy'])('after %s', (end) => {
     );
     const gap = hasGap === true && end === 'a kill' ? '2 times charge|pay' : null;
     expect(faults.filter((fault) => fault !== gap)).toEqual([]);
-    expect([...new Set(halted.map(({ state }) => state))]).toEqual(halts === undefined ? [] : [halts]);
+    // A deploy may also come between the commit that names the last step and its first attempt.
+    const isBeforeLast = ({ id, state }: RunInfo): boolean =>
+      haltsOnlyAfterKill === true &&
+      end !== 'a kill' &&
+      state === 'held' &&
+      bank.bookingsOf(id).length === books.length - 1;
+    expect([...new Set(halted.filter((run) => !isBeforeLast(run)).map(({ state }) => state))]).toEqual(
+      halts === undefined ? [] : [halts],
+    );
   });
 });

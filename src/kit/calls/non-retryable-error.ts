@@ -1,6 +1,19 @@
 /** Error that a repetition cannot repair. */
 
 const BRAND = Symbol.for('kvorum.kit.nonRetryable');
+/** Not 401, 403, 409 or 429: these say nothing about an earlier request with the same key. */
+const DECLINED: ReadonlySet<unknown> = new Set([400, 402, 404, 422]);
+
+/** Whether the error of an SDK has the status of a request that was refused, as for a bad card. */
+export function isDeclined(error: unknown): boolean {
+  try {
+    const { status, statusCode } = Object(error) as Readonly<Record<string, unknown>>;
+    return DECLINED.has(status) || DECLINED.has(statusCode);
+  } catch {
+    // A field cannot be read.
+    return false;
+  }
+}
 
 /**
  * Thrown by a step, it is not repeated. Thrown by a flow, it ends the run and undoes its steps.

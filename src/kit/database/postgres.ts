@@ -17,6 +17,7 @@ import {
 } from './open-transaction.ts';
 import { checkOrm, originalOf, withOrm } from './shared-pool.ts';
 import type { Orm, TransactionOf } from './shared-pool.ts';
+import { SpareConnection, URGENT_QUERY } from './spare-connection.ts';
 import { TableLocations } from './table-locations.ts';
 import { kitTables } from './tables.ts';
 import type { Table } from './tables.ts';
@@ -168,6 +169,7 @@ class PostgresDatabase implements Database {
   readonly withOrm: Database['withOrm'];
   readonly #pool: PostgresPool;
   readonly #background: Bulkhead;
+  readonly #spare: SpareConnection<PostgresPool>;
   readonly #environment: ClientEnvironment;
   /** Errors of this database that say that it was unavailable. */
   readonly #outages = new WeakSet<object>();
@@ -182,6 +184,7 @@ class PostgresDatabase implements Database {
     this.#locations = locations;
     if (orm !== undefined) this.withOrm = (sql, work) => withOrm(orm, pool, sql, work);
     this.#pool = originalOf(pool);
+    this.#spare = new SpareConnection(this.#pool, environment);
     this.#background = backgroundShareOf(this.#pool);
     this.#environment = environment;
     // The pool reports each idle connection that the server closes, and would end the process.
@@ -211,10 +214,16 @@ class PostgresDatabase implements Database {
     });
   }
 
-  async query<Row = Record<string, unknown>>(text: string, values: readonly unknown[] = []): Promise<QueryResult<Row>> {
+  async query<Row = Record<string, unknown>>(
+    text: string,
+    values: readonly unknown[] = [],
+    config?: object,
+  ): Promise<QueryResult<Row>> {
     OpenTransaction.refuseNested(this);
     checkText(text);
-    return resultOf(await this.#noted(() => this.#qualified(this.#pool).query(text, [...values]))) as QueryResult<Row>;
+    const run = (pool: PostgresPool): Promise<PostgresResult> =>
+      this.#noted(() => this.#qualified(pool).query(text, [...values]));
+    return resultOf(await (config === URGENT_QUERY ? this.#spare.use(run) : run(this.#pool))) as QueryResult<Row>;
   }
 
   async transaction<T>(work: (sql: Sql) => Promise<T>, options: BeginOptions = {}): Promise<T> {
@@ -265,7 +274,9 @@ class PostgresDatabase implements Database {
     const onError = (error: Error): void => {
       lost ??= error;
     };
-    const connection = await this.#noted(() => this.#connect(onError));
+    const connect = (pool: PostgresPool): Promise<PostgresConnection> =>
+      this.#noted(() => this.#connect(pool, onError));
+    const connection = await (options.isUrgent === true ? this.#spare.use(connect) : connect(this.#pool));
     let isUsable = false;
     try {
       const result = await this.#run(connection, work, options);
@@ -286,9 +297,9 @@ class PostgresDatabase implements Database {
    * callback, because the server can close a connection as soon as it is open: one chunk of the
    * socket then has both, and the code after an `await` would run too late.
    */
-  async #connect(onError: (error: Error) => void): Promise<PostgresConnection> {
+  async #connect(pool: PostgresPool, onError: (error: Error) => void): Promise<PostgresConnection> {
     return await new Promise((resolve, reject) => {
-      this.#pool.connect((error, connection) => {
+      pool.connect((error, connection) => {
         if (connection === undefined) return reject(error ?? new Error('the pool gave no connection'));
         connection.on('error', onError);
         resolve(connection);

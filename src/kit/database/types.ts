@@ -49,6 +49,8 @@ export interface BeginOptions extends IsolationOptions {
    * connections, so that requests and the kit's own statements do not wait behind them.
    */
   readonly isBackground?: boolean | undefined;
+  /** @internal Runs wait for the transaction: see spare-connection.ts. */
+  readonly isUrgent?: boolean | undefined;
 }
 
 /** `Db`: type of `tx.db`. */

@@ -12,6 +12,7 @@ import { checkOptions } from '../options.ts';
 import type { RunTransaction } from '../tx/types.ts';
 import type { KitContext, ServicePart, ShardWork } from '../types.ts';
 import { Restores } from './copies/restores.ts';
+import { DOUBT_CAUSES } from './doubts.ts';
 import { checkFlow } from './flow-options.ts';
 import { runSchedule } from './flow-schedule.ts';
 import type { ScheduledFlow } from './flow-schedule.ts';
@@ -136,10 +137,11 @@ export class Flows implements ServicePart {
       if (runs !== undefined) this.#follow(scheduled, runs);
     }
     // Prometheus sees an increase only from a value that it knows.
-    const { runs, steps } = this.#context.metrics;
+    const { doubts, runs, steps } = this.#context.metrics;
     for (const counter of [runs, steps]) {
       for (const result of ['completed', 'failed']) counter.inc({ flow: name, result }, 0);
     }
+    for (const cause of DOUBT_CAUSES) doubts.inc({ flow: name, cause }, 0);
     this.#flows.set(name, flow);
     if (this.#isStarted) this.#joinLate();
     return declaredFlow(name, service, flow.version);

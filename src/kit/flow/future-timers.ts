@@ -33,6 +33,10 @@ export class FutureTimers {
     if (index === 0) this.#setTimer();
   }
 
+  containing(text: string): readonly string[] {
+    return this.#keys.filter((key) => key.includes(text, this.#prefixLength));
+  }
+
   clear(): void {
     this.#keys.length = 0;
     this.#cancel();

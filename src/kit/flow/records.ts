@@ -20,6 +20,8 @@ export interface RunRecord {
   readonly firstSentAt?: number;
   /** See `RUN_FORMAT`. Absent if an older version has started the run. */
   readonly format?: number;
+  /** A strict service has begun the first round of the run. */
+  readonly isStrict?: true;
   /** Option `version` of the flow whose function has begun the run. See `startFields`. */
   readonly flowVersion?: number;
   /** Version of the flow at `tx.start`. A start that a restore repeats has the same number. */
@@ -127,6 +129,8 @@ export interface JournalEntry {
   readonly error?: StoredError;
   /** The step has failed after a cancel, so the flow does not get its outcome. */
   readonly isWithheld?: true;
+  /** The open step has run out of attempts in a strict service, and its outcome is unknown. */
+  readonly isInDoubt?: true;
   /** Number of failed attempts. Older versions remove it when the step ends. */
   readonly attempts?: number;
   /** Time for which an open step with `retryFor` has been tried, in milliseconds. */
@@ -159,6 +163,8 @@ export interface JournalEntry {
   readonly late?: StoredValue;
   /** Id of the message that ended the wait. */
   readonly message?: string;
+  /** Present if that message has failed the schema of the wait. `due`: deadline of the wait. */
+  readonly invalid?: { readonly due?: number };
   /**
    * Number of messages that the flow had got before it began the step. Their ids are part of the
    * idempotency key.
@@ -304,6 +310,8 @@ export interface ExportedRun {
 
 /** Begins the reason of a held run. Older versions show the run as stuck, and remove the reason. */
 export const HELD = 'held: ';
+/** Begins the reason of a run that is held until an operator drops a message. */
+export const INVALID_MESSAGE = 'an invalid message has come';
 /** Version of the rules for a new run. 1: idempotency keys have at most 255 characters. */
 export const RUN_FORMAT = 1;
 /** Largest number of steps and waits in a run. */

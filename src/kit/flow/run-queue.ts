@@ -16,8 +16,7 @@
  * | sleeps, waits for a message, backs off      | idle: may leave    | bytes, for all flows      |
  * | awaits a promise, such as that of `execute` | pinned: must stay  | new ones in 10 s          |
  */
-import { AsyncLocalStorage } from 'node:async_hooks';
-
+import { inBackground } from '../background-context.ts';
 import type { KitEnvironment } from '../types.ts';
 
 /** Default of `FlowOptions.concurrency`. */
@@ -105,8 +104,6 @@ export class RunQueue {
   readonly #idle = new Map<QueuedRun, IdleRun>();
   /** `IdleRun.second` → its runs, the oldest first. */
   readonly #idleBySecond = new Map<number, Set<QueuedRun>>();
-  /** A step may free a slot. The run that gets it must not inherit the context of that step. */
-  readonly #inOwnContext = AsyncLocalStorage.snapshot();
   #idleBytes = 0;
   #isLookDue = false;
 
@@ -174,7 +171,7 @@ export class RunQueue {
       const entry = this.#idle.get(last)!;
       this.pin(last);
       this.busy(last);
-      this.#inOwnContext(entry.evict);
+      inBackground(entry.evict);
     }
     if (this.#idle.has(run)) this.#release(run);
   }
@@ -227,8 +224,9 @@ export class RunQueue {
     this.#lookLater();
   }
 
+  /** A step may free a slot. The run that gets it must not inherit the context of that step. */
   #fill(lane: Lane): void {
-    if (lane.hasRoom && (lane.first !== null || lane.urgent.size > 0)) this.#inOwnContext(() => this.#admit(lane));
+    if (lane.hasRoom && (lane.first !== null || lane.urgent.size > 0)) inBackground(() => this.#admit(lane));
   }
 
   #admit(lane: Lane): void {

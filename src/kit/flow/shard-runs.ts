@@ -20,7 +20,7 @@ import { KvorumError } from '../../errors.ts';
 import type { Bulkhead } from '../calls/bulkhead.ts';
 import { ownedShard } from '../cells/cell-shard.ts';
 import type { JointReader } from '../joint-reader.ts';
-import { SHARDS, sortable } from '../keys.ts';
+import { joined, SHARDS, sortable } from '../keys.ts';
 import { ofShard } from '../shard-report.ts';
 import type { RunTransaction } from '../tx/types.ts';
 import type { KitContext, ShardWork } from '../types.ts';
@@ -44,11 +44,11 @@ import { NEVER } from './repair/repair-request.ts';
 import { DECISION_CAUSE } from './requests.ts';
 import { UnknownFlows } from './run/replay/unknown-flows.ts';
 import type { ActiveRun } from './run/run-gauges.ts';
+import { GUARD_CAUSE, guardCause } from './run/waits/guard-timer.ts';
 import { MAX_TIMERS } from './run/waits/run-waits.ts';
 import type { StallWatch } from './run/stall-watch.ts';
 import type { ResultLease } from './result-lease.ts';
 import type { LaneKind, RunQueue, Ticket, TicketOwner } from './run-queue.ts';
-import { StaleTimers } from './stale-timers.ts';
 import type { WriteBatcher } from './write-batcher.ts';
 
 export interface ShardRunsOptions {
@@ -92,6 +92,13 @@ interface RunTicket extends Ticket {
   timers: string | Set<string>;
 }
 
+interface AbsentRun extends ActiveRun {
+  readonly holds: number;
+  readonly timers: readonly string[];
+  /** See `WakeUps`. If each load wrote its timer anew, that timer would cause the next load. */
+  readonly written: readonly string[];
+}
+
 interface TimerPage {
   readonly entries: readonly { readonly key: string; readonly modRevision: number }[];
   readonly revision: number;
@@ -132,7 +139,6 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
   readonly repairs: RepairInbox;
   readonly ends: ShardEnds;
   readonly keptIds: KeptIds;
-  readonly staleTimers = new StaleTimers();
   deliveredUntil = -Infinity;
   scans = 0;
   readonly #options: ShardRunsOptions;
@@ -164,7 +170,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
    * Runs that are held, stuck or backing off, and have left the memory, by key. See
    * `Resident.holds`.
    */
-  readonly #absent = new Map<string, ActiveRun & { readonly holds: number; readonly timers: readonly string[] }>();
+  readonly #absent = new Map<string, AbsentRun>();
   /** By the key of a run that is between two rounds. */
   readonly #backlogs = new Map<string, Backlog>();
   readonly #unknownFlows: UnknownFlows;
@@ -220,12 +226,6 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     await Promise.all(runs.map(({ left }) => left));
   }
 
-  /** The watch reports a timer. One from before the first read may be that of the last owner. */
-  watched(key: string, revision: number): void {
-    if (revision <= this.#firstRevision) this.staleTimers.add(key);
-    this.timer(key, revision);
-  }
-
   /** A timer was written at `revision`. */
   timer(key: string, revision: number): void {
     if (this.stopping.aborted) return;
@@ -241,6 +241,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     if (delayMs > HORIZON_MS) return;
     if (delayMs > 0) return this.#timers.add(key);
     this.#timers.delete(key);
+    if (cause === guardCause(this.shard) && this.#isResting(flow, id)) return void this.write([del(key)]);
     if (messageRevision > 0) {
       const run = this.context.keys.run(flow, id);
       const reader = this.#backlogs.get(run) ?? this.#runs.get(run)?.wakeUps;
@@ -249,6 +250,16 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     if (cause === DECISION_CAUSE) this.#runs.get(this.context.keys.run(flow, id))?.decided(revision);
     if (this.#options.flows.has(flow)) this.#wake(flow, id, cause === BACK_OFF_CAUSE ? null : key, messageRevision);
     else this.#unknownFlows.add(flow, id, Number(due) || this.context.environment.wallNow());
+  }
+
+  guardsOf({ flow, id }: OwnedRun): readonly string[] {
+    return this.#timers.containing(`/${joined(flow.name, id, GUARD_CAUSE)}`);
+  }
+
+  #isResting(flow: string, id: string): boolean {
+    const { flows, queue } = this.#options;
+    const run = this.#runs.get(this.context.keys.run(flow, id));
+    return run === undefined ? this.#tickets.get(flows.get(flow)!)?.has(id) !== true : queue.isIdle(run);
   }
 
   /** An operator has requested a repair. It waits for an owner that knows the flow. */
@@ -609,6 +620,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
       [...timersOf(ticket as RunTicket), ...(absent?.timers ?? [])],
       absent?.holds,
     );
+    for (const timer of absent?.written ?? []) run.wakeUps.written.add(timer);
     this.#runs.set(key, run);
     void run.left.then(() => this.#onLeft(key, run));
     void run.begin();
@@ -630,8 +642,9 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     const isBackingOff = isEvicted && wasAbandoned;
     this.#runs.delete(key);
     if (state.isStuck || isBackingOff) {
-      const [holds, timers] = isBackingOff ? [0, [...wakeUps.timers]] : [run.holds + 1, []];
-      this.#absent.set(key, { ...state, holds, timers });
+      const written = [...wakeUps.written];
+      const [holds, timers] = isBackingOff ? [0, [...wakeUps.timers]] : [run.holds + 1, written];
+      this.#absent.set(key, { ...state, holds, timers, written });
     }
     if (wasAbandoned) this.#interrupted.add(key);
     this.#alarms.get(run)?.cancel();

@@ -76,6 +76,6 @@ export class TimerWatch {
   #deliver(key: string, revision: number): void {
     this.mayHaveTimers = true;
     const shard = Number.parseInt(key.slice(this.#context.keys.allTimers.length), 10);
-    this.#shards.get(shard)?.watched(key, revision);
+    this.#shards.get(shard)?.timer(key, revision);
   }
 }

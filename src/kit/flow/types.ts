@@ -54,7 +54,8 @@ export interface FlowOptions<Db = unknown> {
   readonly earlier?: Readonly<Record<number, FlowFunction<never, unknown, Db>>> | undefined;
   /**
    * `hold`: a TypeError, ReferenceError, RangeError or SyntaxError of the function itself holds the
-   * run until a deploy corrects it. Default `fail`: the run is undone, as after any other error.
+   * run until a deploy corrects it. So does the error of a message that fails its schema, until
+   * `retry` drops the message. Default `fail`: the run is undone, as after any other error.
    */
   readonly onBug?: 'fail' | 'hold' | undefined;
   /**
@@ -311,7 +312,7 @@ export interface Run<Input = unknown, Db = unknown> {
    *
    * With a Standard Schema (zod, valibot, arktype), `data` is validated. A message that does not
    * match is taken, and the wait throws ERR_INVALID_ARGUMENT. Then the run fails, unless the flow
-   * catches the error, for example to wait for the next message.
+   * catches the error, for example to wait for the next message, or has `onBug: 'hold'`.
    *
    * @example
    * const schema = z.object({ parcel: z.string() });

@@ -17,6 +17,14 @@ export class KitMetrics {
     'result',
   ]);
 
+  readonly doubts = counter(
+    this.registry,
+    'doubts_total',
+    'Times that a run could repeat or lose an effect, where a strict service stops, by cause: unknown_outcome, ' +
+      'repeated_id, late_copy, unnamed_sleep',
+    ['flow', 'cause'],
+  );
+
   readonly events = counter(
     this.registry,
     'events_total',

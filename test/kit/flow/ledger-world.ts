@@ -23,6 +23,7 @@ export const ID = '42';
 export class LedgerWorld {
   readonly cluster: SimCluster;
   readonly reports: string[] = [];
+  readonly doubts = new Set<string>();
   /** Gets each call of the database, and may answer in its place. */
   intercept: (statement: unknown, values?: unknown) => Promise<never> | null = () => null;
   readonly outage = new Error('the database is down');
@@ -61,12 +62,29 @@ export class LedgerWorld {
     return new Promise((resolve) => void this.cluster.time.schedule(ms, resolve));
   }
 
-  async up(code: Code, options: Pick<ServiceOptions, 'keepRuns' | 'db'> = {}): Promise<void> {
+  async up(
+    code: Code,
+    options: Pick<ServiceOptions, 'keepRuns' | 'db' | 'strict' | 'onBug'> & {
+      readonly maxIdleBytes?: number | undefined;
+    } = {},
+  ): Promise<void> {
     const link = (this.#link = { delayMs: 0 });
     this.#app = await this.cluster.startProcess(
       async (given) => {
         const onError = (error: unknown): void => void this.reports.push(String(error));
-        const orders = service('orders', { ...given, db: this.#intercepted(given.db!, link), ...options, onError });
+        const { maxIdleBytes, ...others } = options;
+        const environment = {
+          ...given.environment!,
+          maxIdleBytes,
+          onDoubt: (cause: string) => void this.doubts.add(cause),
+        };
+        const orders = service('orders', {
+          ...given,
+          db: this.#intercepted(given.db!, link),
+          environment,
+          ...others,
+          onError,
+        });
         const flow = code(orders);
         await orders.start();
         return { orders, flow };

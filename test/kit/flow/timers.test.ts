@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, expect, test } from 'vitest';
 
 import type { Flows } from '../../../src/kit/flow/flows.ts';
-import { ServiceKeys, shardOf } from '../../../src/kit/keys.ts';
+import { ServiceKeys, shardOf, sortable } from '../../../src/kit/keys.ts';
 import type { FlowProcess } from './flow-process.ts';
 import { FlowWorld } from './flow-world.ts';
 
@@ -49,7 +49,9 @@ test('each step has a due timer, however late the watch reports the timers befor
       for (let step = 0; step < 6; step++) {
         // The run rests here, and deletes its timer.
         for (let i = 0; i <= step % 3; i++) await process.call(() => 0);
-        await run.step(`step ${step}`, async () => counts.push((await client.keys({ prefix })).entries.length));
+        await run.step(`step ${step}`, async () =>
+          counts.push((await client.keys({ prefix: prefix + sortable(0) })).entries.length),
+        );
       }
     });
   });

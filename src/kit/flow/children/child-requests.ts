@@ -251,7 +251,7 @@ function cancelRequest({ keys, service }: KitContext, child: ChildStart, run: st
   });
 }
 
-function idInUse({ flow, id }: ChildStart): StoredError {
+export function idInUse({ flow, id }: Pick<ChildStart, 'flow' | 'id'>): StoredError {
   const message = `cannot start the child ${id} of ${flow}: another run has this id. Give each child an id of its own`;
   return storedError(new KvorumError('ERR_CAS_FAILED', message));
 }

@@ -23,7 +23,8 @@ import type { CopyOwner } from './put-back.ts';
 import { isAhead, isCopyOfRound } from './version-stamp.ts';
 
 /**
- * Resolves with false if a copy was put back, so that the journal has to be read again.
+ * Resolves with false if a copy was put back, so that the journal has to be read again, or if the
+ * owner stops before a strict run has its copy.
  * `hadOtherOwner`: another owner may have written the journal, so the copies have to be read.
  * Rejects if they have to be read and the database does not answer.
  */
@@ -64,8 +65,7 @@ export async function catchUp(
   // The first copy of a round also marks the messages of earlier rounds as taken. That write may be
   // the missing one, so the marks are written again.
   const missing = isCurrent ? {} : { commit: { stamp: journal.stamp! }, taken: journal.record.taken ?? [] };
-  await history.copies.change(name, { ...missing, dropped: [...known] });
-  return true;
+  return await history.copies.store(name, { ...missing, dropped: [...known] }, owner.stopping);
 }
 
 /** Returns the id of the first round of a run that has continued as new. */

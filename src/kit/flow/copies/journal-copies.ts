@@ -12,21 +12,26 @@
  * then continue without waiting, and their changes become the backlog. For the backlog, each
  * journal is later read from the cluster and copied whole.
  *
+ * The runs of a strict service wait for as long as it takes: see `mayAct`.
+ *
  * Invariant: a copy is a state that its journal has had, never a state with a commit left out.
  */
 import { Backoff } from '../../../base/backoff.ts';
 import { pause, within } from '../../../base/environment.ts';
 import { isTransient } from '../../../base/retry.ts';
 import { KvorumError } from '../../../errors.ts';
+import { inBackground } from '../../background-context.ts';
 import type { Database, Sql } from '../../database/types.ts';
 import { inParallel } from '../../in-parallel.ts';
 import { joined } from '../../keys.ts';
 import type { KitContext } from '../../types.ts';
+import { reportDoubt } from '../doubts.ts';
 import type { RunName } from '../record/describe-run.ts';
 import { refusalOf, withLockTimeout } from '../record/runs-table.ts';
 import { storedMessage } from '../stored-error.ts';
 import { changeCopies } from './copies-table.ts';
 import type { CopyChange } from './copies-table.ts';
+import { DatabaseWaits, WAIT_MS } from './database-waits.ts';
 import type { CopiedCommit, Parts, VersionStamp } from './version-stamp.ts';
 import { readWhole } from './whole-copy.ts';
 
@@ -73,8 +78,6 @@ const MAX_WHOLE_RUNS = 64;
 const MAX_QUEUED = 100_000;
 /** Like `MAX_WHOLE_RUNS`, if runs wait for the statement: the backlog must not slow them down. */
 const MAX_ADDED_RUNS = 8;
-/** Longest wait of a run for its copy. After that, the copies are behind. */
-const WAIT_MS = 1000;
 /** Time after which a statement is given up. Its connection may be dead. */
 const TIMEOUT_MS = 30_000;
 /** Longest wait of a statement for a locked table while the copies are behind. */
@@ -84,6 +87,7 @@ const BACKOFF = { baseMs: 200, maxMs: 5000 };
 const REFUSED_MS = 60_000;
 
 export class JournalCopies {
+  readonly waits: DatabaseWaits;
   readonly #context: KitContext;
   readonly #database: Database;
   readonly #stop: AbortSignal;
@@ -101,6 +105,8 @@ export class JournalCopies {
   /** Ids whose last change the database has refused. Their next change is the whole journal. */
   readonly #refused = new Set<string>();
   #lastAwaited: Promise<boolean> | null = null;
+  /** Resolves at the end of the next statement. Null unless a run waits for the backlog. */
+  #nextStatement: PromiseWithResolvers<void> | null = null;
   #isWriting = false;
   /** The last statement has failed, or is late. */
   #isBehind = false;
@@ -117,6 +123,7 @@ export class JournalCopies {
     report: (kind: string, error: unknown, key?: string) => void,
     onOutcome: (isCopied: boolean) => void,
   ) {
+    this.waits = new DatabaseWaits(context);
     this.#onOutcome = onOutcome;
     this.#context = context;
     this.#database = database;
@@ -137,7 +144,9 @@ export class JournalCopies {
    * for it, so that the next writes of these runs can share a commit.
    */
   get pending(): Promise<unknown> | null {
-    return this.#isBehind ? null : this.#lastAwaited;
+    const { environment, isStrict } = this.#context;
+    if (this.#isBehind || this.#lastAwaited === null) return null;
+    return isStrict === true ? within(environment, WAIT_MS, this.#lastAwaited) : this.#lastAwaited;
   }
 
   /** Notes that a run has its commit in the cluster, and waits only for this result of `change`. */
@@ -178,8 +187,47 @@ export class JournalCopies {
       this.#queued.set(key, write);
       if (!this.#isBehind && !this.#arrivals.has(key)) this.#arrivals.set(key, this.#context.environment.now());
     }
-    if (!this.#isWriting) void this.#writeUntilDone();
+    if (!this.#isWriting) void inBackground(() => this.#writeUntilDone());
     return this.#isBehind ? Promise.resolve(false) : write.copied.promise;
+  }
+
+  /** Makes a change, and resolves like `mayAct`. */
+  store(name: RunName, request: CopyRequest, stop: AbortSignal): Promise<boolean> {
+    return this.mayAct(name, request.commit?.stamp, this.change(name, request), stop);
+  }
+
+  /**
+   * Resolves with true when a run may act on its commit with this stamp. `changed`: the result of
+   * `change`. False only in a strict service, if `stop` aborts before the database has the commit.
+   */
+  mayAct(
+    name: RunName,
+    stamp: VersionStamp | undefined,
+    changed: Promise<boolean>,
+    stop: AbortSignal,
+  ): Promise<boolean> {
+    const copied = changed.then((hasParts) => hasParts || stamp === undefined || this.#afterBacklog(name, stamp, stop));
+    return this.#context.isStrict === true ? this.waits.until(name, copied, stop) : copied;
+  }
+
+  async #afterBacklog(name: RunName, stamp: VersionStamp, stop: AbortSignal): Promise<boolean> {
+    const key = keyOf(name);
+    const hasCommit = ({ flow, id, commit }: PendingWrite): boolean =>
+      commit !== null && id === name.id && flow === name.flow;
+    const isPending = (): boolean => (this.#queued.get(key)?.commit ?? null) !== null || this.#sent.some(hasCommit);
+    while (isPending() || this.#refused.has(key)) {
+      if (this.#context.isStrict !== true) {
+        reportDoubt(this.#context, 'late_copy', name);
+        break;
+      }
+      if (stop.aborted) return false;
+      if (isPending()) await (this.#nextStatement ??= Promise.withResolvers()).promise;
+      else {
+        await pause(this.#context.environment, BACKOFF.maxMs, stop);
+        if (!stop.aborted) await this.change(name, { commit: { stamp } });
+      }
+    }
+    return true;
   }
 
   /** Reports that the service cannot use the table. */
@@ -200,14 +248,17 @@ export class JournalCopies {
       const [since = environment.now()] = this.#arrivals.values();
       const sent = (this.#sent = this.#take());
       let outcome = null as Outcome | null;
-      const cancel = environment.after(Math.max(0, since + WAIT_MS - environment.now()), () => this.#fallBehind());
+      const leftMs = Math.max(0, since + WAIT_MS - environment.now());
+      const cancel = this.#context.isStrict === true ? null : environment.after(leftMs, () => this.#fallBehind());
       const writing = this.#write(sent).then(
         (each) => (outcome = each),
         (error: unknown) => this.#failed(error),
       );
       await within(environment, TIMEOUT_MS, writing);
-      cancel();
+      cancel?.();
       this.#sent = [];
+      this.#nextStatement?.resolve();
+      this.#nextStatement = null;
       if (outcome !== null) {
         this.#isBehind = this.#isTableRefused = false;
         for (const write of sent) this.#settle(write, outcome);
@@ -253,7 +304,10 @@ export class JournalCopies {
       }
     };
     takeFrom(this.#arrivals.keys(), MAX_WHOLE_RUNS);
-    takeFrom(this.#queued.keys(), this.#isBehind ? 1 : taken.length > 0 ? MAX_ADDED_RUNS : MAX_WHOLE_RUNS);
+    takeFrom(
+      this.#queued.keys(),
+      this.#isBehind ? 1 : taken.length > 0 && this.#context.isStrict !== true ? MAX_ADDED_RUNS : MAX_WHOLE_RUNS,
+    );
     return taken;
   }
 

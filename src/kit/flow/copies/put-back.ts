@@ -94,7 +94,7 @@ export async function putBack(owner: CopyOwner, history: RunHistory, copies: rea
     const isProven = hasResult || (isKnown && !owner.ends.isInDoubt);
     if (copy === null || isProven || (await history.hasEnded(stored, copy, stopping))) {
       await confirmGrant(context, owner.shard, stopping);
-      await history.copies.change(stored, { dropped: [stored.copy] });
+      await history.copies.store(stored, { dropped: [stored.copy] }, stopping);
       // The snapshot may have the ended run as open. When woken, the run finds its recorded end.
       if (present !== null) await write(owner, [wakeUp(owner, stored)]);
       continue;
@@ -117,7 +117,7 @@ export async function putBack(owner: CopyOwner, history: RunHistory, copies: rea
     await write(owner, deletions);
     await write(owner, puts);
     const older = copies.slice(copies.indexOf(stored) + 1);
-    await history.copies.change(stored, { dropped: older.map((each) => each.copy) });
+    await history.copies.store(stored, { dropped: older.map((each) => each.copy) }, stopping);
     return true;
   }
   return false;

@@ -66,7 +66,10 @@ function isOvertaken({ description, record: stored }: EndedRow, { record, entrie
   );
 }
 
-function finishedRunOf({ revision, description: run, record: stored }: EndedRow, record: RunRecord): FinishedRun {
+export function finishedRunOf(
+  { revision, description: run, record: stored }: EndedRow,
+  record: RunRecord,
+): FinishedRun {
   const { result, error, input, startedAt, version, trace, repairs } = run;
   const at = run.endedAt!;
   return {

@@ -2,7 +2,7 @@
  * RunHistory keeps the finished runs of a service in the table kit_runs. The owner stores the row
  * before the commit that deletes the journal. If the database does not answer, that commit puts the
  * row into the cluster as a deferred row, and any instance moves it later. So no crash loses a row,
- * and the end of a run does not depend on the database.
+ * and the end of a run does not depend on the database. A strict service defers no row, and waits.
  */
 import { Backoff } from '../../../base/backoff.ts';
 import { pause, reasonOf, within } from '../../../base/environment.ts';
@@ -12,6 +12,7 @@ import type { Operation, Shard } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
 import { firstShardOf } from '../../cells/cell-place.ts';
 import { Bulkhead } from '../../calls/bulkhead.ts';
+import { urgently } from '../../database/spare-connection.ts';
 import type { Database, Sql } from '../../database/types.ts';
 import { joined, sortable } from '../../keys.ts';
 import { CLEANING_MS } from '../../tx/cleaner.ts';
@@ -22,11 +23,13 @@ import type { Term } from '../copies/copy-again.ts';
 import { DatabaseLosses } from '../copies/database-losses.ts';
 import { JournalCopies } from '../copies/journal-copies.ts';
 import type { CopyRequest } from '../copies/journal-copies.ts';
+import { reportDoubt } from '../doubts.ts';
 import type { FinishedRun } from '../records.ts';
 import { originOf } from '../run-id.ts';
 import { storedMessage } from '../stored-error.ts';
 import { describeFinishedRun } from './describe-run.ts';
 import type { RunName } from './describe-run.ts';
+import { FinishedIds } from './finished-ids.ts';
 import { deleteOldRuns } from './old-runs.ts';
 import { recordedEnd } from './recorded-end.ts';
 import type { StoredRun } from './recorded-end.ts';
@@ -69,10 +72,15 @@ const REPORT_MS = 600_000;
 
 export class RunHistory implements ServicePart {
   readonly copies: JournalCopies;
+  readonly finishedIds: FinishedIds;
   readonly #keepMs: number;
   readonly #losses: DatabaseLosses;
   readonly #context: KitContext;
   readonly #database: Database;
+  /** For the statements for which runs wait. */
+  readonly #urgent: Database;
+  /** Rows whose last insert the database has refused. */
+  readonly #refusedRows = new WeakSet<RunRow>();
   readonly #end = new AbortController();
   readonly #waiting: WaitingRow[] = [];
   readonly #lookUps = new Bulkhead('look-ups in kit_runs', MAX_LOOK_UPS, Infinity);
@@ -97,6 +105,8 @@ export class RunHistory implements ServicePart {
   constructor(context: KitContext, database: Database, keepMs: number) {
     this.#context = context;
     this.#database = database;
+    this.#urgent = context.isStrict === true ? urgently(database) : database;
+    this.finishedIds = new FinishedIds(context, (select) => this.read(select, this.#end.signal));
     this.#keepMs = keepMs;
     const report = (kind: string, error: unknown, key?: string): void =>
       this.#report(`copies: ${kind}`, error, key, 'kit_journals');
@@ -105,7 +115,7 @@ export class RunHistory implements ServicePart {
       hasBacklog: () => this.#backlog > 0,
       report: (error) => report('losses', error),
     });
-    this.copies = new JournalCopies(context, database, this.#end.signal, report, (isCopied) => {
+    this.copies = new JournalCopies(context, this.#urgent, this.#end.signal, report, (isCopied) => {
       if (isCopied) this.#losses.copied();
       this.#losses.notes.update();
     });
@@ -122,11 +132,15 @@ export class RunHistory implements ServicePart {
 
   /**
    * Stores the row of a run that ends. Resolves with the operations that the last commit of the run
-   * needs if the row is deferred. `moveDeferred` follows that commit. Never rejects.
+   * needs if the row is deferred. `moveDeferred` follows that commit. Null: the service is strict,
+   * and `stop` has aborted before the database had the row. Never rejects.
    */
-  async store(row: RunRow): Promise<readonly Operation[]> {
+  async store(row: RunRow, stop: AbortSignal): Promise<readonly Operation[] | null> {
+    if (this.#context.isStrict === true)
+      return (await this.copies.waits.until(row, this.#insist(row, stop), stop)) ? [] : null;
     if (this.#context.environment.now() < this.#refusedUntil) return [];
     if (!this.#isDeferring && (await this.#enqueue(row))) return [];
+    reportDoubt(this.#context, 'late_copy', row);
     const value = JSON.stringify(row);
     if (this.#deferredLength + value.length > MAX_DEFERRED) {
       this.dropped('too many rows wait for the database');
@@ -212,8 +226,17 @@ export class RunHistory implements ServicePart {
   /** Makes a look-up for which a run waits. Few of them use a connection at the same time. */
   read<T>(select: (sql: Sql) => Promise<T>, stop: AbortSignal): Promise<T> {
     const call = (): Promise<T> =>
-      withLockTimeout(this.#database, this.#mayBeLocked ? LOCK_TIMEOUT_MS : undefined, select);
-    return this.#limited(call, stop);
+      withLockTimeout(this.#urgent, this.#mayBeLocked ? LOCK_TIMEOUT_MS : undefined, select);
+    const answer = this.#limited(call, stop);
+    if (this.#context.isStrict !== true) return answer;
+    return answer.catch((cause: unknown) => {
+      if (refusalOf(cause) !== 'table') throw cause;
+      // Callers go on without a table that is refused, but not after this error.
+      const message =
+        `the runs of a strict service wait for kit_runs and kit_journals: ${storedMessage(cause)}. Apply the ` +
+        'statements of `kvorum kit tables` and grant access to the tables';
+      throw new KvorumError('ERR_CONFIG', message, { cause });
+    });
   }
 
   async #limited<T>(call: () => Promise<T>, stop: AbortSignal): Promise<T> {
@@ -270,6 +293,18 @@ export class RunHistory implements ServicePart {
     return `${this.#context.keys.deferredRows}${joined(flow, id)}/`;
   }
 
+  /** Repeats an insert. Resolves with false if `stop` aborts before its success. */
+  async #insist(row: RunRow, stop: AbortSignal): Promise<boolean> {
+    const { environment } = this.#context;
+    const backoff = new Backoff(environment, MOVE_BACKOFF);
+    while (!(await this.#enqueue(row)) || this.#refusedRows.delete(row)) {
+      await pause(environment, backoff.next(), stop);
+      if (stop.aborted) return false;
+    }
+    this.#isDeferring = false;
+    return true;
+  }
+
   #enqueue(row: RunRow): Promise<boolean> {
     const { promise, resolve } = Promise.withResolvers<boolean>();
     this.#waiting.push({ row, resolve });
@@ -280,10 +315,14 @@ export class RunHistory implements ServicePart {
   /** Rows that come during a commit share the next one. */
   async #insertWaiting(): Promise<void> {
     this.#isInserting = true;
+    const timeoutMs = this.#context.isStrict === true ? MOVE_TIMEOUT_MS : INSERT_TIMEOUT_MS;
     while (this.#waiting.length > 0) {
       const batch = this.#waiting.splice(0, MAX_ROWS);
       const rows = batch.map(({ row }) => row);
-      const isSettled = await this.#settlesWithin(INSERT_TIMEOUT_MS, this.#insert(rows));
+      const isSettled = await this.#settlesWithin(
+        timeoutMs,
+        this.#insert(rows, this.#isDeferring ? LOCK_TIMEOUT_MS : undefined),
+      );
       if (!isSettled) this.#isDeferring = true;
       for (const { resolve } of isSettled ? batch : [...batch, ...this.#waiting.splice(0)]) resolve(isSettled);
     }
@@ -304,10 +343,11 @@ export class RunHistory implements ServicePart {
 
   async #insert(rows: readonly RunRow[], lockTimeoutMs?: number): Promise<void> {
     try {
-      await insertRuns(this.#database, this.#context.service, rows, lockTimeoutMs);
+      await insertRuns(this.#urgent, this.#context.service, rows, lockTimeoutMs);
     } catch (error) {
       const refusal = refusalOf(error);
       if (refusal === null) throw error;
+      if (refusal === 'table' || rows.length === 1) for (const row of rows) this.#refusedRows.add(row);
       if (refusal === 'table') this.#tableRefused(error);
       else if (rows.length === 1) this.#report('row', error, rows[0]!.id);
       else for (const row of rows) await this.#insert([row], lockTimeoutMs);

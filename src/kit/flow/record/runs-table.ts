@@ -152,6 +152,27 @@ export async function selectRun(sql: Sql, service: string, { flow, id }: RunName
   return rows.length === 0 ? null : endedRow({ flow, id }, rows[0]!).description;
 }
 
+/** Returns each row that these ids have: the index of its id in `names`, and its revision. */
+export async function selectRevisions(
+  sql: Sql,
+  dialect: Database['dialect'],
+  service: string,
+  names: readonly RunName[],
+): Promise<readonly (readonly [index: number, revision: number])[]> {
+  const wanted = JSON.stringify(names.map(({ flow, id }, index) => [withoutNul(flow), withoutNul(id), index]));
+  const ofId = 'kit_runs where service = $1 and kit_runs.flow = (value->>0) and kit_runs.id = (value->>1)';
+  // Both forms look each id up in the primary key, whatever the planner knows of the table.
+  const from =
+    dialect === 'postgres'
+      ? `json_array_elements($2::json), lateral (select revision from ${ofId} offset 0) as found`
+      : `json_each($2) cross join ${ofId}`;
+  const { rows } = await sql.query<Record<'place' | 'revision', number | string>>(
+    `select value->>2 as place, revision from ${from}`,
+    [withoutNul(service), wanted],
+  );
+  return rows.map(({ place, revision }) => [Number(place), Number(revision)]);
+}
+
 /** Returns the rows and tombstones of an id, the run that has ended last first. */
 export async function selectRows(
   sql: Sql,

@@ -53,6 +53,8 @@ export class AttemptControl implements StepScope {
   key: string | null = null;
   /** No further attempt begins. */
   isEnded = false;
+  /** An operator has asked for the next attempt. */
+  isRetried = false;
   /** The run has gone on without the end of the last attempt. */
   isAbandoned = false;
   /** Request that takes effect unless the attempt that is under way succeeds. */
@@ -191,6 +193,7 @@ export class AttemptControl implements StepScope {
   }
 
   attemptBegins(): void {
+    this.isRetried = false;
     this.hadChild = this.#run.journal.entries.get(this.name)?.hasChild === true;
     this.#attemptAt = this.#environment.now();
     this.#isPausing = false;
@@ -241,6 +244,7 @@ export class AttemptControl implements StepScope {
 
   /** Ends the present pause, or else the next one. */
   retry(): void {
+    this.isRetried = true;
     this.#skipsPause = this.#wake === null && !this.#isPausing;
     // Like a first attempt, the next one does not wait behind the queued runs.
     this.#isPausing = false;

@@ -1,5 +1,6 @@
 /** Tells which repairs the state of a run allows. The owner of the run has the last word. */
 import type { RunDescription, StepDescription } from '../record/run-description.ts';
+import { INVALID_MESSAGE } from '../records.ts';
 import type { RepairAction, RepairRefusal } from './repair-request.ts';
 
 /** Returns null if the run allows the action. `step`: that of `settle`, if it is known. */
@@ -16,6 +17,7 @@ export function refusalOf(run: RunDescription, action: RepairAction, step?: stri
     return { code: 'ERR_RUN_FINISHED', message: `it ${state === 'cancelled' ? 'was' : 'has'} ${state}` };
   }
   if (action === 'cancel') return run.error === null ? null : conflict(IS_UNDONE);
+  if (action === 'retry' && run.reason?.startsWith(INVALID_MESSAGE) === true) return null;
   if (state === 'held') return conflict('it is held. Deploy code that fits it, or use kvorum kit continue');
   return step === undefined ? null : stepRefusal(run, step);
 }

@@ -21,6 +21,7 @@ import { REPLAY_MS } from '../run/replay/replay.ts';
 import type { RunMachine } from '../run/run-machine.ts';
 import type { OwnedRun, RunAttemptOptions, RunOwner } from '../run/run-types.ts';
 import { undoneSteps } from '../run/end/undo.ts';
+import { dropMessage, heldWait } from '../run/waits/invalid-messages.ts';
 import { AttemptControl } from './attempt-control.ts';
 import type { ControlledRun } from './attempt-control.ts';
 import { CancelledError } from './cancelled-error.ts';
@@ -103,13 +104,13 @@ export class RunRepairs {
     for (const control of this.#controls.values()) control.endWaits(error);
   }
 
-  /** The journal was loaded, and the function is called next. `wasStuck`: until now. */
-  begin(wasStuck: boolean): void {
+  /** The journal was loaded, and the function is called next. `isRetry`: that answers a retry. */
+  begin(isRetry: boolean): void {
     this.moved();
     const { record, entries } = this.#run.journal;
     const [next] = record.failure === undefined ? [] : undoneSteps(entries);
     if (next?.[1].type === 'tx') this.#begunUndo = next[0];
-    for (const request of this.#requests.waiting) if (wasStuck && request.action === 'retry') this.#apply(request);
+    for (const request of this.#requests.waiting) if (isRetry && request.action === 'retry') this.#apply(request);
     this.advance();
   }
 
@@ -135,6 +136,17 @@ export class RunRepairs {
   beforeEnd(): void {
     const cancel = this.#requests.waiting.find(({ action }) => action === 'cancel');
     if (cancel !== undefined) this.#perform(cancel, true);
+  }
+
+  /** The run is held. Returns true if a retry has dropped the message that was the cause. */
+  dropInvalidMessage(): boolean {
+    const { journal } = this.#run;
+    const wait = heldWait(journal);
+    const requests = this.#requests.waiting.filter(({ action }) => action === 'retry');
+    if (wait === null || requests.length === 0) return false;
+    dropMessage(journal, wait);
+    for (const request of requests) this.#apply(request);
+    return true;
   }
 
   /** The code lacks an undo, so no attempt follows for which `settle` could wait. */
@@ -229,6 +241,8 @@ export class RunRepairs {
   }
 
   #retry(request: ReceivedRequest, isAtRest: boolean): void {
+    // See `dropInvalidMessage`.
+    if (heldWait(this.#run.journal) !== null) return;
     const controls = [...this.#controls.values()];
     const [first] = controls;
     if (first !== undefined && controls.every(({ longAttemptMs }) => longAttemptMs !== null)) {

@@ -9,7 +9,7 @@
  * OpenRequests knows that for the requests of `httpClient`. For other clients, the kit knows
  * nothing, and a failure is settled only if the function throws a NonRetryableError. Before the
  * undo of an unsettled step, undo.ts repeats the step with the same idempotency key until it is
- * settled (`untilSettled`).
+ * settled (`untilSettled`). A strict service does so before the flow gets the error (`doubt`).
  */
 import { Backoff } from '../../../base/backoff.ts';
 import type { Shard } from '../../../client/index.ts';
@@ -24,7 +24,7 @@ import { inSpan } from '../../calls/spans.ts';
 import type { SpanOptions } from '../../calls/spans.ts';
 import type { StepScope } from '../../calls/step-scope.ts';
 import type { KitContext } from '../../types.ts';
-import { NonRetryableError } from '../../calls/non-retryable-error.ts';
+import { isDeclined, NonRetryableError } from '../../calls/non-retryable-error.ts';
 import type { StoredValue } from '../records.ts';
 import { CancelledError } from '../repair/cancelled-error.ts';
 import type { StepAttempt, StepContext } from '../types.ts';
@@ -40,6 +40,8 @@ const BACKOFF = { baseMs: 200, maxMs: 60_000 };
 const WAIT = { baseMs: 200, maxMs: 2000 };
 /** Interval at which a repetition looks whether the functions that have timed out have ended. */
 const OVERRUN_LOOK_MS = 1000;
+/** Pause of a step that waits for an operator. A repair ends it at once. */
+const OPERATOR_MS = 3_600_000;
 /** Number of failures after which each back-off has reached its limit. */
 const MAX_DOUBLINGS = 30;
 
@@ -84,6 +86,17 @@ export interface FailedAttempt {
   readonly pauseMs?: number;
 }
 
+/** See step-doubt.ts. */
+export interface OutcomeDoubt {
+  /** The attempts are used up, and the outcome is unknown. */
+  isOpen: boolean;
+  /** Only an operator may cause a further attempt. */
+  readonly isExpired: boolean;
+  /** The reason of the run has asked the operator about this step, and not about another. */
+  readonly isNamed: boolean;
+  show(): void;
+}
+
 export interface AttemptOptions {
   readonly context: KitContext;
   readonly attempt: StepAttempt;
@@ -106,6 +119,8 @@ export interface AttemptOptions {
   readonly untilSuccess?: boolean | undefined;
   /** True repeats the function, also after a success, if a request may take effect later. */
   readonly untilSettled?: boolean | undefined;
+  /** If present, a failure ends the attempts only if it is settled. */
+  readonly doubt?: OutcomeDoubt | undefined;
   /** Earlier attempts may have sent requests, for example those of an earlier owner. */
   readonly isRepetition: boolean;
   /** Ends the pauses. No further attempt follows. */
@@ -117,6 +132,7 @@ export interface AttemptOptions {
     readonly name: string;
     readonly isEnded: boolean;
     readonly hasLeft: boolean;
+    isRetried: boolean;
     backOff: OpenBackOff | null;
     tryTakeSlot(): boolean;
     waitForSlot(stop: AbortSignal): Promise<boolean>;
@@ -155,7 +171,7 @@ export async function attempt(
   options: AttemptOptions,
 ): Promise<AttemptResult | null> {
   const { context, shard, stop, span, onFailure, isRepetition, control, overruns } = options;
-  const { untilSuccess = false, untilSettled = false } = options;
+  const { untilSuccess = false, untilSettled = false, doubt } = options;
   const { key, signal } = options.attempt;
   const { environment } = context;
   const { timeoutMs, maxPauseMs = BACKOFF.maxMs, retryForMs = Infinity } = options.limits ?? {};
@@ -208,6 +224,15 @@ export async function attempt(
       const error = lastError ?? new Error('a repair has ended the attempts');
       return { error, isSettled: isCertain() && !requests.hasOpen(), isAborted: isAborted() };
     }
+    const mayHaveEffect = doubt !== undefined && (doubt.isOpen || !isCertain() || requests.hasOpen());
+    if (mayHaveEffect && doubt.isExpired && !(control.isRetried && doubt.isNamed)) {
+      if (control.hasLeft) return null;
+      control.isRetried = false;
+      doubt.show();
+      control.backOff = { endsAt: environment.now() + OPERATOR_MS, store: () => undefined };
+      await control.pause(OPERATOR_MS, stop);
+      continue;
+    }
     if (untilSettled && overruns.has(key) && !control.hasLeft) {
       // Its effect could follow the outcome of this repetition, and the undo.
       control.backOff = null;
@@ -238,24 +263,30 @@ export async function attempt(
       }
       lastError = error;
       if (!requests.hasThrown(error)) isUncertain = true;
-      const isRefused = NonRetryableError.is(error) && !untilSuccess;
+      const isRefused = (NonRetryableError.is(error) || (doubt !== undefined && isDeclined(error))) && !untilSuccess;
       if (isRefused) refusals++;
       const isAttempt = !isNoAttempt(context, error);
       if (isAttempt) attempts++;
       const askedMs = retryAfterMs(error, environment.wallNow());
       const leftMs = retryForMs - options.triedMs();
-      pauseMs = askedMs + Math.min((isAttempt ? backoff : wait).next(), Math.max(0, leftMs - askedMs));
+      pauseMs =
+        askedMs + Math.min((isAttempt ? backoff : wait).next(), leftMs > 0 ? Math.max(0, leftMs - askedMs) : Infinity);
       const countedAttempts = earlier + attempts;
       const isLast = (isAttempt && countedAttempts >= options.attempts) || refusals >= MAX_REFUSALS || leftMs <= 0;
       // The requests that a timeout has aborted end within some turns of the event queue.
       if ((isRefused || isLast || error === timeoutError) && !(await requests.ended(environment))) isUncertain = true;
       const isOpen = requests.isConflict(error) || (untilSettled && requests.hasOpen());
-      const isEnd = isLast || (isRefused && !isOpen);
-      onFailure?.({ error, attempts, countedAttempts, isAttempt, isLast: isEnd, retryAfterMs: askedMs, pauseMs });
       // A wait that a cancel has ended says nothing about the work before it, unlike a refusal.
       const isCutShort = control.isEnded && CancelledError.is(error);
       const hasOnlyWaited = wasCertain && !reads.isKeyRead && !requests.hasSent;
-      const isSettled = (isCutShort ? hasOnlyWaited : isRefused || isCertain()) && !requests.hasOpen(isLast);
+      const isLastConflict = doubt === undefined ? isLast : refusals >= MAX_REFUSALS;
+      const isSettled = (isCutShort ? hasOnlyWaited : isRefused || isCertain()) && !requests.hasOpen(isLastConflict);
+      let isEnd = isLast || (isRefused && !isOpen);
+      if (isEnd && doubt !== undefined && !control.isEnded && (!isSettled || overruns.has(key))) {
+        doubt.isOpen = true;
+        isEnd = false;
+      }
+      onFailure?.({ error, attempts, countedAttempts, isAttempt, isLast: isEnd, retryAfterMs: askedMs, pauseMs });
       if (isEnd) return { error, isSettled, isAborted: isAborted() };
     }
     // A run may be evicted during this pause only if the journal can store all that the loop knows.

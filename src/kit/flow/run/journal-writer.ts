@@ -16,7 +16,7 @@ export class JournalWriter {
   #last: Promise<boolean> = Promise.resolve(true);
   #isClosed = false;
 
-  /** `isEnding`: see `RunOwner.write`. `onLoss` is called when the shard was lost. */
+  /** `isEnding`: see `RunOwner.write`. `onLoss` is called when the next owner has to continue. */
   constructor(owner: RunOwner, name: RunName, journal: Journal, isEnding: () => boolean, onLoss: () => void) {
     this.#owner = owner;
     this.#name = name;
@@ -54,7 +54,7 @@ export class JournalWriter {
 
   async #write(before: Promise<boolean>, operations: readonly Operation[]): Promise<boolean> {
     if (!(await before)) return false;
-    const { ends, history, shard } = this.#owner;
+    const { ends, history, shard, stopping } = this.#owner;
     for (;;) {
       const batch = this.#journal.write(history && ends.now());
       const isLast = batch.isComplete && batch.operations.length + operations.length <= MAX_OPERATIONS;
@@ -67,8 +67,15 @@ export class JournalWriter {
         return false;
       }
       batch.written();
-      const isCopied = batch.copied === null || (beside !== null && (await history!.copies.awaited(beside)));
-      if (!isCopied) await history!.copies.awaited(copy());
+      if (batch.copied !== null) {
+        const { copies } = history!;
+        const copyNow = (): Promise<boolean> => copies.awaited(copy());
+        const copied = beside === null ? copyNow() : copies.awaited(beside).then((hasParts) => hasParts || copyNow());
+        if (!(await copies.mayAct(this.#name, batch.copied.stamp, copied, stopping))) {
+          this.#onLoss();
+          return false;
+        }
+      }
       if (isLast) return true;
     }
   }

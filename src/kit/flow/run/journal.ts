@@ -251,6 +251,10 @@ export class Journal {
     this.#change({ flowVersion });
   }
 
+  markStrict(): void {
+    this.#change({ isStrict: true });
+  }
+
   startClock(clockAt: number): void {
     this.#change({ clockAt });
   }

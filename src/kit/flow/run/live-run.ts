@@ -21,6 +21,7 @@ import { runInContext } from '../../calls/call-context.ts';
 import { ownCopy } from '../../own-copy.ts';
 import type { KitContext } from '../../types.ts';
 import { RunChildren } from '../children/run-children.ts';
+import { reportDoubt } from '../doubts.ts';
 import { idleEndOf } from '../loops/idle-loops.ts';
 import { waitForTurn } from '../loops/restarted-run.ts';
 import { RunRepairs } from '../repair/run-repairs.ts';
@@ -51,6 +52,8 @@ import type {
   RunOwner,
   Resident,
 } from './run-types.ts';
+import { isStuckInDoubt } from './step-doubt.ts';
+import { heldWait, invalidMessageReason } from './waits/invalid-messages.ts';
 import { RunWaits } from './waits/run-waits.ts';
 
 type Outcome = { readonly result: unknown } | { readonly error: unknown };
@@ -78,6 +81,8 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
   readonly machine = new RunMachine();
   /** See `LoadedRun`. */
   readonly mayBeRestored: boolean;
+  readonly isStrict: boolean;
+  readonly earlierReason: string | undefined;
   /** The run has left the memory during a step or undo. */
   wasAbandoned = false;
   /** This child run has ended, and cannot reach its parent to deliver the outcome. */
@@ -109,6 +114,8 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     this.flow = resident.flow;
     this.id = resident.id;
     this.journal = journal;
+    this.isStrict = owner.context.isStrict === true;
+    this.earlierReason = journal.record.stuck;
     this.mayBeRestored = loaded.mayBeRestored;
     this.#readAt = loaded.revision;
     this.#isFirst = loaded.isFirst;
@@ -246,11 +253,15 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     }
     const { trace, traceState, input } = journal.record;
     const halt = journal.halt?.state === 'stuck' && isStuckInBackOff(journal.entries) ? null : journal.halt;
+    // Otherwise a retry has to reach the wait or the step.
+    const isRetry = halt !== null && heldWait(journal) === null && !isStuckInDoubt(journal);
     if (halt?.state === 'held') this.machine.loadedAsHeld();
     else if (halt !== null) journal.resume();
     // Part of the commit before the first step. A begun run without `flowVersion` has version 1.
     if (version !== 1 && journal.record.flowVersion === undefined) journal.bindVersion(version);
-    this.repairs.begin(halt !== null);
+    const { origin, isStrict = false } = journal.record;
+    if (this.isStrict && !isStrict && origin === undefined && journal.entries.size === 0) journal.markStrict();
+    this.repairs.begin(isRetry);
     const { transaction } = this.#owner;
     const handle = new RunHandle(this.#calls, transaction && { owner: this.#owner, run: this });
     const call = async (): Promise<unknown> => {
@@ -354,13 +365,22 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     });
   }
 
+  foundBug(problem: string): void {
+    this.machine.returned(bugReason(problem));
+    this.check();
+  }
+
   #onReturn(outcome: Outcome, handle: RunHandle): void {
     if (this.hasLeft) return this.#owner.resume(this);
     this.#returned = { outcome, handle };
     const thrown = 'error' in outcome && this.#calls.next === null ? outcome : null;
-    const isHeld = this.flow.holdsBugs && isBug(thrown?.error);
+    const uncaught = thrown ?? handle.ignored.find(({ failure }) => failure !== null)?.failure ?? null;
     const { name, message } = storedError(thrown?.error ?? '');
-    this.machine.returned(isHeld ? `the code has a bug: ${name}: ${message}. Deploy a correction` : null);
+    const reason = isBug(thrown?.error)
+      ? bugReason(`${name}: ${message}`)
+      : uncaught && invalidMessageReason(this.journal, uncaught.error);
+    const isHeld = this.flow.holdsBugs && reason !== null;
+    this.machine.returned(isHeld ? reason : null);
     const wasComplete = this.replay.isFree;
     this.replay.ended(thrown === null ? {} : { error: message }, this.failure !== null);
     this.moved();
@@ -549,7 +569,9 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     const delayMs = this.machine.hasReturned ? HELD_MS : Math.min(MAX_HELD_MS, HELD_MS * 2 ** this.resident.holds);
     this.#scheduler.replayAfter(delayMs, () => this.#owner.reload(this));
     if (this.journal.hold(reason)) this.report(new KvorumError('ERR_RUN_STUCK', `the run is held: ${reason}`));
-    if ((await this.saveActive()) && this.machine.phase === 'held') this.#owner.idle(this);
+    if (!(await this.saveActive()) || this.machine.phase !== 'held') return;
+    if (!this.repairs.dropInvalidMessage()) this.#owner.idle(this);
+    else if (await this.save()) this.#owner.reload(this);
   }
 
   /**
@@ -638,6 +660,11 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     this.#owner.context.report(error, { part: `flow ${this.flow.name}`, key: this.id });
   }
 
+  reportUnknown(step: string): void {
+    const name = { flow: this.flow.name, id: this.id };
+    reportDoubt(this.#owner.context, 'unknown_outcome', name, `the step ${decodeURIComponent(step)}`);
+  }
+
   attempt(name: string, work: DeclaredStep['work'], options: RunAttemptOptions): Promise<StepOutcome | null> {
     return this.#attempts.call(name, work, options);
   }
@@ -660,4 +687,8 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
   beforeMessage(): void {
     this.#calls.beforeMessage();
   }
+}
+
+function bugReason(problem: string): string {
+  return `the code has a bug: ${problem}. Deploy a correction`;
 }

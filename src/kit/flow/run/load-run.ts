@@ -83,5 +83,7 @@ async function lookUp(
   const recorded = mayBeRestored && history !== null ? await history.endOf(name, journal, stopping) : null;
   if (recorded !== null) await wakeChildren(owner, journal);
   else if (history !== null && !(await catchUp(owner, history, name, journal, !isOwn))) return null;
-  return { isFirst, mayBeRestored, recorded: recorded ?? journal.end };
+  const isNew = recorded === null && history !== null && !flow.isLoop;
+  const earlier = isNew ? await history.finishedIds.endOf(name, journal, stopping) : null;
+  return { isFirst, mayBeRestored, recorded: recorded ?? earlier ?? journal.end };
 }

@@ -45,7 +45,14 @@ export class ResidentRun implements Resident, QueuedRun {
     this.id = id;
     this.holds = holds ?? 0;
     this.wasEvicted = holds === 0;
-    this.wakeUps = { timers: new Set(timers), count: 0, messageRevision: 0, decisionRevision: 0, announced: new Map() };
+    this.wakeUps = {
+      timers: new Set(timers),
+      written: new Set(),
+      count: 0,
+      messageRevision: 0,
+      decisionRevision: 0,
+      announced: new Map(),
+    };
     this.requests = new RequestReader(owner, this);
     const { promise, resolve } = Promise.withResolvers<void>();
     this.left = promise;

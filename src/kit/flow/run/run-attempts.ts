@@ -113,13 +113,13 @@ export class RunAttempts {
     given: RunAttemptOptions,
   ): Promise<StepOutcome | null> {
     const { name } = control;
-    const { purpose, fields, isRepetition = true, onFailure, storeFailure } = given;
+    const { purpose, fields, isRepetition = true, onFailure, storeFailure, doubt } = given;
     const { context, stopping, shard, failingSteps, stalls, kept, overruns } = this.#owner;
     const run = this.#run;
     const key = stepKey(context.service, run, name, fields, purpose === 'undo');
     const id = `${run.journal.createRevision} ${purpose} ${key}`;
     const earlier = kept.get(id) ?? { outcome: null, failures: 0 };
-    if (earlier.outcome !== null) {
+    if (earlier.outcome !== null && (doubt === undefined || earlier.outcome.isSettled || 'value' in earlier.outcome)) {
       if (!this.isRunning) run.journal.survived();
       return control.settle === null ? earlier.outcome : await run.repairs.settled(control, earlier.outcome, key);
     }
@@ -143,6 +143,7 @@ export class RunAttempts {
       const progress = {
         ...(hasTimeLimit && { triedMs: Math.floor(triedMs() + (pause?.ms ?? 0)) }),
         ...(pause && { backOff: pause }),
+        ...(doubt?.isOpen === true && { isInDoubt: true as const }),
       };
       storeFailure?.({ attempts: last!.attempts, error: { name: type, message }, progress });
     };
@@ -152,6 +153,7 @@ export class RunAttempts {
       void run.save();
     });
     let { failures } = earlier;
+    let wasInDoubt = doubt?.isOpen === true;
     const stallOf = stalls.begin();
     // Without a spread: this code runs for each step.
     const attempts = attempt(work, {
@@ -164,6 +166,7 @@ export class RunAttempts {
       span: this.#spanOf(control, key),
       untilSuccess: given.untilSuccess,
       untilSettled: given.untilSettled,
+      doubt,
       beginsAfterStop: given.beginsAfterStop,
       attempt: { key, signal: shard.signal },
       attempts: Math.max(1, given.attempts - earlier.failures),
@@ -187,6 +190,10 @@ export class RunAttempts {
         observed.failed(failure);
         failingSteps.reports.failed({ flow: run.flow.name, id: run.id, name, purpose, key }, failure, failures);
         onFailure?.(failure);
+        if (purpose !== 'step' || doubt?.isOpen !== true || failure.isLast || control.isEnded || run.hasLeft) return;
+        if (!wasInDoubt) store();
+        wasInDoubt = true;
+        doubt.show();
       },
     });
     const result = await control.watch(attempts, () => run.repairs.reportLateSuccess(control));

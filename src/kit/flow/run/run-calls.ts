@@ -22,7 +22,8 @@ import type { ChildCall } from '../children/child-call.ts';
 import { bytesOfList } from '../children/child-keys.ts';
 import { undoChildren } from '../children/child-undo.ts';
 import type { RunChildren } from '../children/run-children.ts';
-import { NonRetryableError } from '../../calls/non-retryable-error.ts';
+import { isDeclined, NonRetryableError } from '../../calls/non-retryable-error.ts';
+import { reportDoubt } from '../doubts.ts';
 import { MAX_STEPS } from '../records.ts';
 import type { ChildOutcome, JournalEntry } from '../records.ts';
 import type { RunRepairs } from '../repair/run-repairs.ts';
@@ -39,6 +40,7 @@ import type { SleepMatch } from './replay/stored-sleeps.ts';
 import { RunClock } from './run-clock.ts';
 import type { RunMachine } from './run-machine.ts';
 import type { CalledRun, DeclaredStep, FailedRun, OwnedRun, RunOwner, WaitCall, WaitRequest } from './run-types.ts';
+import { isStuckInDoubt, StepDoubt } from './step-doubt.ts';
 import { keyFields, stepKey } from './step-key.ts';
 import type { KeyFields } from './step-key.ts';
 import { undoField } from './end/undo.ts';
@@ -46,7 +48,7 @@ import type { RunWaits, WaitFields } from './waits/run-waits.ts';
 import { startOfWait, warnOfAmbiguity } from './waits/wait-limit.ts';
 import type { WaitPromise } from './waits/wait-races.ts';
 
-interface CallingRun extends OwnedRun, Pick<FailedRun, 'journal' | 'now' | 'attempt' | 'report'> {
+interface CallingRun extends OwnedRun, Omit<FailedRun, 'steps'> {
   readonly replay: Replay;
   readonly order: ResultOrder;
   readonly repairs: RunRepairs;
@@ -65,6 +67,8 @@ interface CallingRun extends OwnedRun, Pick<FailedRun, 'journal' | 'now' | 'atte
   stepBegins(): void;
   /** The replay has moved. */
   moved(): void;
+  /** Holds the run as if its function had thrown for a bug. */
+  foundBug(problem: string): void;
   /** The run is stuck. */
   halt(reason: string): Promise<void>;
   haltFor(error: unknown): Promise<void>;
@@ -95,6 +99,8 @@ export class RunCalls implements CalledRun {
   readonly #open = new Map<string, JournalEntry>();
   /** Steps that wait for the replay or for a cancel, and that an earlier owner may have begun. */
   readonly #uncertain = new Map<string, JournalEntry>();
+  /** Of the open steps with an undo, in a strict service. */
+  readonly #doubts = new Set<StepDoubt>();
   /** Added calls that the run has left out. A replay that ends in a hold must not store them. */
   readonly #skipped = new Map<string, JournalEntry>();
   /** Null unless the run is cancelled, or has given up its open steps. */
@@ -274,6 +280,10 @@ export class RunCalls implements CalledRun {
     // An earlier owner stored all results before it began a step.
     const isRepetition = this.#run.isTakenOver;
     this.#run.stepBegins();
+    const hasUndo = type === 'step' && step.undo !== undefined;
+    const doubt = hasUndo && this.#run.isStrict ? new StepDoubt(this.#run, name, step.limits) : undefined;
+    if (doubt !== undefined) this.#doubts.add(doubt);
+    if (doubt?.isOpen === true) doubt.show();
     // Store all earlier results first. The step may use them, so they must survive a crash: a
     // repetition of an earlier step could return something else.
     const isReady = await this.#run.saveActive();
@@ -286,6 +296,7 @@ export class RunCalls implements CalledRun {
           attempts: step.attempts,
           limits: step.limits,
           progress: stored,
+          doubt,
           onTimeout: (key, error) => this.#waits.dropOf(key, error),
           fields,
           isRepetition,
@@ -312,13 +323,21 @@ export class RunCalls implements CalledRun {
       this.#stepEnded(name);
       return forever();
     }
+    if (hasUndo && 'error' in outcome && this.#cancelError === null) {
+      const isUnstored = outcome.unstored !== undefined;
+      if (isUnstored || !(outcome.isSettled || isDeclined(outcome.error))) this.#run.reportUnknown(name);
+      if (isUnstored && doubt !== undefined && !isInner) return this.#holdUnstored(name, open, outcome.error);
+    }
     const end = this.#run.now();
     if (fields.isOptional) this.#run.order.insert(name);
     await this.#run.turn(name);
     this.#waits.races.ended(name);
     this.#gotNewResult(fields);
     const isCancelled = this.#cancelError !== null && !isInner;
-    const undo = undoField(type, step, outcome);
+    // The operator has asked the provider before `settle`, so the undo needs no repetition.
+    const isAnswered =
+      doubt?.isOpen === true && 'value' in outcome && outcome.onRecorded !== undefined && doubt.isExpired;
+    const undo = undoField(type, step, isAnswered ? { ...outcome, isSettled: true } : outcome);
     const { entry, cause } = this.#record(name, outcome, isCancelled, {
       ...fields,
       order: this.#journal.nextOrder(),
@@ -330,9 +349,27 @@ export class RunCalls implements CalledRun {
       ...undo,
       ...(undo.undo === 'unknown' && this.#journal.entries.get(name)?.hasChild && { hasChild: true }),
     });
+    if (doubt !== undefined) this.#endDoubt(doubt);
     outcome.onRecorded?.();
     this.#stepEnded(name);
     return entry.isWithheld === true ? this.#withhold(call) : valueOf(name, entry, cause);
+  }
+
+  /** The step has taken effect, and a `catch` would take the error for a refusal. It stays open. */
+  #holdUnstored(name: string, fields: JournalEntry, error: unknown): Promise<never> {
+    this.#uncertain.set(name, fields);
+    this.#owner.distrust(this.#journal.key);
+    this.#stepEnded(name);
+    this.#run.foundBug(storedError(error).message);
+    return forever();
+  }
+
+  /** The step has an outcome. The run stays stuck if another step is in doubt. */
+  #endDoubt(doubt: StepDoubt): void {
+    this.#doubts.delete(doubt);
+    if (!doubt.isOpen || !isStuckInDoubt(this.#journal)) return;
+    this.#journal.resume();
+    for (const other of this.#doubts) if (other.isOpen && !this.#hasFailed) other.show();
   }
 
   async child(request: ChildCall): Promise<unknown> {
@@ -497,6 +534,7 @@ export class RunCalls implements CalledRun {
       const fields = this.#waitFields(request, stored, isOptional, inStep);
       if (permission === 'skip') return this.#skip(call.name, { ...fields, isSkipped: true });
       if (this.#hasFailed || this.#run.hasLeft || (machine.hasOutcome && inStep === undefined)) return forever();
+      if (stored === undefined && !this.#mayBeginWait(request, isInner)) return forever();
       if (stored === undefined) warnOfAmbiguity(this.#run.flow, request, reading, now);
       // An owner that stops stores the wait, and does not end it.
       const ended = this.#waits.add(call.name, request, { stored, from }, fields);
@@ -513,6 +551,19 @@ export class RunCalls implements CalledRun {
     this.#waits.races.ended(name);
     if (stored.message !== undefined) this.#messages.replayed(name);
     return stored.isSkipped === true ? undefined : (valueOf(name, stored) ?? null);
+  }
+
+  /**
+   * A replay may leave out a sleep whose time is computed, and give its deadline to the next sleep.
+   * Only names tell them apart. The function gets no error, since a `catch` would skip the sleep.
+   */
+  #mayBeginWait({ duration, name, was }: WaitRequest, isInner: boolean): boolean {
+    if (typeof duration !== 'number' || (name ?? was) !== undefined || isInner) return true;
+    const run = this.#run;
+    reportDoubt(this.#owner.context, 'unnamed_sleep', { flow: run.flow.name, id: run.id }, 'a sleep');
+    if (!run.isStrict || this.#journal.record.isStrict !== true) return true;
+    run.foundBug('in a strict service, a sleep with a number or date needs the option name');
+    return false;
   }
 
   /** A wait that an older version has stored stays in the form of that version. */

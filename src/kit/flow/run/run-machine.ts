@@ -139,7 +139,7 @@ export class RunMachine {
   /** The function has returned or thrown. `bug`: reason to hold the run instead of failing it. */
   returned(bug: string | null): void {
     this.#hasReturned = true;
-    this.#bug = bug;
+    this.#bug ??= bug;
   }
 
   /** `conclude` has stored the failure of the run. */

@@ -7,7 +7,6 @@ import type { AttemptLimits, AttemptOptions, StepOutcome } from './attempts.ts';
 import type { Journal, Message } from './journal.ts';
 import type { ChildCall } from '../children/child-call.ts';
 import type { ShardEnds } from '../copies/shard-ends.ts';
-import type { StaleTimers } from '../stale-timers.ts';
 import type { KeptIds } from '../loops/kept-ids.ts';
 import type { RunHistory } from '../record/run-history.ts';
 import type { FinishedRun, JournalEntry, WholeInput } from '../records.ts';
@@ -48,7 +47,6 @@ export interface RunOwner {
   readonly history: RunHistory | null;
   readonly ends: ShardEnds;
   readonly keptIds: KeptIds;
-  readonly staleTimers: StaleTimers;
   /** Option of `Service.start`. */
   readonly version: string | undefined;
   readonly failingSteps: FailingSteps;
@@ -82,6 +80,8 @@ export interface RunOwner {
   delete(run: OwnedRun, operations: readonly Operation[]): Promise<boolean>;
   /** See `DeclaredFlow`. */
   isLoop(flow: string): boolean;
+  /** Returns the guards of the run that are not due yet. See guard-timer.ts. */
+  guardsOf(run: OwnedRun): readonly string[];
   /** Removes the timers of a run that does not exist. Resolves with false if it exists now. */
   removeTimers(run: Resident): Promise<boolean>;
   /** Begins a run that has continued as new. */
@@ -168,6 +168,11 @@ export interface WaitCall {
 export interface WakeUps {
   /** Timers of the run in the cluster, as far as the owner knows them. */
   readonly timers: Set<string>;
+  /**
+   * The timer of its start, and those that the run has written at this owner, until it deletes
+   * them. Any other timer may be gone, since the watch that reports it may lag.
+   */
+  readonly written: Set<string>;
   count: number;
   /** Revisions of the last message, and of the last decision of an operator. */
   messageRevision: number;
@@ -252,11 +257,11 @@ export interface StepFailure {
 }
 
 /** Progress of the retries that a later load of the run continues. */
-export type RetryProgress = Pick<JournalEntry, 'triedMs' | 'backOff'>;
+export type RetryProgress = Pick<JournalEntry, 'triedMs' | 'backOff' | 'isInDoubt'>;
 
 export interface RunAttemptOptions extends Pick<
   AttemptOptions,
-  'attempts' | 'untilSuccess' | 'untilSettled' | 'beginsAfterStop' | 'onFailure' | 'onTimeout' | 'limits'
+  'attempts' | 'untilSuccess' | 'untilSettled' | 'beginsAfterStop' | 'onFailure' | 'onTimeout' | 'limits' | 'doubt'
 > {
   /** `repetition`: of a step with an unknown outcome, before its undo. */
   readonly purpose: 'step' | 'repetition' | 'undo';
@@ -272,6 +277,10 @@ export interface RunAttemptOptions extends Pick<
 
 /** A failed run whose steps are undone. */
 export interface FailedRun {
+  /** See `ServiceOptions.strict`. */
+  readonly isStrict: boolean;
+  /** Reason for which the run was stuck when it was loaded. */
+  readonly earlierReason: string | undefined;
   readonly journal: Journal;
   readonly steps: ReadonlyMap<string, DeclaredStep>;
   /** Time for the journal, in milliseconds since 1970. */
@@ -281,4 +290,6 @@ export interface FailedRun {
   /** Writes all results that the function has got. Resolves with false if the shard was lost. */
   save(): Promise<boolean>;
   report(error: unknown): void;
+  /** Reports the doubt whether this step has taken effect. */
+  reportUnknown(step: string): void;
 }

@@ -380,6 +380,9 @@ test('a request that an older owner has ignored is reported, and spares the next
     expect.stringContaining('it has ended before the request arrived'),
   ]);
   expect(await world.order()).toMatchObject({ state: 'waiting', repairs: [] });
+  // The guards of the waits expire.
+  await cluster.skip('20s');
+  await cluster.advance('22s');
   expect(await keysOf(cluster, 'w/')).toEqual([]);
 });
 

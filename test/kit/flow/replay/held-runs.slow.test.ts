@@ -117,6 +117,8 @@ test('200 orders meet a renamed, an added and a removed step, and none is charge
 test('a held run comes first in the list, and its reason names both steps and the options', async () => {
   await deploy(checkout(inRow('charge')));
   await start('1', '2');
+  // Until its guard has expired, the next owner would replay a waiting run by itself.
+  await cluster.advance('20s');
   await deploy(checkout(inRow('pay')));
   await pack('2');
   const reason =

@@ -132,9 +132,11 @@ test.each([{ name: '1' }, { name: 'a/b' }, { name: '' }, { added: 'skip' }] as c
 );
 
 test('a cancel passes an added step, and calls the undo that the step behind it has gained', async () => {
-  const { booked, book, call, deploy, start, reasons } = await createShop();
+  const { booked, book, call, cluster, deploy, start, reasons } = await createShop();
   await deploy((run) => run.step('charge', () => 1).then(() => run.waitFor('packed')));
   await start('1');
+  // Until its guard has expired, the next owner would replay a waiting run by itself.
+  await cluster.advance('20s');
   await deploy(async (run) => {
     await run.step('check', () => booked.push('check'), { added: 'run' });
     await book(run, 'charge');

@@ -110,7 +110,8 @@ export class RunEnd {
       caller: record.caller,
     };
     const hasRow = recorded !== undefined && recorded !== journal.end;
-    const deferredRow = history === null || hasRow ? [] : await history.store(row);
+    const deferredRow = history === null || hasRow ? [] : await history.store(row, this.#owner.stopping);
+    if (deferredRow === null) return run.leave();
     if (this.#run.hasLeft) return this.#owner.resume(run);
     if (parent !== undefined && !(await tellParent(this.#owner, run, parent, finished))) return;
     const mayRestart = 'error' in outcome && finished.isInputShortened === true;
@@ -163,7 +164,7 @@ export class RunEnd {
     await this.#writer.close();
     if (run.hasLeft) return;
     const { journal } = run;
-    const { awaited, caller, repairs, parent } = journal.record;
+    const { awaited, caller, repairs, parent, isStrict } = journal.record;
     const record = {
       run: nextRunId(runIdAfter(journal.record.run, journal.messageIds), state),
       origin: originOf(journal.record),
@@ -177,17 +178,22 @@ export class RunEnd {
       ...(caller !== undefined && { caller }),
       ...traceOf(journal.record),
       ...(repairs !== undefined && { repairs }),
+      ...(isStrict && { isStrict }),
       ...(parent !== undefined && { parent }),
     };
     const { history } = this.#owner;
     const dropped = journal.stamp === null ? [] : [journal.stamp.copy];
     const stamp = history === null ? [] : [journal.restamp(this.#owner.ends.now(), record)];
-    const operations = [...journal.restart(record), ...stamp, ...this.#waits.keepDue()];
+    const { key: guard } = this.#waits.guard;
+    const timers = [...this.#waits.keepDue(), ...(guard === null ? [] : [del(guard)])];
+    const operations = [...journal.restart(record), ...stamp, ...timers];
     // Deletes the results of the steps, so it makes room like an end.
     const isWritten = await this.#owner.write(operations, () => true);
     if (isWritten && history !== null) {
       const commit = { stamp: journal.stamp!, parts: new Map([['', journal.nextRecord(record)]]) };
-      await history.copies.change({ flow: run.flow.name, id: run.id }, { commit, dropped, taken: journal.messageIds });
+      const change = { commit, dropped, taken: journal.messageIds };
+      // An owner that stops before the copy begins no next round.
+      await history.copies.store({ flow: run.flow.name, id: run.id }, change, this.#owner.stopping);
     }
     run.leave();
     if (!isWritten) return;

@@ -16,6 +16,7 @@ import { storedMessage } from '../../stored-error.ts';
 import type { StepAttempt, UndoAttempt } from '../../types.ts';
 import { valueOf } from '../call-results.ts';
 import type { DeclaredStep, FailedRun, StepFailure } from '../run-types.ts';
+import { StepDoubt } from '../step-doubt.ts';
 
 type Entries = ReadonlyMap<string, JournalEntry>;
 
@@ -92,7 +93,8 @@ export async function undoSteps(run: FailedRun): Promise<boolean> {
       // An earlier attempt may still take effect. After the undo, nothing would reverse it.
       const onFailure = stuckAfter(run, `the outcome of ${title} is unknown`);
       const options = { ...common, untilSettled: true, fields: entry, onFailure, storeFailure, progress };
-      const outcome = await run.attempt(name, work, { ...options, purpose: 'repetition' });
+      const doubt = run.isStrict ? new StepDoubt(run, name, limits) : undefined;
+      const outcome = await run.attempt(name, work, { ...options, doubt, purpose: 'repetition' });
       if (outcome === null) return false;
       progress = undefined;
       if (!isSettledByHand()) {

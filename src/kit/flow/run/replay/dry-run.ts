@@ -11,7 +11,6 @@ import type { KitContext, KitEnvironment } from '../../../types.ts';
 import type { ExportedRun } from '../../records.ts';
 import { KeptIds } from '../../loops/kept-ids.ts';
 import { ShardEnds } from '../../copies/shard-ends.ts';
-import { StaleTimers } from '../../stale-timers.ts';
 import { RepairInbox } from '../../repair/repair-inbox.ts';
 import { ResultLease } from '../../result-lease.ts';
 import type { ChildOptions, Flow, FlowFunction, Run, StepChanges } from '../../types.ts';
@@ -56,7 +55,6 @@ export class DryRuns {
       history: null,
       ends: new ShardEnds(context, 0),
       keptIds: new KeptIds(context, shard),
-      staleTimers: new StaleTimers(),
       version: undefined,
       failingSteps: new FailingSteps(context, new Map()),
       stalls: new StallWatch(environment),
@@ -75,6 +73,7 @@ export class DryRuns {
       finish: done,
       delete: done,
       isLoop: () => false,
+      guardsOf: () => [],
       removeTimers: done,
       restart: nothing,
       takeBacklog: () => null,

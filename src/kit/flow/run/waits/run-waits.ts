@@ -34,6 +34,7 @@ import type { ResultOrder } from '../replay/result-order.ts';
 import { NOW } from '../../requests.ts';
 import { restoredError, storedError } from '../../stored-error.ts';
 import type { OwnedRun, RunOwner, WaitRequest } from '../run-types.ts';
+import { GuardTimer } from './guard-timer.ts';
 import { MessageReader } from './message-reader.ts';
 import { WaitRaces } from './wait-races.ts';
 
@@ -82,6 +83,9 @@ export class RunWaits {
   readonly timers: Set<string>;
   readonly races = new WaitRaces();
   readonly reader: MessageReader;
+  readonly guard: GuardTimer;
+  /** See `WakeUps`. */
+  readonly #written: Set<string>;
   /** Timers that others may have written: earlier owners, and senders of early messages. */
   readonly #earlier = new Set<string>();
   /** Timer that is always due. The start of a run sets it. */
@@ -108,7 +112,12 @@ export class RunWaits {
     this.#owner = owner;
     this.#run = run;
     this.timers = run.resident.wakeUps.timers;
+    this.#written = run.resident.wakeUps.written;
+    this.guard = new GuardTimer(owner, run);
     this.#timerOfNow = context.keys.timer(NOW, flow.name, id, '');
+    // A round without entries has never rested, so the cluster still has the timer of its start.
+    if (journal.entries.size > 0) for (const key of owner.guardsOf(run)) this.#earlier.add(key);
+    else if (this.timers.has(this.#timerOfNow)) this.#written.add(this.#timerOfNow);
     this.#writer = writer;
     this.reader = new MessageReader(owner, run, loaded);
     // The clock may have been set back. The children are in other shards.
@@ -243,21 +252,27 @@ export class RunWaits {
     const { context } = this.#owner;
     const { flow, id, journal } = this.#run;
     const timer = due === null ? null : context.keys.timer(due, flow.name, id, WAIT_CAUSE);
-    const isNew = timer !== null && !this.#exists(timer);
     if (timer !== null) this.#earlier.delete(timer);
-    const old = this.oldTimers(timer);
-    if (!isNew && old.length === 0 && !journal.hasUnwritten) {
+    // Only the deletion of other timers relies on this timer, so a report of it suffices here.
+    const isStored =
+      (timer === null || this.timers.has(timer)) && this.oldTimers(timer).length === 0 && !journal.hasUnwritten;
+    const guard = isStored && this.guard.key !== null ? [] : this.guard.renew(due);
+    if (isStored && guard.length === 0) {
       this.#owner.idle(this.#run);
       return false;
     }
+    // An earlier guard may have the key of the new guard.
+    if (guard.length > 0) for (const known of [this.timers, this.#earlier]) known.delete(this.guard.key!);
+    const old = this.oldTimers(timer);
     // Before the commit: a step that begins meanwhile needs a timer that remains.
     for (const key of old) {
       this.timers.delete(key);
       this.#earlier.delete(key);
-      // The watch is what tells of a message, so it is not late with that timer.
-      if (messageIdOf(key) === null) this.#owner.staleTimers.add(key);
+      this.#written.delete(key);
     }
-    return await this.#writer.write([...(isNew ? [this.#put(timer)] : []), ...old.map((key) => del(key))]);
+    this.#written.delete(this.#timerOfNow);
+    const puts = timer === null || this.#written.has(timer) ? [] : [this.#put(timer)];
+    return await this.#writer.write([...puts, ...guard, ...old.map((key) => del(key))]);
   }
 
   /**
@@ -312,7 +327,8 @@ export class RunWaits {
       return id === null || takenIds.has(id) || unread.has(id);
     });
     for (const timer of timers) this.timers.delete(timer);
-    return timers;
+    this.#written.clear();
+    return this.guard.key === null ? timers : [...new Set([...timers, this.guard.key])];
   }
 
   /**
@@ -320,8 +336,8 @@ export class RunWaits {
    * has to be due, so that the next owner continues it.
    */
   keepDue(): readonly Operation[] {
-    if (this.#exists(this.#timerOfNow)) return [];
-    return this.#dueTimers().some((timer) => this.#exists(timer)) ? [] : [this.#put(this.#timerOfNow)];
+    const isDue = this.#written.has(this.#timerOfNow) || this.#dueTimers().some((timer) => this.#written.has(timer));
+    return isDue ? [] : [this.#put(this.#timerOfNow)];
   }
 
   /** Also true for a timer that is deleted already. */
@@ -335,13 +351,9 @@ export class RunWaits {
     return [...this.timers].filter((key) => key < future);
   }
 
-  #exists(timer: string): boolean {
-    return this.timers.has(timer) && !this.#owner.staleTimers.has(timer);
-  }
-
   #put(timer: string): Operation {
     this.timers.add(timer);
-    this.#owner.staleTimers.delete(timer);
+    this.#written.add(timer);
     return put(timer, '');
   }
 
@@ -434,7 +446,8 @@ export class RunWaits {
       // The message is too large for the run, or does not match the schema. The run has taken it,
       // and a replay gets the same error, also if the schema has changed.
       const error = storedError(cause);
-      journal.set(name, { ...entry, error });
+      const isInvalid = checked !== null && 'error' in checked && fields.inStep === undefined;
+      journal.set(name, { ...entry, error, ...(isInvalid && { invalid: wait.due === null ? {} : { due: wait.due } }) });
       reject(restoredError(error, cause));
     }
   }

@@ -1,0 +1,61 @@
+/**
+ * A doubt is a point at which the kit knows that a run may repeat or lose an effect. Each service
+ * reports it, and a strict service also stops there (ADR 0070).
+ *
+ * The report is a warning and a metric. A program may page or exit in `onError`.
+ */
+import type { KitContext } from '../types.ts';
+import type { RunName } from './record/describe-run.ts';
+
+const CAUSES = {
+  unknown_outcome: {
+    fact: 'has no result, but may have taken effect',
+    risk: 'If the flow catches the error, nothing undoes that effect',
+    stop: 'The run is stuck until the outcome is known',
+  },
+  repeated_id: {
+    fact: 'has finished before, and is started again',
+    risk: 'Its steps may take effect twice',
+    stop: 'The start has no effect',
+  },
+  late_copy: {
+    fact: 'has a commit that the database has not stored in time',
+    risk: 'After a restore of the cluster, the run may decide again',
+    stop: 'The run waits for the database',
+  },
+  unnamed_sleep: {
+    fact: 'has a number or date, and no name',
+    risk: 'A replay may end it early, so give it the option name',
+    stop: 'Give it the option name',
+  },
+} as const;
+
+export const DOUBT_CAUSES = Object.keys(CAUSES);
+
+/** Counter of a service, which its cells share → causes and flows that have had their warning. */
+const warnings = new WeakMap<object, Set<string>>();
+
+/** `call`: the step or sleep that is in doubt, unless that is the whole run. */
+export function reportDoubt(
+  context: KitContext,
+  cause: keyof typeof CAUSES,
+  { flow, id }: RunName,
+  call?: string,
+): void {
+  const { environment, isStrict, metrics, service } = context;
+  metrics.doubts.inc({ flow, cause });
+  if (environment.onDoubt !== undefined) return environment.onDoubt(cause, id);
+  const warned = warnings.get(metrics.doubts) ?? new Set();
+  if (warned.has(`${cause} ${flow}`)) return;
+  warnings.set(metrics.doubts, warned.add(`${cause} ${flow}`));
+  const { fact, risk, stop } = CAUSES[cause];
+  const subject = `${call === undefined ? '' : `${call} of `}the run ${JSON.stringify(id)}`;
+  const sequel = isStrict === true ? stop : `${risk}. With strict: true, the service stops there`;
+  process.emitWarning(
+    `service ${service}, flow ${flow}: ${subject} ${fact}. ${sequel}. Further runs are only counted`,
+    {
+      type: 'KvorumWarning',
+      code: `KVORUM_${cause.toUpperCase()}`,
+    },
+  );
+}

@@ -1,0 +1,111 @@
+/**
+ * FinishedIds finds out whether the id of a new run has finished before.
+ *
+ * The cluster refuses a second start only while it has the result: for a day, and until a restore.
+ * A webhook that is repeated later would charge again, although kit_runs knows the order. So the
+ * owner looks each new id up there. The runs that begin during a statement share the next one.
+ */
+import { reasonOf } from '../../../base/environment.ts';
+import type { Sql } from '../../database/types.ts';
+import type { KitContext } from '../../types.ts';
+import { idInUse } from '../children/child-requests.ts';
+import { reportDoubt } from '../doubts.ts';
+import { isSameRun } from '../loops/loop-messages.ts';
+import { restartsOf } from '../records.ts';
+import type { FinishedRun, ParentLink } from '../records.ts';
+import type { RunName } from './describe-run.ts';
+import { finishedRunOf } from './recorded-end.ts';
+import type { StoredRun } from './recorded-end.ts';
+import { selectRevisions, selectRows } from './runs-table.ts';
+import type { EndedRow } from './runs-table.ts';
+
+type Read = <T>(select: (sql: Sql) => Promise<T>) => Promise<T>;
+/** Resolves with the revisions of the rows of an id. */
+type LookUp = RunName & PromiseWithResolvers<readonly number[]>;
+
+/** Ids in one statement, and rows that are read of one id. */
+const MAX_IDS = 500;
+const MAX_ROWS = 50;
+/** Time for which the look-ups gather if no run waits for them, and their largest number. */
+const GATHER_MS = 100;
+const MAX_GATHERED = 10_000;
+
+export class FinishedIds {
+  readonly #context: KitContext;
+  readonly #read: Read;
+  readonly #waiting: LookUp[] = [];
+  #isReading = false;
+
+  constructor(context: KitContext, read: Read) {
+    this.#context = context;
+    this.#read = read;
+  }
+
+  /**
+   * Resolves with the end that a run gets in place of its execution, or with null. A strict service
+   * rejects while the database does not answer. Any other resolves at once, and reports later.
+   */
+  async endOf(
+    name: RunName,
+    { record, entries, createRevision }: StoredRun,
+    stop: AbortSignal,
+  ): Promise<FinishedRun | null> {
+    const hasBegun = entries.size > 0 || record.origin !== undefined || record.failure !== undefined;
+    if (hasBegun || restartsOf(record.run).count > 0) return null;
+    if (this.#context.isStrict !== true) {
+      // The run itself may end before the look-up. Its copy and its row report a failing database.
+      if (this.#waiting.length < MAX_GATHERED) this.#find(name, record.parent, createRevision).catch(() => null);
+      return null;
+    }
+    stop.throwIfAborted();
+    const { promise, resolve, reject } = Promise.withResolvers<EndedRow | null>();
+    const onStop = (): void => reject(reasonOf(stop));
+    stop.addEventListener('abort', onStop);
+    this.#find(name, record.parent, null).then(resolve, reject);
+    const row = await promise.finally(() => stop.removeEventListener('abort', onStop));
+    if (row === null) return null;
+    // The messages that have come for this start are unread, whatever release has stored the row.
+    return { messageIds: [], ...finishedRunOf(row, record), ...(record.parent && { errorForParent: idInUse(name) }) };
+  }
+
+  /** Reports a finished id, and returns its newest row. `own`: revision of a row to pass over. */
+  async #find(name: RunName, parent: ParentLink | undefined, own: number | null): Promise<EndedRow | null> {
+    const revisions = (await this.#revisionsOf(name)).filter((revision) => revision !== own);
+    if (revisions.length === 0) return null;
+    const all = await this.#read((sql) => selectRows(sql, this.#context.service, name, MAX_ROWS));
+    const rows = all.filter(({ revision }) => revisions.includes(revision));
+    // After a restart or `continueAsNew`, a parent may use the ids of its children again.
+    const isOfParent = parent !== undefined && rows.some(({ description }) => isSameRun(description.parent, parent));
+    if (rows.length === 0 || isOfParent) return null;
+    reportDoubt(this.#context, 'repeated_id', name);
+    return rows[0]!;
+  }
+
+  #revisionsOf(name: RunName): Promise<readonly number[]> {
+    const lookUp: LookUp = { ...name, ...Promise.withResolvers() };
+    this.#waiting.push(lookUp);
+    if (!this.#isReading) {
+      this.#isReading = true;
+      const read = (): void => void this.#readWaiting();
+      if (this.#context.isStrict === true) process.nextTick(read);
+      else this.#context.environment.after(GATHER_MS, read, true);
+    }
+    return lookUp.promise;
+  }
+
+  async #readWaiting(): Promise<void> {
+    const { database, service } = this.#context;
+    while (this.#waiting.length > 0) {
+      const batch = this.#waiting.splice(0, MAX_IDS);
+      try {
+        const revisions = batch.map((): number[] => []);
+        const rows = await this.#read((sql) => selectRevisions(sql, database!.dialect, service, batch));
+        for (const [index, revision] of rows) revisions[index]!.push(revision);
+        for (const [index, { resolve }] of batch.entries()) resolve(revisions[index]!);
+      } catch (error) {
+        for (const { reject } of batch) reject(error);
+      }
+    }
+    this.#isReading = false;
+  }
+}

@@ -1,0 +1,91 @@
+/** Tests runs that seem only to wait: behind a promise, after a late watch, or for an operator. */
+import { expect, test } from 'vitest';
+import { z } from 'zod';
+
+import { ServiceKeys } from '../../../src/kit/keys.ts';
+import { ID, LedgerWorld } from './ledger-world.ts';
+import type { Code } from './ledger-world.ts';
+
+const KEYS = new ServiceKeys('orders');
+
+test('a branch behind a promise continues after two deploys, and its guard then costs no replay', async () => {
+  const world = await LedgerWorld.create();
+  const { cluster } = world;
+  let calls = 0;
+  const code: Code = (orders) =>
+    orders.flow('checkout', async (run) => {
+      calls++;
+      const work = async (): Promise<void> => {
+        await run.step('charge', world.effect('charge'));
+        await world.delay(5000);
+        await run.step('ship', world.effect('ship'));
+      };
+      await Promise.all([run.waitFor('delivered'), work()]);
+    });
+  await world.up(code);
+  await world.start();
+  for (const call of [2, 3]) {
+    await world.down();
+    await world.up(code);
+    await cluster.until(() => calls === call, 'the replay');
+    await cluster.advance('1s');
+  }
+  await cluster.advance('26s');
+  expect([calls, world.effects]).toEqual([3, ['charge', 'ship']]);
+  expect(await cluster.run(cluster.client().count({ prefix: KEYS.allTimers }))).toBe(0);
+});
+
+test('a run does not rely on a timer that it knows only from the watch', async () => {
+  const world = await LedgerWorld.create();
+  const { cluster } = world;
+  const client = cluster.client();
+  let attempts = 0;
+  await world.up((orders) =>
+    orders.flow('checkout', async (run) => {
+      await run.waitFor('wake');
+      await world.delay(1000);
+      await run.step('refund', () => (attempts++, world.delay(60_000)));
+    }),
+  );
+  await world.start();
+  await world.wake();
+  await cluster.advance(500);
+  // For the owner, this looks like the late report of a timer that it has deleted.
+  await cluster.run(client.deleteRange({ prefix: KEYS.allTimers }));
+  await cluster.until(() => attempts === 1, 'the step begins');
+  expect(await cluster.run(client.get(KEYS.timer(0, 'checkout', ID, '')))).not.toBeNull();
+});
+
+test.each([undefined, 1])(
+  'an invalid message holds the run until a retry drops it (memory: %s)',
+  async (maxIdleBytes) => {
+    const world = await LedgerWorld.create();
+    let calls = 0;
+    const code: Code = (orders) =>
+      orders.flow('checkout', async (run) => {
+        calls++;
+        await run.step('charge', world.effect('charge'), { undo: world.effect('refund') });
+        return (await run.waitFor('packed', { timeout: '2d', schema: z.string() }))?.data;
+      });
+    const send = async (data: unknown): Promise<void> => {
+      await world.call(({ orders, flow }) => orders.send(flow, ID, 'packed', data));
+      await world.cluster.advance('1s');
+    };
+    await world.up(code, { onBug: 'hold', maxIdleBytes });
+    await world.start();
+    const wait = (await world.order()).steps.at(-1);
+    for (const data of [4711, 4712]) {
+      await send(data);
+      expect(await world.order()).toMatchObject({
+        state: 'held',
+        reason: expect.stringContaining('wait/packed/1') as string,
+      });
+      expect(await world.call(({ orders, flow }) => orders.retry(flow, ID))).toEqual({ isApplied: true });
+      expect(await world.order()).toMatchObject({ state: 'waiting', steps: expect.arrayContaining([wait]) as unknown });
+    }
+    await send('P-7');
+    expect([(await world.order()).result, world.effects]).toEqual(['P-7', ['charge']]);
+    // The timer that a held run writes must not load it again and again.
+    expect(calls).toBeLessThan(15);
+  },
+);

@@ -1,0 +1,272 @@
+/** Tests the four doubts of flows: each service reports them, and a strict service stops there. */
+import { describe, expect, test } from 'vitest';
+
+import { KvorumError, service } from '../../../src/kit/index.ts';
+import type { StepAttempt, StepOptions } from '../../../src/kit/index.ts';
+import { ID, LedgerWorld } from './ledger-world.ts';
+import type { Code } from './ledger-world.ts';
+
+const STRICT = { strict: true };
+
+test('strict must be true or false', () => {
+  expect(() => service('orders', { strict: 'false' as never })).toThrow(/strict.*true or false/u);
+});
+
+describe('a step with an unknown outcome', () => {
+  /** The bank books and then fails. The flow catches the error, and charges elsewhere. */
+  async function charge(options: Parameters<LedgerWorld['up']>[1], limits: StepOptions = { attempts: 2 }) {
+    const world = await LedgerWorld.create();
+    const bank = { failure: { status: 504 } as object | null, calls: 0 };
+    const call = (attempt: StepAttempt): string => {
+      bank.calls++;
+      world.effect('charge')(attempt);
+      if (bank.failure !== null) throw Object.assign(new Error('no receipt'), bank.failure);
+      return 'receipt';
+    };
+    const code: Code = (orders) =>
+      orders.flow('checkout', (run) =>
+        run
+          .step('charge', call, { ...limits, maxPause: '1s', undo: world.effect('refund') })
+          .catch(() => run.step('elsewhere', world.effect('elsewhere'))),
+      );
+    await world.up(code, options);
+    await world.start();
+    return { world, bank, code };
+  }
+
+  test('without strict, the flow gets the error, and onError gets only the failed attempt', async () => {
+    const { world } = await charge({});
+    expect(world.effects).toEqual(['charge', 'elsewhere']);
+    expect([...world.doubts, ...world.reports]).toEqual(['unknown_outcome', 'Error: no receipt']);
+  });
+
+  test('the run is stuck and backs off, also after a deploy, until the bank answers', async () => {
+    const { world, bank, code } = await charge(STRICT, { retryFor: 100 });
+    await world.down();
+    await world.up(code, STRICT);
+    expect(await world.order()).toMatchObject({
+      state: 'stuck',
+      reason: expect.stringContaining('step charge') as string,
+    });
+    expect(bank.calls).toBeLessThan(30);
+    expect(world.reports.filter((text) => text.includes('stuck'))).toHaveLength(1);
+    bank.failure = null;
+    await world.cluster.advance('2s');
+    expect(await world.order()).toMatchObject({ state: 'finished', result: 'receipt' });
+    expect(world.effects).toEqual(['charge']);
+  });
+
+  test('only the status of a refusal reaches the catch', async () => {
+    const { world, bank } = await charge(STRICT);
+    for (const statusCode of [401, 409, 429, 402]) {
+      expect(world.effects).not.toContain('elsewhere');
+      bank.failure = { statusCode };
+      await world.cluster.advance(1500);
+    }
+    expect(world.effects).toContain('elsewhere');
+  });
+
+  test.each([undefined, 1])('after 23 hours, only an operator repeats it (memory: %s)', async (maxIdleBytes) => {
+    const { world, bank } = await charge({ ...STRICT, maxIdleBytes });
+    await world.cluster.skip('23h');
+    await world.cluster.advance('2s');
+    const { calls } = bank;
+    await world.call(({ orders, flow }) => orders.retry(flow, ID));
+    await world.cluster.advance('3s');
+    expect(bank.calls).toBe(calls + 1);
+    expect((await world.order()).reason).toContain('forgotten its key');
+    await world.call(({ orders, flow }) => orders.settle(flow, ID, { step: 'charge', result: 'r-1', note: 'booked' }));
+    await world.cluster.advance('1s');
+    expect(await world.order()).toMatchObject({ state: 'finished', result: 'r-1' });
+  });
+
+  test('neither a new owner nor a cancel repeats it after a day without an instance', async () => {
+    const { world, bank, code } = await charge(STRICT, { attempts: 100 });
+    await world.down();
+    const { calls } = bank;
+    bank.failure = null;
+    await world.cluster.skip('1d');
+    await world.up(code, STRICT);
+    await world.cancel();
+    await world.cluster.advance('12s');
+    expect([bank.calls, (await world.order()).state]).toEqual([calls, 'stuck']);
+    await world.call(({ orders, flow }) => orders.retry(flow, ID));
+    await world.cluster.advance('1s');
+    expect(world.effects).toEqual(['charge', 'refund']);
+  });
+
+  test('a retry repeats only the step about which the operator was asked', async () => {
+    const world = await LedgerWorld.create();
+    let isDown = true;
+    const calls: string[] = [];
+    await world.up(
+      (orders) =>
+        orders.flow('checkout', async (run) => {
+          const pay = (name: string) =>
+            run.step(name, () => (isDown ? Promise.reject(new Error('504')) : calls.push(name)), {
+              maxPause: '1s',
+              undo: world.effect(`refund ${name}`),
+            });
+          await Promise.all([pay('a'), pay('b')]);
+          throw new Error('sold out');
+        }),
+      STRICT,
+    );
+    const named = async (): Promise<string> => {
+      await world.cluster.advance('2s');
+      return /step (\w) has/u.exec((await world.order()).reason!)![1]!;
+    };
+    await world.start();
+    await world.cluster.skip('1d');
+    const first = await named();
+    isDown = false;
+    await world.call(({ orders, flow }) => orders.retry(flow, ID));
+    const step = await named();
+    await world.call(({ orders, flow }) => orders.settle(flow, ID, { step, note: 'booked' }));
+    await world.cluster.advance('1s');
+    expect([calls, world.effects]).toEqual([[first], ['refund b', 'refund a']]);
+  });
+
+  test('a charge whose result cannot be stored holds the run, and a cancel undoes it', async () => {
+    const world = await LedgerWorld.create();
+    await world.up(
+      (orders) =>
+        orders.flow('checkout', (run) =>
+          run
+            .step('charge', () => 1n, { undo: world.effect('refund') })
+            .catch(() => run.step('elsewhere', world.effect('elsewhere'))),
+        ),
+      STRICT,
+    );
+    await world.start();
+    expect([(await world.order()).state, ...world.doubts]).toEqual(['held', 'unknown_outcome']);
+    await world.cancel();
+    await world.cluster.advance('1s');
+    expect(world.effects).toEqual(['refund']);
+  });
+
+  test('a longer retryFor prolongs the repetitions', async () => {
+    const { world, bank } = await charge(STRICT, { attempts: 2, retryFor: '3d' });
+    await world.cluster.skip('2d');
+    bank.failure = null;
+    await world.cluster.advance('2s');
+    expect((await world.order()).state).toBe('finished');
+  });
+});
+
+describe('a finished id', () => {
+  const expire = ({ cluster }: LedgerWorld) => cluster.run(cluster.client().deleteRange({ prefix: 'kit/s/orders/d/' }));
+  const execute = (world: LedgerWorld, id: string, input: number) =>
+    world.call(({ orders, flow }) => orders.execute(flow, id, input));
+
+  test.each([true, false])('is reported, and runs again only without strict (strict: %s)', async (strict) => {
+    const world = await LedgerWorld.create();
+    await world.up((orders) => orders.flow('checkout', (run, total) => run.step('charge', () => total)), { strict });
+    await execute(world, ID, 1);
+    await expire(world);
+    await world.cluster.advance('1s');
+    expect([...world.doubts]).toEqual([]);
+    expect(await execute(world, ID, 2)).toBe(strict ? 1 : 2);
+    await world.cluster.advance('1s');
+    expect([...world.doubts, ...world.reports]).toEqual(['repeated_id']);
+  });
+
+  test('runs again for a restart and for its own parent, but not for another parent', async () => {
+    const world = await LedgerWorld.create();
+    await world.up((orders) => {
+      const child = orders.flow('pay', (run) => run.step('pay', world.effect('pay')));
+      return orders.flow('checkout', async (run, input: number) => {
+        await run.child(child, 'payment', null);
+        if (input === 1) throw new Error('sold out');
+        if (input === 2) run.continueAsNew(3);
+      });
+    }, STRICT);
+    await expect(execute(world, ID, 1)).rejects.toThrow('sold out');
+    await expire(world);
+    await expect(execute(world, ID, 3)).rejects.toThrow('sold out');
+    await world.call(({ orders, flow }) => orders.restart(flow, ID, { input: 2 }));
+    await execute(world, ID, 2);
+    await expire(world);
+    await expect(execute(world, 'other', 3)).rejects.toSatisfy((error) => KvorumError.is(error, 'ERR_CAS_FAILED'));
+    expect(world.effects).toEqual(['pay', 'pay', 'pay']);
+  });
+});
+
+describe('a late copy', () => {
+  async function waiting(strict: boolean) {
+    const world = await LedgerWorld.create();
+    const code: Code = (orders) =>
+      orders.flow('checkout', async (run) => {
+        await run.waitFor('wake');
+        await run.step('pay', world.effect('pay'));
+      });
+    await world.up(code, { strict });
+    await world.start();
+    return { world, code };
+  }
+
+  test.each([true, false])('is reported, and stops only a strict run (strict: %s)', async (strict) => {
+    const { world } = await waiting(strict);
+    world.intercept = () => Promise.reject(world.outage);
+    await world.wake();
+    await world.cluster.advance('2s');
+    expect([...world.doubts, ...world.effects]).toEqual(strict ? ['late_copy'] : ['late_copy', 'pay']);
+    world.intercept = () => null;
+    await world.cluster.advance('6s');
+    expect((await world.order()).state).toBe('finished');
+  });
+
+  test('holds up no handoff', async () => {
+    const { world, code } = await waiting(true);
+    world.intercept = (statement) => (String(statement).includes('changed') ? new Promise(() => undefined) : null);
+    await world.wake();
+    await world.cluster.advance('1s');
+    const before = world.now;
+    await world.down();
+    expect(world.now - before).toBeLessThan(5000);
+    expect(world.effects).toEqual([]);
+    world.intercept = () => null;
+    await world.up(code, STRICT);
+    expect(world.effects).toEqual(['pay']);
+  });
+
+  test.each(['kit_journals', 'kit_runs'])('a run waits while %s refuses its row', async (table) => {
+    const { world } = await waiting(true);
+    world.exec(`create trigger refuse before insert on ${table} begin select raise(abort, 'refused'); end`);
+    await world.wake();
+    await world.cluster.advance('2s');
+    expect([(await world.order()).state, world.effects.length]).toEqual(['running', table === 'kit_runs' ? 1 : 0]);
+    world.exec('drop trigger refuse');
+    await world.cluster.advance('6s');
+    expect(world.rows('kit_runs')).toHaveLength(1);
+  });
+});
+
+test('an unnamed sleep to a date holds a new run despite its catch, and older runs go on', async () => {
+  const world = await LedgerWorld.create();
+  const code =
+    (name?: string): Code =>
+    (orders) =>
+      orders.flow('checkout', async (run, round: number) => {
+        if (round === 1) await run.waitFor('wake');
+        if (round === 1) run.continueAsNew(2);
+        await Promise.race([run.waitFor('cancel'), run.sleep(new Date(run.now() + 500), { name }).catch(() => null)]);
+        await run.step('pay', world.effect(run.id));
+      });
+  await world.up(code());
+  await world.start(['older']);
+  await world.down();
+  await world.up(code(), STRICT);
+  await world.start();
+  await world.wake();
+  await world.call(({ orders, flow }) => orders.send(flow, 'older', 'wake'));
+  await world.cluster.advance('2s');
+  expect([...world.doubts, ...world.effects]).toEqual(['unnamed_sleep', 'older']);
+  expect(await world.order()).toMatchObject({
+    state: 'held',
+    reason: expect.stringContaining('option name') as string,
+  });
+  await world.down();
+  await world.up(code('due'), STRICT);
+  expect(world.effects).toEqual(['older', ID]);
+});
