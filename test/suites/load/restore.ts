@@ -28,6 +28,8 @@ const CUSTOMERS = Array.from({ length: 1000 }, (_, i) => `customer-${i}`);
 const EMPLOYEES = Array.from({ length: 500 }, (_, i) => `june/${i}`);
 const MONTHS = 3;
 const PHASE_MS = 180_000;
+const SLOW_COPIES = `create function slow() returns trigger language plpgsql as 'begin perform pg_sleep(1.2); return null; end';
+  create trigger slow before insert on kit_journals for each statement execute function slow()`;
 
 interface Drill {
   /**
@@ -38,6 +40,8 @@ interface Drill {
   /** All nodes are killed with the worker, and their disks are deleted. */
   readonly restores?: true;
   readonly keepRuns?: string;
+  /** The service is strict, and each copy takes over a second from the snapshot to the restore. */
+  readonly isSlow?: true;
 }
 
 const DRILLS: Readonly<Record<string, Drill>> = {
@@ -46,11 +50,12 @@ const DRILLS: Readonly<Record<string, Drill>> = {
   'crash-restore': { database: 'crash', restores: true },
   failover: { database: 'failover' },
   'failover-restore': { database: 'failover', restores: true },
+  'slow-restore': { restores: true, isSlow: true },
   /** Runs only if it is named, and must fail. */
   'without-copies': { restores: true, keepRuns: '0s' },
 };
 
-async function work(cluster: string, connectionString: string, file: string, keepRuns: string): Promise<void> {
+async function work(cluster: string, connectionString: string, file: string, options: string): Promise<void> {
   const db = postgres(new pg.Pool({ connectionString }));
   const reported = new Set<string>();
   const onError = (error: unknown, { part }: { readonly part: string }): void => {
@@ -58,7 +63,7 @@ async function work(cluster: string, connectionString: string, file: string, kee
     if (!reported.has(kind)) console.log(`  a worker reports: ${part}: ${String(error)}`);
     reported.add(kind);
   };
-  const billing = service('billing', { cluster: cluster.split(','), db, keepRuns, onError });
+  const billing = service('billing', { cluster: cluster.split(','), db, onError, ...(JSON.parse(options) as object) });
   const pay = async (run: Pick<Run, 'step'>, what: string): Promise<void> => {
     const bank = await run.step('choose', () => Math.floor(Math.random() * 1000));
     await run.step(`pay at ${bank}`, async ({ key }) => {
@@ -91,7 +96,7 @@ async function work(cluster: string, connectionString: string, file: string, kee
   process.stdin.on('end', () => process.exit()).resume();
 }
 
-async function prove({ database, restores, keepRuns = '30d' }: Drill): Promise<boolean> {
+async function prove({ database, restores, isSlow, keepRuns = '30d' }: Drill): Promise<boolean> {
   const { Cluster, STABLE } = await import('../../integration/cluster.ts');
   const { PostgresServer } = await import('../../integration/postgres.ts');
   const { joinArguments } = await import('../../support/processes/node-process.ts');
@@ -106,7 +111,14 @@ async function prove({ database, restores, keepRuns = '30d' }: Drill): Promise<b
     console.log((await promisify(execFile)(process.execPath, [first!.entry, ...args], { env })).stdout.trim());
   };
   const startWorker = (): ChildProcess => {
-    const args = [import.meta.filename, 'work', urls.join(','), server.url, file, keepRuns];
+    const args = [
+      import.meta.filename,
+      'work',
+      urls.join(','),
+      server.url,
+      file,
+      JSON.stringify({ keepRuns, strict: isSlow }),
+    ];
     const worker = spawn(process.execPath, args, { stdio: ['pipe', 'inherit', 'inherit', 'ipc'] });
     const exited = once(worker, 'exit');
     stack.defer(async () => {
@@ -161,6 +173,7 @@ async function prove({ database, restores, keepRuns = '30d' }: Drill): Promise<b
   });
   await until(() => isResting(true), { what: 'all runs wait', pollMs: 500, timeoutMs: PHASE_MS });
   await kvorum('snapshot', 'save', snapshot);
+  if (isSlow) await pool.query(SLOW_COPIES);
 
   await send(PAYROLL.name, ['june'], 'approved');
   await send(SUBSCRIPTION.name, CUSTOMERS, 'bill 1');
@@ -198,6 +211,7 @@ async function prove({ database, restores, keepRuns = '30d' }: Drill): Promise<b
     first!.start();
     await first!.ready();
   }
+  if (isSlow) await pool.query('drop trigger slow on kit_journals');
   const failedAt = performance.now();
   startWorker();
   for (const node of restores ? others : []) {

@@ -3,6 +3,7 @@
  * read, stands in the record of its run, is reported or refused, or still waits for its run.
  */
 import type { PlannedMessage } from './cases.ts';
+import { INVALID } from './flow-code.ts';
 
 interface Sent extends Pick<PlannedMessage, 'id' | 'message'> {
   /** Id of the case. */
@@ -31,7 +32,7 @@ export class Accounts {
 
   /** An operator can find the message with this data, or its sender has got a refusal. */
   shown(data: unknown): void {
-    this.#sent[data as number]!.isShown = true;
+    if (data !== INVALID) this.#sent[data as number]!.isShown = true;
   }
 
   startedLate(id: string): void {

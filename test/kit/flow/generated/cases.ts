@@ -2,8 +2,9 @@
 import { runIdOf } from '../../../../src/kit/flow/flow-schedule.ts';
 import { Random } from '../../../../src/testing/index.ts';
 import { HOUR_MS } from './books.ts';
-import { randomEdit, unchanged } from './edits.ts';
+import { namedSleeps, randomEdit, unchanged } from './edits.ts';
 import type { Edit } from './edits.ts';
+import { excused } from './excuses.ts';
 import { CHILD, childId, DELIVERED } from './flow-code.ts';
 import { timeoutsOf } from './model.ts';
 import { nodesOf, randomProgram } from './programs.ts';
@@ -34,9 +35,9 @@ export type WorldEvent =
  * Happens to the database, beside the event of an hour. `goes back`: to the middle of the work of
  * the hour before. `late copies`: the owner loses the cluster in the middle of its work, and its
  * statements may arrive after those of the next owner. `switched off`: by `keepRuns: 0`, until the
- * next hour.
+ * next hour. `slow`: each statement takes more than a second, until the cluster is lost.
  */
-export type DatabaseEvent = 'away' | 'crash' | 'goes back' | 'late copies' | 'switched off';
+export type DatabaseEvent = 'away' | 'slow' | 'crash' | 'goes back' | 'late copies' | 'switched off';
 
 /**
  * - `tx`, `producer`: a transaction of a worker, or of a producer.
@@ -51,6 +52,8 @@ export interface PlannedMessage {
   readonly message: string;
   readonly hour: number;
   readonly via: Way;
+  /** A message that fails the schema is sent just before. */
+  readonly followsInvalid?: boolean;
 }
 
 export interface FlowCase {
@@ -72,6 +75,8 @@ export interface FlowCase {
 
 export interface WorldPlan {
   readonly seed: number;
+  /** The instances of this kit have the option `strict`. */
+  readonly isStrict: boolean;
   /** Number of cells at the start, and after each move. */
   readonly cells: readonly number[];
   /** Cell that the outages and the restore concern. Null for all cells. */
@@ -100,38 +105,59 @@ const CELLS = [[2], [1, 2], [2, 1]] as const;
 /**
  * `isPlain`: unchanged flows that released versions can run. A deploy then changes only the kit.
  */
-export function planWorld(seed: number, count: number, isPlain: boolean): WorldPlan {
+export function planWorld(seed: number, count: number, isPlain: boolean, isStrict = false): WorldPlan {
   const random = new Random(seed);
   const cells = seed % 3 === 0 && !isPlain ? CELLS[(seed / 3) % CELLS.length]! : [1];
   const events = planEvents(random, seed, { isPlain, moves: cells.length > 1 });
   const failingCell = cells.includes(2) && random.chance(0.6) ? random.between(0, 1) : null;
-  const limits = { isPlain, hasDeadlines: !isPlain && failingCell === null };
+  const hasDeadlines = !isPlain && !excused('The cell of a child is down', failingCell !== null);
+  // Only the cases of a strict service depend on its database.
+  const database = isPlain ? SOUND_DATABASE : isStrict ? planDatabase(random, events, true) : null;
+  const limits = {
+    isPlain,
+    isStrict,
+    hasDeadlines,
+    keepsIds: database !== null && keepsIds({ ...database, isStrict }),
+  };
   const cases = Array.from({ length: count }, (_, i) => planCase(random.fork(), `case ${i}`, events, limits));
-  return { seed, cells, failingCell, events, cases, ...(isPlain ? SOUND_DATABASE : planDatabase(random, events)) };
+  return { seed, isStrict, cells, failingCell, events, cases, ...(database ?? planDatabase(random, events, false)) };
+}
+
+/** Whether a finished id stays taken for as long as the world lasts. */
+export function keepsIds({ isStrict, keepRuns = '' }: Pick<WorldPlan, 'isStrict' | 'keepRuns'>): boolean {
+  return isStrict && !excused('An id is older than `keepRuns`', !keepRuns.endsWith('d'));
 }
 
 /** Returns a world of one cluster with the given events. */
-export function planHours(seed: number, count: number, events: readonly WorldEvent[]): WorldPlan {
+export function planHours(seed: number, count: number, events: readonly WorldEvent[], isStrict = false): WorldPlan {
   const random = new Random(seed);
-  const limits = { isPlain: false, hasDeadlines: true };
+  const limits = { isPlain: false, isStrict, hasDeadlines: true, keepsIds: isStrict };
   const cases = Array.from({ length: count }, (_, i) => planCase(random.fork(), `case ${i}`, events, limits));
-  return { seed, cells: [1], failingCell: null, events, cases, ...SOUND_DATABASE };
+  return { seed, isStrict, cells: [1], failingCell: null, events, cases, ...SOUND_DATABASE };
 }
 
-function planDatabase(random: Random, events: readonly WorldEvent[]): Pick<WorldPlan, keyof typeof SOUND_DATABASE> {
+function planDatabase(
+  random: Random,
+  events: readonly WorldEvent[],
+  isStrict: boolean,
+): Pick<WorldPlan, keyof typeof SOUND_DATABASE> {
   const databaseEvents: (DatabaseEvent | null)[] = [];
   for (const [hour, event] of events.entries()) {
     const fault = random.pick(DATABASE_FAULTS);
     const isPossible = {
       away: true,
       crash: true,
-      'goes back': hour > 0 && events[hour - 1] !== 'outage' && events[hour - 1] !== 'restore',
+      'goes back':
+        hour > 0 &&
+        events[hour - 1] !== 'outage' &&
+        !excused('Both stores lose a commit', events[hour - 1] === 'restore'),
       'late copies': event === 'nothing' || event === 'snapshot',
       // A restore loses what runs have done without copies.
-      'switched off': hour > events.indexOf('restore') + 1 && events[hour - 1] !== 'outage',
+      'switched off': !isStrict && hour > events.indexOf('restore') + 1 && events[hour - 1] !== 'outage',
     };
     const isUp = event !== 'outage' && event !== 'restore' && event !== 'move';
-    databaseEvents.push(fault !== null && isUp && isPossible[fault] ? fault : null);
+    if (isStrict && event === 'restore') databaseEvents.push(random.pick(['slow', 'slow', 'away', null] as const));
+    else databaseEvents.push(fault !== null && isUp && isPossible[fault] ? fault : null);
   }
   return { databaseEvents, keepRuns: random.pick(KEEP_RUNS), hasDaysOff: random.chance(0.6) };
 }
@@ -161,20 +187,26 @@ function planEvents(
   return events.flatMap((event) => (event === 'outage' || event === 'restore' ? [event, 'nothing'] : [event]));
 }
 
-function planCase(random: Random, flow: string, events: readonly WorldEvent[], limits: ProgramLimits): FlowCase {
+function planCase(
+  random: Random,
+  flow: string,
+  events: readonly WorldEvent[],
+  limits: ProgramLimits & { readonly keepsIds: boolean },
+): FlowCase {
   const { isPlain } = limits;
   const restoreHour = events.indexOf('restore');
   const program = randomProgram(random, limits);
   const nodes = nodesOf(program);
   const hasCacheFault = nodes.some((node) => node.type === 'cache' && node.failsOnce);
   const isEdited = !isPlain && !hasCacheFault && random.chance(0.65);
-  const edit = isEdited ? randomEdit(random, program, events.includes('rollback')) : unchanged(program);
+  let edit = isEdited ? randomEdit(random, program, events.includes('rollback')) : unchanged(program);
+  if (isEdited && limits.isStrict && program[0]!.type === 'step' && random.chance(0.1)) edit = namedSleeps(program);
   const lastStart = events.length - 3;
   const startHour = Math.min(random.between(0, lastStart), random.between(0, lastStart));
   const wayAt = (hour: number, isStart = false): Exclude<Way, 'event'> => {
     // A restore loses a message of `send` that its run has not taken.
     const isKept = isStart || hour <= events.indexOf('snapshot') || hour > restoreHour;
-    const mayCall = events[hour] !== 'outage' && hour !== restoreHour && isKept;
+    const mayCall = events[hour] !== 'outage' && !excused('A restore loses a call', hour === restoreHour || !isKept);
     return isPlain ? 'tx' : random.pick(['tx', 'tx', 'producer', mayCall ? 'call' : 'producer'] as const);
   };
   const isScheduled = startHour > 0 && !isPlain && random.chance(0.08);
@@ -193,7 +225,9 @@ function planCase(random: Random, flow: string, events: readonly WorldEvent[], l
     if (node.type === 'step' && node.child === 'waits' && node.trouble === undefined)
       return [plan({ flow: CHILD.name, id: childId(id, node), message: DELIVERED }, node.effect)];
     if (node.type !== 'wait' || !(node.isSent || node.isLate === true)) return [];
-    return [plan({ flow, id, message: node.message }, node.message, node.isLate)];
+    return [
+      plan({ flow, id, message: node.message, followsInvalid: node.invalid !== undefined }, node.message, node.isLate),
+    ];
   });
   const needsOperator = nodes.some((node) => node.type === 'step' && /down|undo/u.test(node.trouble ?? ''));
   const hour = startHour + random.between(0, 3);
@@ -206,7 +240,7 @@ function planCase(random: Random, flow: string, events: readonly WorldEvent[], l
   const hasRival = !isPlain && random.chance(0.2);
   const repeatHour = startHour + random.between(0, 5);
   // A restore deletes the results, so an id that has finished before would run again.
-  const keepsResult = repeatHour < restoreHour || startHour > restoreHour;
+  const keepsResult = limits.keepsIds || repeatHour < restoreHour || startHour > restoreHour;
   const isRepeated = !isPlain && !isScheduled && !isRestarted && keepsResult && random.chance(0.3);
   return {
     flow,

@@ -6,17 +6,9 @@ export type Limit = { readonly ms: number } | { readonly date: number };
 
 export type Watch = <T>(id: string, limit: Limit, wait: T | Promise<T>) => Promise<T>;
 
-/**
- * Time for which a process must live and reach the cluster after the call of a wait. Otherwise the
- * call may be lost behind a promise of the function, and is repeated only when another branch wakes
- * the run: the kit cannot see such a promise, so the cluster has a run that only waits.
- */
-const STORED_MS = 15_000;
-
 /** The process that calls the function. */
 export interface Host {
   readonly environment: KitEnvironment;
-  readonly isConnected: () => boolean;
 }
 
 export class Deadlines {
@@ -27,18 +19,14 @@ export class Deadlines {
   readonly #ended = new Set<string>();
 
   /** The function is called anew, or has thrown. An earlier call may go on, but ends no wait. */
-  renew({ environment, isConnected }: Host): Watch {
+  renew({ environment }: Host): Watch {
     const open = new Map<string, number>();
     this.#open = open;
     return async (id, limit, wait) => {
       const now = environment.wallNow();
       const due = 'date' in limit ? Math.max(now, limit.date) : now + limit.ms;
-      const isFixed = this.#fixed.has(id);
-      const cancel = environment.after(isFixed ? 0 : STORED_MS, () => {
-        if (isFixed || isConnected()) open.set(id, due);
-      });
+      open.set(id, due);
       const result = await wait;
-      cancel();
       this.#ended.add(id);
       return result;
     };

@@ -1,7 +1,8 @@
 /** Random edits of a flow, as a deploy brings them: declared as the manual says, or not. */
 import type { FlowOptions } from '../../../../src/kit/index.ts';
 import type { Random } from '../../../../src/testing/index.ts';
-import { CHILD_CALLS } from './programs.ts';
+import { excused } from './excuses.ts';
+import { adjacentSleeps, CHILD_CALLS } from './programs.ts';
 import type { Program, ProgramNode, StepNode } from './programs.ts';
 
 export interface Edit {
@@ -19,6 +20,12 @@ export const EDIT_MARK = 'edit';
 
 export function unchanged(program: Program): Edit {
   return { name: 'none', isDeclared: true, before: program, after: program };
+}
+
+/** The old code has sleeps that a strict service refuses, and the new code gives them names. */
+export function namedSleeps(program: Program): Edit {
+  const withSleeps = (isNamed: boolean): Program => [...adjacentSleeps('n0', isNamed), ...program];
+  return { name: 'named sleeps', isDeclared: true, before: withSleeps(false), after: withSleeps(true) };
 }
 
 /** Whether a wait that the function has begun can end: the edit holds a run only before that. */
@@ -80,7 +87,8 @@ export function randomEdit(random: Random, program: Program, goesBack: boolean):
   if (node.type === 'step' && node.trouble === undefined && (node.form === 'call' || node.form === 'tx')) {
     const sleep = { type: 'sleep', id: 'new', hours: 1, form: 'text', isNamed: isDeclared, added } as const;
     // Two sleeps in a row, without names, cannot be told apart.
-    if (previous?.type !== 'sleep') edits.push(replaced('added sleep', [sleep, node]));
+    if (!excused('Code changes without a version', previous?.type === 'sleep'))
+      edits.push(replaced('added sleep', [sleep, node]));
     // The journal names a step before it begins only if it follows a result at once.
     if (isDeclared || previous?.type === 'step') {
       edits.push(replaced('renamed step', [{ ...node, name: 'renamed', was: isDeclared ? node.name : undefined }]));

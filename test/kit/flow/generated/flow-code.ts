@@ -1,9 +1,12 @@
 /** Turns a program into the function of a flow, as a person would write it. */
+import { z } from 'zod';
+
 import { currentTrace, NonRetryableError } from '../../../../src/kit/index.ts';
 import type { Flow, Run, StepAttempt, StepChanges, Transaction, UndoAttempt } from '../../../../src/kit/index.ts';
 import { HOUR_MS, receiptOf } from './books.ts';
 import type { Books } from './books.ts';
 import type { Host, Watch } from './deadlines.ts';
+import { excused } from './excuses.ts';
 import { BUSY_HOURS, CHILD_HOURS, isCounted } from './programs.ts';
 import type { ChildKind, Program, ProgramNode, SleepNode, StepNode, WaitNode } from './programs.ts';
 
@@ -45,6 +48,8 @@ export const RIVAL = ' rival';
 const RIVAL_HOURS = 2;
 /** Behind the longer step, the run of the case is still queued when the fault comes. */
 const RIVAL_STEP_MS = [30, 3000];
+/** Data of a message that fails its schema. */
+export const INVALID = 'invalid';
 const TIMEOUT_MS = 1000;
 const JITTER_MS = 20_000;
 const RETURNED = Symbol('returned');
@@ -143,7 +148,12 @@ class Execution {
     const books = this.#books;
     switch (node.type) {
       case 'step':
-        await this.#step(node);
+        try {
+          await this.#step(node);
+        } catch (error) {
+          if (node.trouble !== 'lost answers' && node.trouble !== 'bad card') throw error;
+          await this.#one(elsewhere(node));
+        }
         if (isCounted(node)) this.#results++;
         return;
       case 'sleep':
@@ -153,6 +163,8 @@ class Execution {
       case 'parallel':
         return void (await Promise.all(node.branches.map((branch) => this.all(branch))));
       case 'cache':
+        // The step after the promise is due at once. A run that lacks it after an hour has stalled.
+        if (node.ms !== undefined) return await this.#watch(node.id, { ms: node.ms }, this.#delay(node.ms));
         await this.#delay(this.#isReplay ? 11 + 200 * this.#surroundings.environment.random() : 1);
         books.passed.add(node.id);
         if (!node.failsOnce || !books.stored.has(node.id) || books.failedCaches.has(node.id)) return;
@@ -194,11 +206,12 @@ class Execution {
     }
     if (form === 'run.child' || form === 'run.children') return this.#children(node, changes);
     let calls = 0;
-    const attempts = trouble === 'unanswered' ? FEW_ATTEMPTS : 1000;
+    const attempts = /unanswered|lost answers|bad card/u.test(trouble ?? '') ? FEW_ATTEMPTS : 1000;
     const undo = (attempt: UndoAttempt): void => this.#undo(node, attempt);
     return this.#run.step(name, (attempt) => this.#call(node, attempt, ++calls), {
       ...changes,
       attempts,
+      ...(trouble === 'lost answers' && { maxPause: '20s' }),
       ...(node.hangs === true && { timeout: TIMEOUT_MS }),
       ...(hasUndo && { undo }),
     });
@@ -229,12 +242,17 @@ class Execution {
   async #call(node: StepNode, { key }: StepAttempt, calls: number): Promise<string> {
     const { name, effect, form, hasUndo, trouble } = node;
     this.#surroundings.works(this.#run.id);
-    const book = (): string => this.#books.book(key, { effect, at: this.#now() });
+    const book = (): string => {
+      const isOld = this.#now() > (this.#books.bookings.get(key)?.at ?? Infinity) + 24 * HOUR_MS;
+      const isForgotten = isOld && !excused('A provider forgets a key', trouble !== 'lost answers');
+      return this.#books.book(isForgotten ? `${key} again` : key, { effect, at: this.#now() });
+    };
     if (form === 'child') {
       const parent = this.#run.id;
       return await this.#surroundings.executeChild(`${parent} ${effect}`, { ...this.#order, parent, effect });
     }
     if (trouble === 'declined') throw new NonRetryableError('the card was declined');
+    if (trouble === 'bad card') throw Object.assign(new Error('the card was declined'), { statusCode: 402 });
     if (trouble === 'down') {
       this.#books.trouble = { step: name, isUndo: false, byHand: book };
       throw new Error('the provider is down');
@@ -257,6 +275,8 @@ class Execution {
     await (form === 'call' ? during(this.#run.id, answer) : answer);
     this.#surroundings.works(this.#run.id);
     if (trouble === 'unanswered' && calls <= FEW_ATTEMPTS) throw new Error('no answer');
+    if (trouble === 'lost answers' && this.#now() < this.#books.bookings.get(key)!.at + HOUR_MS / 2)
+      throw Object.assign(new Error('no answer'), { status: 504 });
     return receipt;
   }
 
@@ -306,7 +326,7 @@ class Execution {
     }
     if (form === 'date') {
       const date = run.now() + ms + 1;
-      return await this.#watch(id, { date }, run.sleep(date - run.now(), options));
+      return await this.#watch(id, { date }, run.sleep(isNamed ? new Date(date) : date - run.now(), options));
     }
     const random = this.#surroundings.environment.random();
     const seconds = hours * 3600 + 2 * Number(id.slice(1));
@@ -321,12 +341,15 @@ class Execution {
     await this.#watch(id, { ms: longestMs }, run.sleep(duration, options));
   }
 
-  async #wait({ message, hours, form, isNeeded, added }: WaitNode): Promise<void> {
+  async #wait({ message, hours, form, isNeeded, added, invalid }: WaitNode): Promise<void> {
     const run = this.#run;
     const timeout = `${hours}h`;
     const ms = hours * HOUR_MS;
     let got: { readonly data: unknown } | null | undefined;
-    if (form === 'timeout') {
+    if (invalid !== undefined) {
+      const wait = (): Promise<typeof got> => run.waitFor(message, { timeout, schema: z.number() });
+      got = await this.#watch(message, { ms }, invalid === 'caught' ? wait().catch(wait) : wait());
+    } else if (form === 'timeout') {
       got = await this.#watch(message, { ms }, run.waitFor(message, { timeout, ...(added && { added }) }));
     } else if (form === 'date') {
       const date = run.now() + ms + 1;
@@ -352,6 +375,11 @@ export function noteOf(message: string, hasCome: boolean): StepNode {
 /** The step that follows the toss of a coin. */
 export function sideOf(coin: string, isHeads: boolean): StepNode {
   return bookingOf(`${coin} is ${isHeads ? 'heads' : 'tails'}`);
+}
+
+/** The step that follows if the flow catches the error of a step. */
+export function elsewhere({ effect }: StepNode): StepNode {
+  return bookingOf(`${effect} elsewhere`);
 }
 
 function bookingOf(name: string): StepNode {

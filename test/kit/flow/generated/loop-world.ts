@@ -23,6 +23,7 @@ import { slowDatabase } from './slow-database.ts';
 export interface LoopWorldOptions {
   /** A release with `oneAtATime`. The world begins with it, and its deploys go both ways. */
   readonly oldKit?: typeof kit | undefined;
+  readonly isStrict?: boolean;
   readonly rounds?: number;
   readonly log?: ((line: string) => void) | undefined;
 }
@@ -117,6 +118,7 @@ class LoopWorld {
         ...options,
         cluster: this.#site.clusterOf(options),
         db: slowDatabase(options, () => this.#delayMs),
+        ...(this.#options.isStrict === true && code === kit && { strict: true }),
         // The looks of an idle relay would take most of the time of a simulation.
         environment: { ...own, after: (ms, task) => own.after(ms === RELAY_LOOK_MS ? 500 : ms, task) },
         onError: (error, { key }) => log?.(`${key}: ${String(error)}`),

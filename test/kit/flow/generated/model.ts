@@ -1,7 +1,8 @@
 /** Reference model: the effects of a program in a process that never fails. It knows no journal. */
 import { HOUR_MS, receiptOf } from './books.ts';
 import type { Booking, Reversal } from './books.ts';
-import { noteOf, sideOf } from './flow-code.ts';
+import { excused } from './excuses.ts';
+import { elsewhere, noteOf, sideOf } from './flow-code.ts';
 import { childHours, isChild, isCounted } from './programs.ts';
 import type { Program, ProgramNode, StepNode } from './programs.ts';
 
@@ -57,6 +58,7 @@ class Walk {
         if (node.trouble === 'undelivered') time += node.deadlineHours! * HOUR_MS;
         if (/declined|unanswered|undelivered/u.test(node.trouble ?? '')) this.end = 'failed';
         else if (isCounted(node)) this.results++;
+        if (node.trouble === 'bad card') return this.#one(elsewhere(node), time);
         // The first booking counts: a transaction that a failover has lost may be repeated.
         const times = this.#bookings.filter(({ effect }) => effect === node.effect).map(({ at }) => at);
         return times.length === 0 ? Math.max(notBefore, time) : Math.max(notBefore, Math.min(...times));
@@ -113,17 +115,19 @@ export function faultsOf(program: Program, run: Observed, checksResults: boolean
   if (!isCancelled && lastRound !== walk.round) faults.push(`the run has ended in round ${lastRound}`);
   for (const { effect } of [...run.bookings, ...run.reversals]) {
     // The old code cannot know whether the new code has executed an added step.
-    if (!walk.steps.has(effect) && effect !== 'new') faults.push(`${effect} is booked, but no part of the run`);
+    const isAdded = effect === 'new' && run.bookings.filter((each) => each.effect === effect).length <= 1;
+    if (!walk.steps.has(effect) && !excused('Code changes without a version', isAdded))
+      faults.push(`${effect} is booked, but no part of the run`);
   }
   for (const [effect, { form, hasUndo, trouble, notBefore, round }] of walk.steps) {
     const all = run.bookings.filter((booking) => booking.effect === effect);
-    const kept = all.filter(({ isLost }) => isLost !== true);
+    const kept = all.filter(({ isLost }) => !excused('A failover loses a transaction', isLost));
     const undos = run.reversals.filter((reversal) => reversal.effect === effect);
     // A round that has continued as new stays.
     const isPast = round < lastRound;
     const isUndone = hasUndo && run.state !== 'finished' && !isPast;
     if (kept.length > 1) faults.push(`${effect} is booked ${kept.length} times`);
-    const mayLack = /declined|throttled|undelivered/u.test(trouble ?? '') || (isCancelled && !isPast);
+    const mayLack = /declined|bad card|throttled|undelivered/u.test(trouble ?? '') || (isCancelled && !isPast);
     if (all.length === 0 && !mayLack) faults.push(`${effect} is missing`);
     if (all.length > 0 && trouble === 'throttled' && !hasUndo) faults.push(`${effect} is retried after the throw`);
     if (all.some(({ at }) => at < notBefore - SLACK_MS)) faults.push(`${effect} is booked too early`);
@@ -136,7 +140,8 @@ export function faultsOf(program: Program, run: Observed, checksResults: boolean
     }
     for (const { result, results } of checksResults ? undos : []) {
       // A cancel fails a step at its next inner call.
-      const hasResult = kept.length > 0 && !(isCancelled && form === 'nested');
+      const hasResult =
+        kept.length > 0 && !excused('A cancel meets a call inside a step', isCancelled && form === 'nested');
       if (hasResult && result !== receiptOf(effect)) faults.push(`the undo of ${effect} lacks its result`);
       if (!isCancelled && results !== null && results !== walk.results) {
         faults.push(`the undo of ${effect} has seen ${results} of ${walk.results} results`);

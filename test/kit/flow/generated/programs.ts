@@ -1,6 +1,7 @@
 /** Random flows as data. Their times are whole hours, so no fault of seconds changes an outcome. */
 import type { StepChanges } from '../../../../src/kit/index.ts';
 import type { Random } from '../../../../src/testing/index.ts';
+import { excused } from './excuses.ts';
 
 /**
  * - `declined`: the provider refuses the step.
@@ -10,6 +11,8 @@ import type { Random } from '../../../../src/testing/index.ts';
  * - `throttled`: the step backs off while another branch throws.
  * - `undelivered`: a child waits for a message that is never sent.
  * - `busy`: the step fails for `BUSY_HOURS`, beside a wait or sleep.
+ * - `lost answers`: the provider books, fails for up to half an hour, and knows the key for a day.
+ *   `bad card`: its SDK throws an error with status 402. A flow that gets one books elsewhere.
  */
 export type Trouble =
   | 'declined'
@@ -19,7 +22,9 @@ export type Trouble =
   | 'refused undo'
   | 'throttled'
   | 'undelivered'
-  | 'busy';
+  | 'busy'
+  | 'lost answers'
+  | 'bad card';
 
 /**
  * A child books after a sleep, after a message (`waits`), through a grandchild that sleeps
@@ -42,7 +47,7 @@ export interface StepNode extends StepChanges {
   readonly deadlineHours?: number;
   readonly hasUndo: boolean;
   readonly trouble?: Trouble | undefined;
-  /** With `unanswered`: the attempts end by their `timeout`, and the provider books after that. */
+  /** The first attempts end by their `timeout`, and the provider books after that. */
   readonly hangs?: boolean;
   /** Only one version has the step. */
   readonly isEdited?: true;
@@ -70,6 +75,8 @@ export interface WaitNode extends StepChanges {
   readonly isSent: boolean;
   /** The message is committed after the timeout, unless a fault has delayed the run. */
   readonly isLate?: boolean;
+  /** A message that fails the schema comes first. The flow catches that error, or does not. */
+  readonly invalid?: 'caught' | 'uncaught';
   /** Without its message, the flow throws. Otherwise it books whether the message has come. */
   readonly isNeeded: boolean;
 }
@@ -79,8 +86,8 @@ export type ProgramNode =
   | SleepNode
   | WaitNode
   | { readonly type: 'parallel'; readonly branches: readonly (readonly ProgramNode[])[] }
-  /** A promise of the function itself. It is slower in a replay, or fails in one. */
-  | { readonly type: 'cache'; readonly id: string; readonly failsOnce: boolean }
+  /** A promise of the function itself. It is slower in a replay, or fails in one, or takes `ms`. */
+  | { readonly type: 'cache'; readonly id: string; readonly failsOnce: boolean; readonly ms?: number }
   /** A step whose result differs each time, and a booking of that result. */
   | { readonly type: 'coin'; readonly id: string }
   /** `continue`: the rest of the program is the next round of `continueAsNew`. */
@@ -93,6 +100,8 @@ export type Program = readonly ProgramNode[];
 export interface ProgramLimits {
   /** Only flows that the released versions replay correctly. */
   readonly isPlain: boolean;
+  /** Flows of a strict service, with the troubles that only such a service survives. */
+  readonly isStrict: boolean;
   /** False if one cell fails alone: a deadline that is on time does not wait for that cell. */
   readonly hasDeadlines: boolean;
 }
@@ -100,6 +109,7 @@ export interface ProgramLimits {
 export const CHILD_HOURS = 2;
 export const BUSY_HOURS = 1.5;
 const MAX_HOURS = 5;
+const MAX_PROMISE_MS = excused('A promise takes more than 10 s', 9000);
 export const CHILD_CALLS = ['run.child', 'run.children'] as const;
 
 /** Whether a child run books the effect of the step. */
@@ -115,6 +125,14 @@ export function isCounted({ isEdited, trouble }: StepNode): boolean {
 /** Returns the hours for which the child of a step sleeps. */
 export function childHours({ form, child = 'sleeps' }: StepNode): number {
   return isChild({ form }) && (child === 'sleeps' || child === 'delegates') ? CHILD_HOURS : 0;
+}
+
+/** Two sleeps in a row. A replay after the first leaves that sleep out. */
+export function adjacentSleeps(id: string, isNamed: boolean): SleepNode[] {
+  return [
+    { type: 'sleep', id: `${id}a`, hours: 1, form: 'if', isNamed },
+    { type: 'sleep', id: `${id}b`, hours: 1.5, form: 'number', isNamed },
+  ];
 }
 
 export function randomProgram(random: Random, limits: ProgramLimits): Program {
@@ -153,12 +171,14 @@ class ProgramWriter {
     if (end > 0.9 && this.#limits.hasDeadlines) return [...nodes, this.#racingChild('undelivered')];
     const isUnanswered = end < 0.35 && !this.#limits.isPlain;
     if (!isUnanswered) return nodes;
-    return [...nodes, this.#step({ form: 'call', hasUndo: true, trouble: 'unanswered', hangs: end < 0.3 })];
+    const trouble = this.#limits.isStrict ? 'lost answers' : 'unanswered';
+    return [...nodes, this.#step({ form: 'call', hasUndo: true, trouble, hangs: end < 0.3 })];
   }
 
   #block(): ProgramNode[] {
     const random = this.#random;
     const { isPlain } = this.#limits;
+    if (this.#limits.isStrict && !isPlain && this.#hoursLeft > 0 && random.chance(0.25)) return this.#doubt();
     const kind = this.#hoursLeft > 0 ? random.float() : 0.6 + 0.4 * random.float();
     if (kind < 0.1 && !isPlain) {
       this.#hoursLeft -= CHILD_HOURS;
@@ -183,6 +203,20 @@ class ProgramWriter {
     // The results of a row of quick steps are copied beside their commits.
     if (kind > 0.94) return Array.from({ length: random.pick([1, 4]) }, () => ({ type: 'coin', id: this.#id() }));
     return [this.#step()];
+  }
+
+  #doubt(): ProgramNode[] {
+    const random = this.#random;
+    const kind = random.pick(['lost answers', 'bad card', 'caught', 'uncaught', 'sleeps', 'two', 'promise'] as const);
+    const charge = (trouble: Trouble): StepNode => this.#step({ form: 'call', hasUndo: true, trouble });
+    if (kind === 'caught' || kind === 'uncaught')
+      return [{ ...this.#wait(this.#hours(), true, 'timeout'), isSent: true, invalid: kind }];
+    this.#hoursLeft -= kind === 'sleeps' || kind === 'promise' ? 3 : 1;
+    if (kind === 'sleeps') return [...adjacentSleeps(this.#id(), true), this.#step()];
+    if (kind === 'two') return [{ type: 'parallel', branches: [[charge('lost answers')], [charge('lost answers')]] }];
+    if (kind !== 'promise') return [charge(kind)];
+    const cache = { type: 'cache', id: this.#id(), failsOnce: false, ms: random.between(100, MAX_PROMISE_MS) } as const;
+    return [{ type: 'parallel', branches: [this.#sleep(3), [this.#step(), cache, this.#step()]] }];
   }
 
   #child(): StepNode {
@@ -227,11 +261,12 @@ class ProgramWriter {
 
   /** A step follows each sleep, and shows when it has ended. */
   #sleep(hours: number): ProgramNode[] {
-    const { isPlain } = this.#limits;
+    const { isPlain, isStrict } = this.#limits;
     const computed = isPlain ? [] : (['until', 'if', 'date', 'jitter', 'jitter', 'setting'] as const);
-    const form = this.#random.pick(['text', 'text', 'number', ...computed] as const);
+    const form = this.#random.pick(['text', 'text', isPlain && isStrict ? 'text' : 'number', ...computed] as const);
+    const needsName = isStrict && form !== 'text' && form !== 'setting';
     return [
-      { type: 'sleep', id: this.#id(), hours, form, isNamed: !isPlain && this.#random.chance(0.25) },
+      { type: 'sleep', id: this.#id(), hours, form, isNamed: needsName || (!isPlain && this.#random.chance(0.25)) },
       this.#step(),
     ];
   }
@@ -283,7 +318,7 @@ class ProgramWriter {
   #fanOut(): ProgramNode {
     this.#hoursLeft -= 2;
     const branches = Array.from({ length: this.#random.between(2, 4) }, (): ProgramNode[] => [
-      { type: 'sleep', id: this.#id(), hours: 0.75, form: 'spread', isNamed: false },
+      { type: 'sleep', id: this.#id(), hours: 0.75, form: 'spread', isNamed: this.#limits.isStrict },
       this.#step(),
     ]);
     return { type: 'parallel', branches };

@@ -2,6 +2,7 @@
  * `npm run flows`: plays generated flows, edits and faults, and compares each run with a model.
  *
  *     npm run flows -- --cases 20000          # --world 500: in smaller worlds
+ *     npm run flows -- --strict               # a strict service, with harder cases
  *     npm run flows -- --seed 7 --case 41     # one world again, with the reports of one case
  *     npm run flows -- --release 4ff985d      # unchanged flows, from that release to this code
  *
@@ -26,6 +27,7 @@ const { values } = parseArgs({
     seed: { type: 'string', default: '1' },
     case: { type: 'string' },
     release: { type: 'string' },
+    strict: { type: 'boolean', default: false },
     bail: { type: 'boolean', default: false },
   },
 });
@@ -41,7 +43,7 @@ try {
     void ((line.startsWith('hour') || new RegExp(`^${shown}\\b`, 'u').test(line)) && console.log(line));
   const sums = { cases: 0, wrong: 0, held: 0, reads: 0, writes: 0 };
   for (let seed = first; sums.cases < total && !(values.bail && sums.wrong > 0); seed++) {
-    const plan = planWorld(seed, Math.min(size, total - sums.cases), oldKit !== undefined);
+    const plan = planWorld(seed, Math.min(size, total - sums.cases), oldKit !== undefined, values.strict);
     const { faults, held, costs } = await playWorld(plan, { oldKit, log: shown === null ? undefined : log });
     // An unchanged flow of a release must not even be held for a while.
     const wrong = plan.cases.filter(({ id }) => faults.has(id) || (oldKit !== undefined && held.has(id)));
@@ -58,7 +60,7 @@ try {
     }
     if (shown !== null) console.log(JSON.stringify(plan.cases.find(({ flow }) => flow === shown)));
     if (shown === null && (oldKit === undefined || 'oneAtATime' in oldKit)) {
-      const loops = await playLoops(seed, { oldKit });
+      const loops = await playLoops(seed, { oldKit, isStrict: values.strict });
       for (const fault of loops.faults.slice(0, SHOWN_FAULTS)) console.log(`  oneAtATime: ${fault}`);
       sums.wrong += loops.faults.length;
     }

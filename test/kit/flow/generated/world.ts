@@ -18,11 +18,13 @@ import { Random } from '../../../../src/testing/index.ts';
 import type { SimCluster, SimProcess } from '../../../../src/testing/index.ts';
 import { kitEnvironment } from '../../sim.ts';
 import { Accounts } from './accounts.ts';
-import { Books, HOUR_MS } from './books.ts';
+import { Books, HOUR_MS, receiptOf } from './books.ts';
+import { keepsIds } from './cases.ts';
 import type { DatabaseEvent, FlowCase, Way, WorldEvent, WorldPlan } from './cases.ts';
 import { Costs } from './costs.ts';
 import { EDIT_MARK, keepsDeadlines } from './edits.ts';
-import { CHILD, childFlow, flowOf, RIVAL, VERSIONED_CHILD } from './flow-code.ts';
+import { excused } from './excuses.ts';
+import { CHILD, childFlow, flowOf, INVALID, RIVAL, VERSIONED_CHILD } from './flow-code.ts';
 import type { Order, Surroundings } from './flow-code.ts';
 import { faultsOf } from './model.ts';
 import type { Observed } from './model.ts';
@@ -92,8 +94,6 @@ class World {
   readonly #db: DatabaseSync;
   /** Of the newest process. */
   #link: DatabaseLink = { delayMs: 0 };
-  /** Database links of the processes that have lost the cluster. */
-  readonly #cutOff = new Set<DatabaseLink>();
   /** Time since which the processes have `keepRuns: 0`. */
   #switchedOffAt: number | null = null;
   readonly #costs = new Costs();
@@ -104,6 +104,9 @@ class World {
   readonly #cancelledAt = new Map<string, number>();
   readonly #faults = new Map<string, string[]>();
   readonly #held = new Set<string>();
+  /** Cases that were held or stuck for their code, and cases that have asked for an operator. */
+  readonly #misfits = new Set<string>();
+  readonly #doubted = new Set<string>();
   /** Cases with a report that the result of a run is gone, for lack of a row in kit_runs. */
   readonly #forgotten = new Set<string>();
   /**
@@ -116,6 +119,8 @@ class World {
   #code: Code = 'old';
   #producer: SimProcess<kit.Service> | null = null;
   #hours = 0;
+  /** Number of doubts that the operator has resolved. */
+  #resolved = 0;
 
   constructor(site: Site, plan: WorldPlan, options: WorldOptions) {
     this.#site = site;
@@ -194,6 +199,8 @@ class World {
         const environment = {
           ...own,
           maxIdleBytes,
+          onDoubt: (cause: string, id: string) =>
+            void (cause === 'repeated_id' && this.#report(id, 'the start has no effect')),
           after: (ms: number, task: () => void) => own.after(ms === RELAY_LOOK_MS ? 500 : ms, task),
         };
         for (const client of this.#site.clientsIn(options)) this.#costs.watch(client);
@@ -203,12 +210,12 @@ class World {
           environment,
           db: this.#database.linked(options.db!, link, own),
           ...(keepRuns !== undefined && { keepRuns }),
+          ...(this.#plan.isStrict && service === kit.service && { strict: true }),
           publishes: [events],
           onError: (error, { key = '' }) => this.#report(key, error),
         });
         const surroundings: Surroundings = {
           environment: own,
-          isConnected: () => !this.#cutOff.has(link),
           booksOf: (id, life) => this.#booksOf(id, life),
           executeChild: (id, order) => orders.execute(child, id, order),
           during: this.#watchSlots(),
@@ -292,7 +299,10 @@ class World {
   #report(id: string, error: unknown): void {
     this.#accounts.reported(id, String(error));
     this.#options.log?.(`${id}: ${String(error)}`);
-    if (kit.KvorumError.is(error, 'ERR_RUN_STUCK')) this.#held.add(id);
+    if (kit.KvorumError.is(error, 'ERR_RUN_STUCK')) {
+      this.#held.add(id);
+      (/nobody knows|an invalid message/u.test(error.message) ? this.#doubted : this.#misfits).add(id);
+    }
     const lacksRows = this.#plan.databaseEvents.includes('switched off');
     if (lacksRows && String(error).includes('nothing undoes it')) this.#forgotten.add(id);
     if (/unexpected error|ERR_INVARIANT/u.test(String(error))) this.#fault(id, String(error));
@@ -327,6 +337,12 @@ class World {
     await this.#site.skipDays(2);
     await this.#start(this.#code);
     await this.#startProducer();
+    if (!keepsIds(this.#plan)) return;
+    // The results have expired.
+    const repeated = this.#plan.cases.filter(({ repeatHour }) => repeatHour !== null);
+    await this.#producer!.run((orders) =>
+      Promise.all(repeated.map(({ flow, id }) => orders.startRun({ name: flow }, id, { life: 1 }))),
+    );
   }
 
   async #stopAll(): Promise<void> {
@@ -347,7 +363,7 @@ class World {
     const databaseEvent = this.#plan.databaseEvents[hour] ?? null;
     this.#options.log?.(`hour ${hour}: ${event}, database: ${databaseEvent ?? 'sound'}`);
     const isDown = event === 'outage' || event === 'restore';
-    const isSudden = event === 'restore' && this.#random.chance(0.7);
+    const isSudden = event === 'restore' && (databaseEvent !== null || this.#random.chance(0.7));
     const ends = this.#ends();
     for (const { id, repeatHour } of this.#plan.cases)
       if (repeatHour === hour && ends.has(`${id} 1`)) this.#accounts.startedLate(id);
@@ -362,8 +378,11 @@ class World {
     const began = this.#now;
     await this.#commit(hour);
     if (isSudden) {
-      await cluster.advance(this.#random.between(0, 400));
+      await this.#failDatabase(databaseEvent);
+      await cluster.advance(this.#random.between(0, databaseEvent === null ? 400 : 8000));
       this.#site.crash(this.#plan.failingCell);
+      // The instances are lost with the cluster, and with them the copies that they still owe.
+      if (databaseEvent !== null) this.#crash();
     }
     // The other cells go on.
     if (isDown) return this.#plan.failingCell === null ? undefined : await cluster.advance(QUIET_MS);
@@ -379,8 +398,9 @@ class World {
     // Timeouts wait for a database that does not answer. A release may be late by its own rules.
     const isOnlyThisKit =
       this.#options.oldKit === undefined || (this.#code === 'new' && /crash|handoff|deploy/u.test(event));
-    if (databaseEvent === null && isOnlyThisKit) this.#judgeDeadlines(began);
     await this.#database.recover();
+    if (databaseEvent !== null && this.#plan.isStrict) await cluster.advance(QUIET_MS);
+    if ((databaseEvent === null || this.#plan.isStrict) && isOnlyThisKit) this.#judgeDeadlines(began);
     await this.#noteResults();
     await this.#operate();
     if (event === 'failover') await this.#failOver(began);
@@ -392,13 +412,13 @@ class World {
   async #failDatabase(event: DatabaseEvent | null): Promise<void> {
     const random = this.#random;
     if (event === 'away') this.#database.leave(random.between(2000, 20_000));
+    else if (event === 'slow') this.#link.delayMs = random.between(1100, 2000);
     else if (event === 'crash') await this.#database.crash(random.between(100, 3000));
     else if (event === 'goes back') await this.#database.goBack();
     else if (event === 'late copies') {
       await this.#cluster.advance(random.between(0, 100));
       const [app, link] = [this.#apps.pop()!, this.#link];
       app.disconnect();
-      this.#cutOff.add(link);
       await this.#cluster.advance(random.between(0, 10));
       link.delayMs = random.between(0, 20_000);
       await this.#start(this.#code);
@@ -451,6 +471,8 @@ class World {
       this.#startedAt.set(`${id} 1`, typeof startedBy === 'number' ? startedBy : this.#now);
     const produced = this.#producer?.call(async (orders) => {
       await orders.tx((tx) => {
+        for (const { flow, id, message, followsInvalid } of due)
+          if (followsInvalid) tx.send({ name: flow }, id, message, INVALID);
         for (const { flow, id } of startsBy('producer')) tx.start({ name: flow }, id, { life: 1 });
         for (const { flow, id, message, data } of sentBy('producer')) tx.send({ name: flow }, id, message, data);
       });
@@ -507,6 +529,7 @@ class World {
 
   /** Does what an operator would do: settles, restarts, and decides about replaced steps. */
   async #operate(): Promise<void> {
+    let hasResolved = false;
     const ends = this.#ends();
     for (const each of this.#plan.cases) {
       const { flow, id, edit, isRestarted, messages } = each;
@@ -530,8 +553,26 @@ class World {
       }
       if (edit.name === 'replaced step' && this.#held.has(id) && !ends.has(`${id} 1`))
         await this.#decide(each, edit.options!.removed![0]!);
+      if (this.#doubted.has(id) && (await this.#resolveDoubt(each))) hasResolved = true;
     }
-    await this.#cluster.advance('1s');
+    await this.#cluster.advance(hasResolved ? QUIET_MS : '1s');
+  }
+
+  /** Does what the reason of a run asks for. Resolves with false if that is nothing. */
+  async #resolveDoubt(each: FlowCase): Promise<boolean> {
+    const { flow, id } = each;
+    const run = await this.#cluster.run(readRun(this.#site.clientOf(id), { service: 'orders', flow, id }));
+    if (run === null || !/forgotten its key|an invalid message/u.test(run.reason ?? '')) return false;
+    const step = /the step (.*?) has taken effect/u.exec(run.reason!)?.[1] ?? '';
+    const effect = step.replace(' v2', '');
+    const books = this.#booksOf(id, (run.input as Partial<Order>).life ?? 1);
+    const isBooked = [...books.bookings.values()].some((booking) => booking.effect === effect);
+    const [result, isUndo] = [receiptOf(effect), run.error !== null];
+    const settle = { action: 'settle', step, isUndo, note: 'it is booked', ...(!isUndo && { result }) } as const;
+    const isDone = await this.#cluster.run(this.#repair(each, isBooked ? settle : { action: 'retry' }));
+    if (isDone && isBooked && isUndo) books.reverse(`${effect} by hand`, { effect, result, results: null });
+    this.#resolved += Number(isDone);
+    return isDone;
   }
 
   /**
@@ -587,7 +628,10 @@ class World {
       const lists = this.#site.clients.map((client) => listRuns(client, 'orders', { limit: Infinity, now: this.#now }));
       const runs = (await this.#cluster.run(Promise.all(lists))).flatMap((list) => list.runs);
       const open = new Map(runs.map(({ id, state, reason }) => [id, `${state}: ${reason}`]));
-      const now = [...open.keys()].toSorted().join();
+      const now = [
+        this.#resolved,
+        ...runs.map(({ id, reason }) => (this.#doubted.has(id) ? id + reason : id)).toSorted(),
+      ].join();
       const isHalted = runs.every(({ state }) => state === 'held' || state === 'stuck');
       if (runs.length === 0 || (isHalted && now === before) || hours === MAX_HOURS) return open;
       before = isHalted ? now : '';
@@ -640,8 +684,8 @@ class World {
       for (const fault of fewest) if (!isReported(fault)) this.#fault(id, fault);
       if (follows === 'old' && run.bookings.some(({ effect }) => effect === 'new'))
         this.#fault(id, 'the run was past new');
-      const cancelledAt =
-        life === 1 && edit.name === 'none' && !this.#held.has(id) ? this.#cancelledAt.get(id) : undefined;
+      const isJudged = this.#plan.isStrict ? !this.#isMisfit(id) : edit.name === 'none' && !this.#held.has(id);
+      const cancelledAt = life === 1 && isJudged ? this.#cancelledAt.get(id) : undefined;
       const late = run.bookings.find(({ at }) => at > (cancelledAt ?? Infinity) + HOUR_MS / 2);
       if (late !== undefined) this.#fault(id, `${late.effect} is booked long after the cancel`);
       const wasQueued = this.#booksOf(id, life).calledAt > (cancelledAt ?? Infinity) + 500;
@@ -650,9 +694,15 @@ class World {
     }
   }
 
+  /** While its code does not fit a run, its waits and its cancel are late. */
+  #isMisfit(id: string): boolean {
+    return excused('Code changes without a version', this.#misfits.has(id));
+  }
+
   #judgeDeadlines(since: number): void {
     for (const { id, edit } of this.#plan.cases) {
-      if (!keepsDeadlines(edit) || this.#cancelledAt.has(id)) continue;
+      const isJudged = keepsDeadlines(edit) || (this.#plan.isStrict && !this.#isMisfit(id));
+      if (!isJudged || this.#cancelledAt.has(id)) continue;
       for (const wait of this.#booksOf(id, 1).deadlines.overdue(since)) this.#fault(id, `${wait} ends too late`);
     }
   }

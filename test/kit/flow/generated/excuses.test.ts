@@ -1,0 +1,12 @@
+/** The manual names exactly what the model of flows excuses. */
+import { readFileSync } from 'node:fs';
+
+import { expect, test } from 'vitest';
+
+import { EXCUSES } from './excuses.ts';
+
+test('the limits of a strict service are the excuses of the model', () => {
+  const page = readFileSync(new URL('../../../../docs/kit-edge-cases.md', import.meta.url), 'utf8');
+  const section = page.split('\n## ').find((each) => each.startsWith('Limits of a strict service'))!;
+  expect(Array.from(section.matchAll(/^- \*\*(.*?)\.\*\*/gmu), ([, limit]) => limit)).toEqual(EXCUSES);
+});

@@ -1,0 +1,20 @@
+/**
+ * The only outcomes that the model forgives a strict service, and the only situations that the
+ * generator spares it. The manual has the same list, under "Limits of a strict service".
+ */
+export const EXCUSES = [
+  'Both stores lose a commit',
+  'A failover loses a transaction',
+  'A restore loses a call',
+  'An id is older than `keepRuns`',
+  'A provider forgets a key',
+  'A promise takes more than 10 s',
+  'A cancel meets a call inside a step',
+  'Code changes without a version',
+  'The cell of a child is down',
+] as const;
+
+/** Returns `value`, by which the model or the generator makes use of an excuse. */
+export function excused<T>(_: (typeof EXCUSES)[number], value: T): T {
+  return value;
+}
