@@ -11,6 +11,7 @@ import { simCluster, type SimNode } from '../../../src/testing/index.ts';
 import { Random } from '../../../src/testing/random.ts';
 import { DeployWorld, namesOf } from './deploy-world.ts';
 
+const EVENT_COUNT = 5;
 const REST_MS = 60_000;
 /** Time after which no killed agent is listed as alive: that of a registration. */
 const KILLED_MS = 15_000;
@@ -107,7 +108,7 @@ const EVENTS = {
 } satisfies Record<string, DeployEvent>;
 
 /** Plays the history of a seed, and resolves with the rules that it has broken. */
-export async function playDeploys(seed: number, log?: Log, events = 5): Promise<string[]> {
+export async function playDeploys(seed: number, log?: Log): Promise<string[]> {
   const size = new Random(seed);
   const cluster = await simCluster({ seed, nodes: size.pick([1, 3, 3, 3]) });
   try {
@@ -116,7 +117,7 @@ export async function playDeploys(seed: number, log?: Log, events = 5): Promise<
     await world.addAgents(size.chance(0.08) ? 26 : size.between(2, 7));
     log?.(namesOf(world.running));
     await world.pass(10_000);
-    for (let i = 0; i < events && world.faults.size === 0; i++) {
+    for (let i = 0; i < EVENT_COUNT && world.faults.size === 0; i++) {
       await world.put();
       await world.put();
       const [name, event] = world.random.pick(Object.entries<DeployEvent>(EVENTS));
