@@ -53,6 +53,26 @@ describe('lent leases', () => {
     },
   );
 
+  test('an agent does not revoke the lease from a member that has answered too late', async () => {
+    const cluster = await begin({});
+    const agent = cluster.add('a1', { role: 'agent' });
+    await cluster.run(agent.start());
+    await cluster.advance('2s');
+    const borrow = async (): Promise<string> =>
+      (await cluster.run(agent.node.leases.grant({ ttlMs: DAY / 2, forKey: true }))).id;
+    const id = await borrow();
+    expect(await borrow()).toBe(id);
+    for (const member of cluster.nodes.slice(0, 3)) {
+      await cluster.run(member.node.transferLeadership(member.name === 'n1' ? 'n2' : 'n1'));
+      await cluster.advance(100);
+      member.pause();
+      await borrow();
+      member.resume();
+      await cluster.advance('3s');
+    }
+    expect(await cluster.run(agent.node.leases.get(id))).toMatchObject({ id });
+  });
+
   test('a member lends neither a revoked lease, nor that of another principal', async () => {
     const cluster = await begin({ nodes: 1 });
     const { leases } = cluster.node('n1').node;
