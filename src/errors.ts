@@ -324,7 +324,8 @@ export const ERRORS = {
   ERR_BAD_TOKEN: { status: 500, title: 'Join token is malformed, expired or of another cluster', retryable: false },
   /**
    * The peer at that address belongs to another cluster, or the addresses in `join` belong to two
-   * clusters. Remedy: Check the addresses of the members.
+   * clusters; or this member would be a second cluster beside `details.otherCluster`. Remedy: Check
+   * the addresses of the members. The message says how to keep either cluster.
    */
   ERR_WRONG_CLUSTER: { status: 500, title: 'Peer belongs to another cluster', retryable: false },
   /**

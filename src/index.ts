@@ -168,7 +168,10 @@ export interface EmbeddedNode extends KvorumNode {
 
 /**
  * Starts a node, and resolves when it has joined its cluster: a cluster of one at once, a new
- * cluster when all its initial members are there. With `http`, the API is served from the
+ * cluster when all its initial members are there. A new cluster of one that other nodes could dial
+ * first listens for them for 6 s, and none forms while `backup.to` has backups.
+ *
+ * With `http`, the API is served from the
  * beginning, so `/livez` and `/readyz` answer during that time.
  *
  * As a library, it handles no signals, never exits the process, and writes nothing unless given a

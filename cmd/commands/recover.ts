@@ -47,6 +47,13 @@ const OPTIONS = {
     fallback: false,
     callOnly: true,
   }),
+  resume: option({
+    flags: '--resume',
+    description: 'only let a member start again that has stopped for another cluster',
+    parse: flag,
+    fallback: false,
+    callOnly: true,
+  }),
   yes: option({
     flags: '--yes <cluster-id>',
     description: 'confirm with the id of the lost cluster, instead of typing it',
@@ -78,6 +85,13 @@ export const recover: CommandDeclaration<typeof OPTIONS> = {
   run: async ({ args, values }) => {
     if (args.length > 0) throw new UsageError(`unexpected argument "${args[0]}"`);
     const dataDir = values.dataDir ?? filePath('.kvorum/n1', { base: process.cwd() });
+    if (values.resume) {
+      if (values.inspect || values.dropDamaged || values.lost !== undefined)
+        throw new UsageError(
+          '--resume keeps the cluster as it is: give no --lost, --inspect or --drop-damaged with it',
+        );
+      return await keepOwner(dataDir, () => resume(dataDir, values));
+    }
     if (!values.inspect && !values.dropDamaged && values.lost === undefined) {
       throw new UsageError(
         'give --lost with the names of all other voters, or --inspect; for a damaged only member, --drop-damaged',
@@ -87,6 +101,29 @@ export const recover: CommandDeclaration<typeof OPTIONS> = {
   },
 };
 
+const log = (message: string): void => console.error(`kvorum: ${message}`);
+
+async function resume(dataDir: string, values: Values<typeof OPTIONS>): Promise<ExitCode> {
+  const { realPlatform } = await import('../../src/node/platform/real-platform.ts');
+  const { DirectoryReplacement } = await import('../../src/storage/directory/directory-replacement.ts');
+  const { commit } = await import('../../src/node/platform/identity.ts');
+  const { stageResumption } = await import('../../src/node/platform/stop-mark.ts');
+  await DirectoryReplacement.checkData(dataDir);
+  const store = await realPlatform.openStore({ directory: dataDir, log, outlivesState: true });
+  try {
+    const otherCluster = stageResumption(store)?.clusterId ?? null;
+    await commit(store);
+    const answer =
+      otherCluster === null
+        ? 'this member has not stopped for another cluster: nothing was changed\n'
+        : `this member no longer stops for cluster ${otherCluster}\nnext: see that this other cluster is stopped, then start the member\n`;
+    await printAnswer(values, { dataDir, otherCluster }, answer);
+    return EXIT.ok;
+  } finally {
+    await store.close();
+  }
+}
+
 async function recoverFrom(dataDir: string, values: Values<typeof OPTIONS>): Promise<ExitCode> {
   const { lost = [], above = null, inspect, dropDamaged } = values;
   const { realPlatform } = await import('../../src/node/platform/real-platform.ts');
@@ -95,7 +132,6 @@ async function recoverFrom(dataDir: string, values: Values<typeof OPTIONS>): Pro
   const { salvage } = await import('../../src/node/backup/salvage.ts');
   // Otherwise the store would create a missing directory.
   await DirectoryReplacement.checkData(dataDir);
-  const log = (message: string): void => console.error(`kvorum: ${message}`);
   const open = (skipsState: boolean) =>
     realPlatform.openStore({ directory: dataDir, log, outlivesState: true, skipsState });
   let store = await open(false);
@@ -173,7 +209,9 @@ function warnings({ name, clusterId, otherVoters, mark }: Survivor, { losses }: 
   if (others !== '') lines.push(`- Writes that ${name} had not received are gone, even if clients got an answer.`);
   lines.push('- Writes may appear for which no client got an answer.');
   if (others !== '')
-    lines.push(`- Destroy the data of ${others}. Clients that reach these nodes would find other data there.`);
+    lines.push(
+      `- Move the data of ${others} aside. If these nodes boot and cannot reach ${name}, they serve it again.`,
+    );
   return lines.join('\n');
 }
 

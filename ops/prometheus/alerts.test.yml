@@ -238,6 +238,22 @@ tests:
       - { eval_time: 4m, alertname: KvorumReplicaDiverged, exp_alerts: [] }
       - { eval_time: 10m, alertname: KvorumRepairOverdue, exp_alerts: [] }
 
+  - name: two clusters serve
+    interval: 1m
+    input_series:
+      - series: 'kvorum_finding{job="kvorum", instance="n1", alert="KvorumTwoClusters"}'
+        values: '_ 2x5'
+    alert_rule_test:
+      - { eval_time: 1m, alertname: KvorumTwoClusters, exp_alerts: [] }
+      - eval_time: 3m
+        alertname: KvorumTwoClusters
+        exp_alerts:
+          - exp_labels: { severity: critical, job: kvorum, instance: n1, alert: KvorumTwoClusters }
+            exp_annotations:
+              summary: 'n1 meets another cluster'
+              description: >-
+                Both may grant the same lock. Its log names the other cluster. Stop one of the two.
+
   - name: a mark lasts, repairs repeat, and a log is damaged
     interval: 1m
     input_series:

@@ -109,6 +109,14 @@ groups:
           summary: '{{ $labels.instance }} has not repaired its state'
           description: It needs a healthy member, and room for a second copy of the state. See its log.
 
+      - alert: KvorumTwoClusters
+        expr: kvorum_finding{alert="KvorumTwoClusters"}
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.instance }} meets another cluster'
+          description: Both may grant the same lock. Its log names the other cluster. Stop one of the two.
+
       - alert: KvorumRepeatedRepairs
         expr: kvorum_finding{alert="KvorumRepeatedRepairs"}
         labels: { severity: warning }

@@ -32,7 +32,7 @@ const TOPICS = [
   { title: 'Coordination', pattern: /^(?:lease|lock|watch|once|shard|table)/u },
   {
     title: 'Peers and clients',
-    pattern: /^(?:peer|client|caller|secret|link|agent)/u,
+    pattern: /^(?:peer|client|caller|secret|link|agent|other_clusters)/u,
     text: 'The label `peer` is the id of the other node.',
   },
   { title: 'Gossip', pattern: /^gossip_/u },

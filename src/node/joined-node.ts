@@ -21,6 +21,8 @@ import { StallMonitor } from './health/stall-monitor.ts';
 import { DiskChecker } from './inspect/disk-checker.ts';
 import { Inspector } from './inspect/inspector.ts';
 import { MemberManager } from './membership/member-manager.ts';
+import type { OtherClusters } from './membership/other-clusters.ts';
+import { SplitGuard } from './membership/split-guard.ts';
 import type { CopyReports } from './peers/copy-reports.ts';
 import { Messenger } from './peers/messenger.ts';
 import type { PeerHistory } from './peers/peer-history.ts';
@@ -51,6 +53,7 @@ export interface JoinedNode {
   readonly services: GroupApi;
   readonly transfer: Transfer;
   readonly members: MemberManager;
+  readonly splitGuard: SplitGuard;
   readonly discovery: PeerDiscovery;
   readonly ackedIndexes: AckedIndexRecorder;
   readonly inspector: Inspector;
@@ -78,6 +81,7 @@ export interface JoinedNodeOptions {
   /** Number of the Raft group. */
   readonly group: number;
   readonly map: ClusterMap;
+  readonly others: OtherClusters;
   readonly history: PeerHistory;
   readonly copies: CopyReports;
   readonly secrets: SecretUpdates;
@@ -92,7 +96,7 @@ export interface JoinedNodeOptions {
   readonly staged: () => void;
   /** Called when an identity was removed for good. */
   readonly forget: (id: NodeId) => void;
-  /** This node was removed from its cluster. */
+  /** This node was removed from its cluster, or must leave its place to another cluster. */
   readonly removed: (error: KvorumError) => void;
   /** The state of this node cannot be used, and there is no other member to repair it from. */
   readonly lost: (error: KvorumError) => void;
@@ -183,6 +187,21 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
     voters,
     changed: () => joined.discovery.changed(),
   });
+  const members = new MemberManager({
+    ...context,
+    map,
+    replica,
+    electionTimeoutMs: timing.electionTimeoutMs,
+    limits,
+    voters,
+    supportedLevel: runtime.supportedLevel,
+    secret: () => runtime.credentials.secret,
+    audit: runtime.audit,
+    given: runtime.addresses.contacts,
+    join: runtime.options.join ?? [],
+    forget: options.forget,
+    removed: options.removed,
+  });
   const joined: JoinedNode = {
     hosts,
     clusterId: map.clusterId,
@@ -248,19 +267,14 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
       group: runtime.store.group(group),
     }),
     transfer: new Transfer({ env, replica, bootEpoch, voters, hosts, send }),
-    members: new MemberManager({
+    members,
+    splitGuard: new SplitGuard({
       ...context,
-      map,
+      dataDir: runtime.options.dataDir,
       replica,
-      electionTimeoutMs: timing.electionTimeoutMs,
-      limits,
-      voters,
-      supportedLevel: runtime.supportedLevel,
-      secret: () => runtime.credentials.secret,
-      audit: runtime.audit,
-      given: runtime.addresses.contacts,
-      forget: options.forget,
-      removed: options.removed,
+      others: options.others,
+      connections: members.connections,
+      fail: options.removed,
     }),
     discovery: new PeerDiscovery({
       ...context,

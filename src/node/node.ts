@@ -33,6 +33,8 @@ import type { ReplicaStatus } from '../api/replica-status.ts';
 import type { OwnDht } from '../api/dht.ts';
 import { DhtApi } from './dht/dht-api.ts';
 import { ClusterStartup } from './membership/cluster-startup.ts';
+import { stoppedBy } from './membership/other-clusters.ts';
+import { loadStopMark } from './platform/stop-mark.ts';
 import { createJoinedNode, type JoinedNode, type NodePlatform } from './joined-node.ts';
 import { leastProtocolOf } from './frame-table.ts';
 import { briefingSourceOf } from './briefing-source.ts';
@@ -192,6 +194,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       () => this.#joined?.services.access ?? null,
       (action) => this.#serving(({ services }) => action(services.access)),
       () => this.#awaitsPolicy,
+      () => this.#joined?.splitGuard.isLooking ?? true,
     );
     this.dht = new DhtApi((action) => this.#serving(({ discovery }) => action(discovery.dht)));
     this.#remote = new RemoteServer({
@@ -342,7 +345,8 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       const options = this.#failure === null ? {} : { cause: this.#failure };
       throw new KvorumError('ERR_CLOSED', 'the node is closed', options);
     }
-    if (this.#joined === null) throw new KvorumError('ERR_NO_LEADER', 'the node has not joined its cluster yet');
+    if (this.#joined === null || this.#joined.splitGuard.isLooking)
+      throw new KvorumError('ERR_NO_LEADER', 'the node has not joined its cluster yet');
     // An unusable state must not even decide who may call.
     const { trust } = this.#joined.replica;
     if (!trust.isUsable) throw trust.refusal!;
@@ -413,6 +417,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       joined: () => this.#joined,
       parts: () => this.#parts,
       hasFailed: () => this.#failure !== null,
+      closed: this.#leaving.signal,
       fail: (error) => this.#refused(error),
       staged: () => this.#commitLater(true),
     });
@@ -420,12 +425,15 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
 
   /**
    * Opens the peer port, and joins the cluster. The first start waits for all first members.
-   * Rejects with ERR_ADDRESS_IN_USE, as `Bootstrap.run`, or with the reason of the signal; close
-   * the node then.
+   * Rejects with ERR_ADDRESS_IN_USE, as `Bootstrap.run` or `SplitGuard.look`, or with the reason of
+   * the signal; close the node then.
    */
   async join(): Promise<void> {
     const { failure } = this.#runtime.store.group(GROUP).state;
-    if (failure !== null && this.#startup.bootstrap.map === null) throw failure;
+    const isRestart = this.#startup.bootstrap.map !== null;
+    if (failure !== null && !isRestart) throw failure;
+    const stopMark = loadStopMark(this.#runtime.store);
+    if (stopMark !== null) throw stoppedBy(stopMark, this.#options);
     const { admission, copies, history } = await this.#openPeerPort();
     const map = await this.#startup.enter(this.#runtime.transport);
     const replica = await this.#openReplica(map.clusterId);
@@ -436,6 +444,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     const joined = createJoinedNode({
       group: GROUP,
       map,
+      others: this.#startup.others,
       history,
       copies,
       secrets: this.#secrets,
@@ -460,16 +469,18 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     joined.inspector.recorder.configurationChanged();
     this.#platform.joined?.(joined);
     this.#registerMetrics(joined);
-    this.#loop.start();
     // The first members are linked before their cluster exists.
     replica.peersLinked(idsOf(this.#runtime.transport));
     const known = parseMembers(replica.core.status().configuration.context).members;
     joined.discovery.start(known.map(({ peerId, name, address }) => ({ peerId, name, addresses: [address] })));
-    this.#startTicks(joined);
     const { logger, name, signal } = this.#options;
+    const hasEnded = (): boolean => this.#closing !== null || this.#failure !== null || signal?.aborted === true;
+    if (isRestart) await joined.splitGuard.look(hasEnded);
+    if (joined.splitGuard.isLooking) return signal?.throwIfAborted();
+    this.#loop.start();
+    this.#startTicks(joined);
     logger.info({ node: name, id: this.id, cluster: map.clusterId, address: this.address }, 'joined the cluster');
     // The first calls of a program follow its start at once, and a withdrawn member refuses them.
-    const hasEnded = (): boolean => this.#closing !== null || this.#failure !== null || signal?.aborted === true;
     if (mark !== null)
       await until(this.#runtime.env, () => replica.trust.refusal === null || hasEnded(), REPAIR_WAIT_MS);
   }
@@ -531,6 +542,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     registerGossipMetrics(this.registry, joined.discovery.gossip, { links, agents: this.#agents });
     joined.discovery.dht.register(this.registry);
     joined.health.register();
+    joined.splitGuard.register(this.registry);
     joined.backups?.register(this.registry);
   }
 
@@ -631,7 +643,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       this.#options.logger.warn({ node: this.name, err: error }, message);
     const [joined, parts] = [this.#joined, this.#parts];
     const leaving = joined?.discovery.leave(Math.min(LEAVE_TIMEOUT_MS, left()));
-    if (joined !== null && this.#failure === null) {
+    if (joined !== null && this.#failure === null && !joined.splitGuard.isLooking) {
       const { replica, transfer } = joined;
       await handOver(replica, transfer, Math.min(left(), this.#options.timing.electionTimeoutMs), warn);
       await until(env, () => replica.idle || this.#failure !== null, left());

@@ -4,18 +4,20 @@
  */
 import { KvorumError } from '../errors.ts';
 import type { NodeId } from '../raft/types.ts';
-import type { Channel, PeerCredential, PeerEvent, Transport } from '../transport/types.ts';
+import type { AdmissionResult, Channel, Hello, PeerCredential, PeerEvent, Transport } from '../transport/types.ts';
 import { type AgentGate } from './peers/agent-gate.ts';
 import { isAgent } from './peers/peer-kinds.ts';
 import type { ClusterClock } from './peers/cluster-clock.ts';
 import type { CopyReports } from './peers/copy-reports.ts';
 import { dropForeignPeer, isOfOtherCluster, type ClusterStartup } from './membership/cluster-startup.ts';
+import { lastIndexOf, mayHaveLeader } from './membership/peer-standing.ts';
 import { handleFrame } from './frame-table.ts';
 import { FRAME } from './peers/frame-kinds.ts';
 import { isMember, type JoinedNode } from './joined-node.ts';
 import type { LinkPool } from './peers/links.ts';
 import { type RemoteServer } from './remote/server.ts';
 import { isClient } from './peers/peer-kinds.ts';
+import { isAlone } from './replica/repair/repairer.ts';
 import { httpsOf } from '../transport/handshake/hello.ts';
 import type { Logger } from '../api/kvorum-node.ts';
 import type { MemberPart } from './types/member-part.ts';
@@ -48,6 +50,8 @@ export interface PeerDispatcherOptions {
   readonly joined: () => JoinedNode | null;
   /** Empty until then. */
   readonly parts: () => readonly MemberPart[];
+  /** Returns this node's verdict on a Hello; undefined unless it is a member's, with the secret. */
+  readonly verdictOn: (hello: Hello) => AdmissionResult | undefined;
   /** The node has stopped after an error. */
   readonly hasFailed: () => boolean;
   /** Stops the node. */
@@ -137,7 +141,7 @@ export class PeerDispatcher {
           joined?.repairer.announce();
           joined?.replica.peersLinked(idsOf(transport()));
         }
-        joined?.members.peerUp();
+        joined?.members.peerUp(peer);
         joined?.discovery.peerUp(peer);
         return;
       case 'down':
@@ -167,23 +171,29 @@ export class PeerDispatcher {
    * its name.
    */
   #refused(event: Extract<PeerEvent, { type: 'refused' }>): void {
-    const { fail, joined, logger, name } = this.#options;
+    const { fail, joined, logger, name, verdictOn } = this.#options;
     logger.warn({ node: name, address: event.address, code: event.code, by: event.by }, event.message);
     const cluster = joined();
-    cluster?.members.peerRefused(event);
+    cluster?.splitGuard.peerRefused(event);
     if (event.by !== 'them' || cluster === null) return;
     // Only the refusal of a member counts. Another cluster may have the same secret, and a member
     // may have lost its disk.
     const { clusterId, replica } = cluster;
     const { hello } = event;
     if (hello === null || hello.clusterId !== clusterId) return;
+    const [verdict, { code }] = [verdictOn(hello), event];
+    if (verdict === undefined) return;
+    if (code !== 'ERR_MEMBER_REPLACED' && code !== 'ERR_WRONG_CLUSTER' && code !== 'ERR_MEMBER_REMOVED') return;
+    // Copies of two members admit each other, and then take the members themselves for copies.
+    if (!verdict.ok && !mayHaveLeader(hello) && !cluster.splitGuard.isLooking) return;
+    const error = new KvorumError(code, event.message);
+    // A member that is alone has a majority at each start, and its log grows by itself.
+    if (verdict.ok && isAlone(replica)) return cluster.splitGuard.stopOldDisk(hello, error);
     // A removed member may know none of the current members: all may have been replaced meanwhile.
     const known = replica.machine.members.some(({ peerId }) => peerId === hello.peerId);
-    if (!known && event.code !== 'ERR_MEMBER_REMOVED') return;
-    const { code } = event;
-    if (code === 'ERR_MEMBER_REPLACED' || code === 'ERR_WRONG_CLUSTER' || code === 'ERR_MEMBER_REMOVED') {
-      fail(new KvorumError(code, event.message));
-    }
+    // An old disk lacks the members that have joined since. Their logs are longer.
+    const isAhead = lastIndexOf(hello, replica.group) > replica.core.status().persistedIndex;
+    if (known || isAhead || code === 'ERR_MEMBER_REMOVED') fail(error);
   }
 }
 

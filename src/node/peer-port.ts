@@ -2,9 +2,11 @@
 import type { KvorumError } from '../errors.ts';
 import { FIRST_FEATURE_LEVEL } from '../machine/feature-level.ts';
 import type { NodeId } from '../raft/types.ts';
+import type { AdmissionResult, Hello } from '../transport/types.ts';
 import type { JoinedNode } from './joined-node.ts';
 import type { ClusterStartup } from './membership/cluster-startup.ts';
 import { PeerAdmission } from './membership/peer-admission.ts';
+import { isProvenMember } from './membership/peer-standing.ts';
 import { PeerDispatcher, type LastHello } from './peer-dispatcher.ts';
 import type { AgentGate } from './peers/agent-gate.ts';
 import { CopyReports } from './peers/copy-reports.ts';
@@ -32,6 +34,8 @@ export interface PeerPortOptions {
   readonly parts: () => readonly MemberPart[];
   /** The node has stopped after an error. */
   readonly hasFailed: () => boolean;
+  /** Aborted when the node closes. */
+  readonly closed: AbortSignal;
   /** Stops the node. */
   readonly fail: (error: KvorumError) => void;
   /** Something was staged for the next commit of the store, which must be synced. */
@@ -59,25 +63,34 @@ export async function openPeerPort(options: PeerPortOptions): Promise<PeerPort> 
     send: (to, channel, parts) => runtime.transport.send(to, channel, parts),
     noted: remembered,
   });
+  const conflicts = new ProcessConflicts({
+    env,
+    transport: () => runtime.transport,
+    probe: ({ hello }) => {
+      joined()?.discovery.gossip.seed(hello.peerId);
+      return joined() !== null;
+    },
+  });
+  options.closed.addEventListener('abort', () => conflicts.close());
   const admission = new PeerAdmission({
     runtime,
     groups: new Map([[group, store.group(group)]]),
     bootstrap: startup.bootstrap,
-    firstStart: startup.firstStart,
+    standing: () => ({
+      ...startup.firstStart.hello,
+      ...joined()?.splitGuard.hello,
+      hasLeader: !options.hasFailed() && hasLeader(joined()),
+    }),
     joining: () => startup.joining,
     history,
-    conflicts: new ProcessConflicts({
-      now: () => env.now(),
-      soon: (task) => env.soon(task),
-      linked: (id) => runtime.transport.peer(id),
-      hangUp: (id) => runtime.transport.hangUp(id),
-    }),
+    conflicts,
     copies,
     remembered,
     members: () => joined()?.replica.machine.memberMap ?? null,
     featureLevel: () => joined()?.replica.machine.featureLevel ?? FIRST_FEATURE_LEVEL,
     judgeCaller: (hello, credential) => remote.judge(hello, credential),
   });
+  const verdicts = new WeakMap<Hello, AdmissionResult>();
   const dispatcher = new PeerDispatcher({
     name,
     logger,
@@ -91,6 +104,7 @@ export async function openPeerPort(options: PeerPortOptions): Promise<PeerPort> 
     parts: options.parts,
     transport: () => runtime.transport,
     links: () => runtime.links,
+    verdictOn: (hello) => verdicts.get(hello),
     hasFailed: options.hasFailed,
     fail: options.fail,
   });
@@ -98,12 +112,18 @@ export async function openPeerPort(options: PeerPortOptions): Promise<PeerPort> 
     {
       hello: () => admission.hello(),
       tokenIssuers: () => tokenIssuersOf(startup.bootstrap.map?.lineage),
-      admit: (hello, credential) => admission.admit(hello, credential),
+      admit: (hello, credential) => {
+        startup.met(hello, credential);
+        const result = admission.admit(hello, credential);
+        if (isProvenMember(hello, credential)) verdicts.set(hello, result);
+        return result;
+      },
       frame: (from, channel, frame, credential) => dispatcher.frame(from, channel, frame, credential),
       peer: (event) => dispatcher.peer(event),
       dialled: (address, id, failure) => {
         startup.dialled(address, id, failure);
-        joined()?.members.dialled(address, id, failure);
+        joined()?.members.connections.dialled(address, failure);
+        joined()?.splitGuard.dialled(address, id, failure);
       },
       transient: (hello) => isClient(hello) || isAgent(hello),
     },
@@ -117,4 +137,8 @@ export async function openPeerPort(options: PeerPortOptions): Promise<PeerPort> 
   const { peerId, bootEpoch } = runtime.identity;
   logger.info({ node: name, peerId, bootEpoch, address: runtime.address }, 'listening for peers');
   return { admission, history, copies };
+}
+
+function hasLeader(joined: JoinedNode | null): boolean {
+  return joined !== null && !joined.splitGuard.isLooking && joined.replica.softState.leader !== null;
 }

@@ -195,7 +195,8 @@ export class MemoryNetwork {
       this.options.schedule(this.delay(to, from, 'control', 0), () => {
         if (this.isCut(to, from) || answered) return;
         if (listener === undefined || this.#hosts.get(to) !== listener) return answer({ type: 'port-closed' });
-        if (listener === dialer) return answer({ type: 'failed', cause: 'self' });
+        // libp2p knows itself by its key, which a copy of the data directory has too.
+        if (listener.hello().peerId === dialer.hello().peerId) return answer({ type: 'failed', cause: 'self' });
         if (this.#hosts.get(from) !== dialer) return;
         const connection = new MemoryConnection(this, dialer, listener, () => this.#connections.delete(connection));
         this.#connections.add(connection);

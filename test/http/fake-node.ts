@@ -136,7 +136,8 @@ export class FakeNode extends PassedCalls implements KvorumNode {
     const network = new MemoryNetwork({ schedule: (delayMs, task) => time.schedule(delayMs, task) });
     const options = {
       name: 'n1',
-      listen: 'n1:1',
+      // Its clock stands still, and with a fixed port it would listen for other members first.
+      listen: 'n1:0',
       initialCluster: { n1: 'n1:1' },
       secret: 'secret of the fake node in a test',
     };

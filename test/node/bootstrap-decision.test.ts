@@ -162,7 +162,7 @@ describe('conflicts, each with its remedy', () => {
       a,
       [{ ...b, map: mapOf(b, c) }],
       'ERR_BOOTSTRAP_CONFLICT',
-      /b already belongs to the cluster \d+ of b=b:1,c=c:1, in which there is no a.*empty data directory/,
+      /b already belongs to the cluster \d+ of b=b:1,c=c:1, in which there is no a.*move their data aside/,
     ],
     [
       'data of the cluster in which this node was before it was wiped',

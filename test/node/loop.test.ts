@@ -29,7 +29,7 @@ describe('Loop', () => {
       close: () => {},
     };
     loop.add(replica as unknown as Replica);
-    loop.wake();
+    loop.start();
     await time.run(() => persisted, 10);
     loop.stop(new Error() as never);
     expect(store.stats()).toMatchObject({ batches: 1, syncedBatches: 1 });

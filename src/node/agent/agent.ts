@@ -11,7 +11,7 @@ import { DEFAULT_SETTINGS } from '../../gossip/index.ts';
 import type { Channel, Hello, PeerCredential, PeerEvent } from '../../transport/types.ts';
 import { FRAME } from '../peers/frame-kinds.ts';
 import { isAgent } from '../peers/peer-kinds.ts';
-import { loadClusterMap, type ClusterMap } from '../platform/cluster-map.ts';
+import { loadClusterMap, stageClusterMap, type ClusterMap } from '../platform/cluster-map.ts';
 import type { AgentRules } from '../../api/access.ts';
 import type { AuditTrail } from '../../api/audit.ts';
 import type { OwnDht } from '../../api/dht.ts';
@@ -21,7 +21,8 @@ import { PeerRuntime } from '../peers/peer-runtime.ts';
 import { dropForeignPeer, isOfOtherCluster, keepLinksOf } from '../membership/cluster-startup.ts';
 import { registerGossipMetrics } from '../gossip/metrics.ts';
 import { commit } from '../platform/identity.ts';
-import { loadContacts } from '../platform/join-records.ts';
+import { loadContacts, stageContacts } from '../platform/join-records.ts';
+import { tokenIssuersOf } from '../platform/lineage.ts';
 import { JoinClient } from '../membership/join-client.ts';
 import { textOfMembers } from '../membership/member-api.ts';
 import type { MemberInfo, Members } from '../../api/members.ts';
@@ -37,16 +38,19 @@ import { BriefingCache } from './briefing-cache.ts';
 import { guardDht } from './guarded-dht.ts';
 import { MemberCalls } from './member-calls.ts';
 import { SilentMembers } from './silent-members.ts';
+import { Succession, type Successor } from './succession.ts';
 import { AgentView } from './view.ts';
 import { SecretUpdates } from '../peers/secret-updates.ts';
 import { Upstream, type Forwarding } from './upstream.ts';
 
 const GROUP = 1;
 const LEAVE_TIMEOUT_MS = 1000;
+const READ_SECRET_EVERY_MS = 5000;
 
 /** The parts that an agent has once it belongs to a cluster. */
 interface JoinedAgent {
   readonly clusterId: string;
+  readonly succession: Succession;
   readonly discovery: PeerDiscovery;
   readonly view: AgentView;
   readonly briefing: BriefingCache;
@@ -70,6 +74,11 @@ export class Agent extends MemberCalls implements KvorumNode {
   #fail!: (error: Error) => void;
   #closing: Promise<void> | null = null;
   readonly #secrets: SecretUpdates;
+  /** Watches of the members, which outlast a move to another cluster. */
+  readonly #listeners = new Set<() => void>();
+  /** Names of the metrics of `#joined`. */
+  #metrics: readonly string[] = [];
+  #stopReading: (() => void) | null = null;
   /** Ends all watches. */
   readonly #closed = new AbortController();
 
@@ -134,7 +143,10 @@ export class Agent extends MemberCalls implements KvorumNode {
           begin: async () => void (await this.members.list()),
           read: () => this.cluster().members,
           text: textOfMembers,
-          subscribe: (changed) => this.#joined?.view.subscribe(changed) ?? ((): void => undefined),
+          subscribe: (changed) => {
+            this.#listeners.add(changed);
+            return () => void this.#listeners.delete(changed);
+          },
           signals: signal === undefined ? [this.#closed.signal] : [signal, this.#closed.signal],
         }),
     };
@@ -232,7 +244,10 @@ export class Agent extends MemberCalls implements KvorumNode {
     await this.#runtime.listen(
       {
         hello: () => this.#hello(),
-        admit: (hello, credential) => judgePeer(this.#membership, hello, credential),
+        admit: (hello, credential) => {
+          this.#met(hello, credential);
+          return judgePeer(this.#membership, hello, credential);
+        },
         frame: (from, channel, frame, credential) => this.#frame(from, channel, frame, credential),
         arriving: (from) => {
           this.#upstream.arriving(from);
@@ -256,13 +271,20 @@ export class Agent extends MemberCalls implements KvorumNode {
    */
   async join(): Promise<void> {
     await this.#listen();
-    const { logger, name, signal, metadata, gossip: settings } = this.#options;
-    const { store, transport, links } = this.#runtime;
+    const { signal } = this.#options;
+    const { transport } = this.#runtime;
     if (this.#joining !== null) {
       this.#map = await this.#joining.run(transport, { signal });
       keepLinksOf(transport, this.#map.clusterId);
     }
-    const { clusterId, members: first } = this.#map as ClusterMap;
+    this.#enter(this.#map!);
+  }
+
+  /** Starts the parts that belong to one cluster. */
+  #enter(map: ClusterMap): void {
+    const { logger, name, metadata, gossip: settings } = this.#options;
+    const { credentials, env, store, transport, links } = this.#runtime;
+    const { clusterId, members: first } = map;
     const context = this.#runtime.context(clusterId, GROUP, () => this.#commitLater());
     const briefing: BriefingCache = new BriefingCache({
       ...context,
@@ -296,10 +318,24 @@ export class Agent extends MemberCalls implements KvorumNode {
       given: this.#runtime.addresses.contacts,
       findMembers: () => discovery.dht.findMembers(),
     });
-    this.#joined = { clusterId, discovery, view, briefing, silent };
+    const succession = new Succession({
+      map,
+      now: () => env.now(),
+      leaderMs: () => view.leaderMs,
+      reachesMember: () => this.#upstream.size > 0,
+    });
+    this.#joined = { clusterId, succession, discovery, view, briefing, silent };
     for (const peer of transport.peers()) if (!isAgent(peer.hello)) this.#upstream.up(peer);
+    for (const metric of this.#metrics) this.registry.removeSingleMetric(metric);
+    const others = new Set(this.registry.getMetricsAsArray());
     registerGossipMetrics(this.registry, discovery.gossip, { links });
     discovery.dht.register(this.registry);
+    this.#metrics = this.registry.getMetricsAsArray().flatMap((metric) => (others.has(metric) ? [] : metric.name));
+    // An agent may have no handshake during a whole rotation, and must not miss its steps.
+    this.#stopReading = env.every(READ_SECRET_EVERY_MS, () => void credentials.current());
+    view.subscribe(() => {
+      for (const listener of Array.from(this.#listeners)) listener();
+    });
     view.start();
     briefing.start();
     discovery.start();
@@ -315,6 +351,42 @@ export class Agent extends MemberCalls implements KvorumNode {
 
   get #membership(): AgentMembership {
     return { clusterId: this.#map?.clusterId ?? null, joining: this.#joining };
+  }
+
+  /** Moves to the cluster of this peer, if that has taken the place of the agent's cluster. */
+  #met(hello: Hello, credential: PeerCredential): void {
+    const { credentials, env } = this.#runtime;
+    const joined = this.#joined;
+    if (joined === null || hello.clusterId === joined.clusterId) return;
+    // An agent without the secret cannot ask a peer for more than the agent key.
+    if (credential.type !== 'secret' && !(credential.type === 'agentKey' && credentials.isReceived)) return;
+    const successor = joined.succession.met(hello);
+    if (successor === null) return;
+    env.soon(() => {
+      if (this.#joined === joined && this.#closing === null && this.#failure === null)
+        this.#move(successor, hello.address);
+    });
+  }
+
+  #move({ map: successor, isCertain }: Successor, address: string): void {
+    const { credentials, store, transport } = this.#runtime;
+    const { logger, name } = this.#options;
+    const event = `cluster ${this.clusterId} has no leader, and cluster ${successor.clusterId} at ${address} serves its data`;
+    const hasAccess = !credentials.isReceived || tokenIssuersOf(successor.lineage).includes(this.clusterId);
+    if (!isCertain || !hasAccess) {
+      const advice = `To join that one, move the data of ${name} aside, and start it with the secret or a new join token`;
+      this.#failure = new KvorumError('ERR_WRONG_CLUSTER', `${event}. ${advice}`);
+      return this.#fail(this.#failure);
+    }
+    logger.warn({ node: name }, `agent moved to another cluster: ${event}`);
+    this.#closeParts();
+    this.#joined = null;
+    this.#map = successor;
+    keepLinksOf(transport, successor.clusterId);
+    stageClusterMap(store, successor);
+    stageContacts(store, [address]);
+    this.#commitLater();
+    this.#enter(successor);
   }
 
   #hello(): Hello {
@@ -399,14 +471,19 @@ export class Agent extends MemberCalls implements KvorumNode {
       await this.#runtime.server?.close({ drainTimeoutMs: left() });
       await leaving;
     } finally {
-      this.#joined?.view.close();
-      this.#joined?.briefing.close();
-      this.#joined?.silent.close();
-      this.#joined?.discovery.close();
+      this.#closeParts();
       this.#upstream.close(new KvorumError('ERR_CLOSED', 'the agent is closed'));
       await this.#runtime.closePeers();
       await this.#closeStore();
     }
+  }
+
+  #closeParts(): void {
+    this.#joined?.view.close();
+    this.#joined?.briefing.close();
+    this.#joined?.silent.close();
+    this.#joined?.discovery.close();
+    this.#stopReading?.();
   }
 
   async #closeStore(): Promise<void> {

@@ -47,6 +47,8 @@ const FIND_AFTER_MS = 3000;
 const FIND_EVERY_MS = 10_000;
 
 export class AgentView {
+  /** Last time at which a member has reported a leader. */
+  leaderMs = -Infinity;
   readonly #options: AgentViewOptions;
   #kept: ReadonlySet<string> = new Set();
   #members: ReadonlySet<NodeId> = new Set();
@@ -171,8 +173,9 @@ export class AgentView {
     const now = env.now();
     if (upstream.size > 0) {
       this.#aloneMs = null;
-      // Gossip knows members by now.
-      if (this.#found !== null) this.#keepFound([]);
+      // Gossip knows members by now. If they have no leader, the options may lead to a successor.
+      const isLed = now - this.leaderMs < FIND_AFTER_MS;
+      if (isLed === (this.#found !== null)) this.#keepFound(isLed ? [] : given);
       return;
     }
     this.#aloneMs ??= now;
@@ -216,6 +219,7 @@ export class AgentView {
         this.#processes.add(reported.members.filter(({ role }) => role === 'agent'));
         this.#reported = { ...reported, members: reported.members.filter(({ role }) => role !== 'agent') };
         this.#reportedMs = env.now();
+        if (reported.leader !== null) this.leaderMs = this.#reportedMs;
       })
       // The next request follows soon. Until then the last answer is valid for a while.
       .catch(() => undefined)

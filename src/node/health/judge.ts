@@ -3,7 +3,16 @@
  * doctor`, which fetches them over HTTP, and each member, which gets them from its peers, agree.
  */
 import { checkAnonymous, checkCertificates, checkCredentials } from './credential-checks.ts';
-import { checkHosts, checkLeader, checkProgress, checkReplicas, checkVersions, checkVoters } from './member-checks.ts';
+import {
+  checkClusters,
+  checkGossip,
+  checkHosts,
+  checkLeader,
+  checkProgress,
+  checkReplicas,
+  checkVersions,
+  checkVoters,
+} from './member-checks.ts';
 import { judgementsOf, limitedTo, type Check, type Facts, type Judgement } from './problems.ts';
 import { checkBackup, checkClocks, checkDisks, checkLimits, checkQuota } from './resource-checks.ts';
 import { checkSecret } from './secret-check.ts';
@@ -20,6 +29,8 @@ function ofEachNode(check: Check, vital: Vital): Check {
 const CHECKS: Readonly<Record<string, Check>> = {
   leader: checkLeader,
   voters: checkVoters,
+  clusters: checkClusters,
+  gossip: checkGossip,
   progress: ofEachNode(checkProgress, 'kvorum_raft_applied_index'),
   hosts: checkHosts,
   replicas: ofEachNode(checkReplicas, 'kvorum_replica_diverged'),

@@ -93,6 +93,25 @@ function unfitVoters(
   return [having('silent'), having('behind'), having('unlinked')];
 }
 
+export const checkClusters: Check = ({ nodes, manual }) => {
+  const help = `its log names the other cluster: ${manual('Two clusters', 'backup.md')}`;
+  const verdict = each(nodes, '', ({ metrics }) => {
+    const meets = (relation: string): boolean => (metrics?.max('kvorum_other_clusters', `"${relation}"`) ?? 0) > 0;
+    const relative = ['successor', 'predecessor', 'sibling'].find(meets);
+    if (relative !== undefined)
+      return fail(`a ${relative} of this cluster serves too, and grants the same locks`, help, 'KvorumTwoClusters');
+    return meets('unrelated') ? warn('meets another cluster with the same secret', help, 'KvorumTwoClusters') : null;
+  });
+  return verdict === '' ? null : verdict;
+};
+
+export const checkGossip: Check = ({ cluster }) => {
+  const missing = membersOf(cluster).filter(({ health, incarnation }) => health === 'alive' && incarnation === null);
+  if (missing.length === 0) return null;
+  const message = `${names(missing)}: running, but unknown to gossip, which would not notice a frozen process`;
+  return [warn(message, 'if this lasts, restart the member')];
+};
+
 export const checkProgress: Check = ({ nodes, manual }) => {
   // A node that receives nothing commits nothing, and has applied all that it knows.
   const highest = Math.max(...nodes.map(({ metrics }) => metrics?.max('kvorum_raft_commit_index') ?? 0));

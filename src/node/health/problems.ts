@@ -10,6 +10,8 @@ export interface MemberView {
   readonly health: string;
   readonly version?: string | null;
   readonly featureLevel?: number | null;
+  /** Null if gossip does not know the member. */
+  readonly incarnation?: number | null;
   readonly sickness?: Sickness | undefined;
 }
 

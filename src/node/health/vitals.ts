@@ -21,6 +21,7 @@ const VITALS = [
   'kvorum_last_backup_seconds',
   'kvorum_log_damaged',
   'kvorum_max_open_files',
+  'kvorum_other_clusters',
   'kvorum_raft_applied_index',
   'kvorum_raft_commit_index',
   'kvorum_raft_has_leader',

@@ -9,6 +9,7 @@ import { isAgent } from '../peers/peer-kinds.ts';
 import { replaced } from './bootstrap-decision.ts';
 import { joinRoleOf } from './join-frames.ts';
 import { wasRemoved } from './change-plan.ts';
+import { mapOf } from './peer-standing.ts';
 import type { PeerRecord } from '../peers/peer-history.ts';
 import { startAt, startsOf } from '../platform/starts.ts';
 import { VERSION, versionsOf } from '../types/versions.ts';
@@ -17,6 +18,8 @@ export interface AdmissionContext {
   readonly clusterId: string;
   /** Members as this node knows them: from the first map, or from the state machine. */
   readonly members: readonly MemberRecord[];
+  /** The members that have formed the cluster. Their options form another after a lost disk. */
+  readonly firstMembers?: readonly MemberRecord[];
   readonly removed: readonly RemovedMember[];
   /** Members whose removal is not complete: their votes still count. */
   readonly leaving: readonly RemovedMember[];
@@ -66,13 +69,7 @@ export function checkHello(context: AdmissionContext, hello: Hello): AdmissionRe
 function checkIdentity(context: AdmissionContext, hello: Hello): AdmissionResult {
   const { clusterId, members } = context;
   // Check the cluster first: n1 of another cluster is not a wiped n1 of this one.
-  if (hello.clusterId !== null && hello.clusterId !== clusterId) {
-    return refusal(
-      'ERR_WRONG_CLUSTER',
-      `${hello.name} belongs to cluster ${hello.clusterId}, this is cluster ${clusterId}: check the addresses of peers, and give each cluster ` +
-        'its own secret. If it is to join this cluster, start it with an empty data directory',
-    );
-  }
+  if (hello.clusterId !== null && hello.clusterId !== clusterId) return otherCluster(context, hello);
   const gone = context.removed.find(({ id }) => id === hello.id);
   if (gone !== undefined) {
     const { code, message } = wasRemoved(gone);
@@ -103,6 +100,21 @@ function checkIdentity(context: AdmissionContext, hello: Hello): AdmissionResult
     'ERR_BOOTSTRAP_CONFLICT',
     `cluster ${clusterId} is formed already, of ${names}; ${hello.name} is not among them: give it the initial cluster of its own ` +
       'cluster, or start it with --join to have it added to this one',
+  );
+}
+
+/**
+ * Refuses a node of another cluster. If that cluster began empty with this node alone, under the
+ * name and at the address of a member, the node is a wiped member: see split-guard.ts.
+ */
+function otherCluster({ clusterId, members, firstMembers = [] }: AdmissionContext, hello: Hello): AdmissionResult {
+  const map = mapOf(hello);
+  const hasFormedAlone = map?.lineage === undefined && map?.members.every(({ id }) => id === hello.id) === true;
+  const isNamesake = ({ name, address }: MemberRecord): boolean => name === hello.name && address === hello.address;
+  return refusal(
+    hasFormedAlone && [...members, ...firstMembers].some(isNamesake) ? 'ERR_MEMBER_REPLACED' : 'ERR_WRONG_CLUSTER',
+    `${hello.name} belongs to cluster ${hello.clusterId}, this is cluster ${clusterId}: check the addresses of peers, and give each cluster ` +
+      'its own secret. To keep only one of the two, stop the members of the other, move their data aside, and let them join',
   );
 }
 
@@ -174,7 +186,7 @@ function oldCopy(name: string, found: string, expected: string): AdmissionResult
   return refusal(
     'ERR_MEMBER_REPLACED',
     `the data directory of ${name} is an old copy: it ends with ${found}, and was here before with ${expected}. It may have forgotten votes ` +
-      `and acknowledged entries. If the newer data directory still exists, start ${name} with it; otherwise empty it, and start ${name} with --join and ` +
+      `and acknowledged entries. If the newer data directory still exists, start ${name} with it; otherwise move it aside, and start ${name} with --join and ` +
       `--replace ${name}, to take its own place as a new member`,
   );
 }

@@ -38,6 +38,8 @@ export interface BootstrapFacts {
   readonly map: ClusterMap | null;
   /** Highest feature level that the node supports. Default: that of the first release. */
   readonly featureLevel?: number;
+  /** The node may not form a cluster now. Peers stay unbound, so that they can still join one. */
+  readonly isHeld?: boolean;
 }
 
 export type Decision =
@@ -79,7 +81,7 @@ export function decide(own: BootstrapFacts, others: readonly BootstrapFacts[]): 
     if (adopted !== null && adopted.map.clusterId !== map.clusterId) {
       return conflict(
         `${adopted.by} belongs to cluster ${adopted.map.clusterId}, but ${name} to cluster ${map.clusterId}: decide which of the two is to ` +
-          'live, and start the members of the other with empty data directories',
+          'live, and move the data of the other aside',
       );
     }
     adopted = { by: name, map };
@@ -94,6 +96,8 @@ export function decide(own: BootstrapFacts, others: readonly BootstrapFacts[]): 
     return { type: 'wait', missing, unbound: unbound.filter((name) => byName.has(name)) };
   }
   if (missing.length > 0) return { type: 'wait', missing, unbound: [] };
+  const held = [own, ...others].filter(({ isHeld }) => isHeld === true).map(({ name }) => name);
+  if (held.length > 0) return { type: 'wait', missing, unbound: held };
   const map = makeClusterMap(
     own.initialCluster.map(([name, address]) => {
       const { id, peerId } = byName.get(name) ?? own;
@@ -155,8 +159,8 @@ function conflictWithMap(fresh: BootstrapFacts, member: BootstrapFacts, map: Clu
     const emptied = fresh.proposal === null ? '' : ' and an empty data directory';
     return conflict(
       `${member.name} already belongs to the cluster ${map.clusterId} of ${describeMembers(map)}, in which there is no ${fresh.name}: ` +
-        `to add ${fresh.name} to this cluster, start it with --join ${address}${emptied}; to form a new cluster, start ${member.name} with an empty ` +
-        'data directory',
+        `to add ${fresh.name} to this cluster, start it with --join ${address}${emptied}; to form a new cluster, stop all members of this one, ` +
+        'and move their data aside',
     );
   }
   if (record.peerId !== fresh.peerId) return replaced(fresh.name, record.peerId, fresh.peerId);

@@ -39,6 +39,7 @@ import {
 import type { ClusterMap } from '../platform/cluster-map.ts';
 import type { DialFailure } from '../../transport/dial-failure.ts';
 import { ClusterSearch } from './cluster-search.ts';
+import type { FormationGuard } from './formation-guard.ts';
 import { joinRoleOf } from './join-frames.ts';
 import { MapProposal } from './map-proposal.ts';
 import { commit } from '../platform/identity.ts';
@@ -58,6 +59,8 @@ export interface BootstrapOptions {
    * true. Default: none.
    */
   readonly join?: readonly string[];
+  /** Delays or forbids a new cluster. Call `guardChanged` after a change. Default: no guard. */
+  readonly guard?: Pick<FormationGuard, 'reason' | 'conflict'>;
   /** Highest feature level that this node supports. Default: that of the first release. */
   readonly featureLevel?: number;
   /** Reports progress as text. Default: no reports. */
@@ -198,7 +201,14 @@ export class Bootstrap {
       proposal: this.#proposal.map,
       map: null,
       featureLevel,
+      ...((this.#options.guard?.reason ?? null) !== null && { isHeld: true }),
     };
+  }
+
+  guardChanged(): void {
+    if (this.#settle === null) return;
+    for (const id of this.#others.keys()) this.#sendFacts(id);
+    this.#consider();
   }
 
   /** Checks a peer while this node has no map. Afterwards `checkHello` does. */
@@ -366,6 +376,11 @@ export class Bootstrap {
   /** Carries out the next step that the facts require, one write at a time. */
   #consider(): void {
     if (this.#settle === null || this.#failure !== null || this.#isWriting || this.#map !== null) return;
+    const conflict = this.#options.guard?.conflict ?? null;
+    if (conflict !== null && this.#isUnbound) {
+      this.#hasMetMember = true;
+      return this.#fail(conflict);
+    }
     const decision = decide(this.facts(), [...this.#others.values()]);
     const { isOver } = this.#search;
     this.#isSearching = decision.type === 'propose' && !isOver;
@@ -464,7 +479,7 @@ export class Bootstrap {
     this.#log(
       missing.length > 0
         ? `waiting for first members: ${reasons.join(', ')}`
-        : `waiting for ${unbound.join(', ')} to agree on the first members`,
+        : (this.#options.guard?.reason ?? `waiting for ${unbound.join(', ')} to agree on the first members`),
     );
   }
 
@@ -493,7 +508,7 @@ function bad(message: string): KvorumError {
 export function factsOf(hello: Hello): BootstrapFacts | undefined {
   const value = hello.extra['bootstrap'];
   if (typeof value !== 'object' || value === null) return undefined;
-  const given: { initialCluster?: unknown; proposal?: unknown; map?: unknown; featureLevel?: unknown } = value;
+  const given: { [field in keyof BootstrapFacts]?: unknown } = value;
   const initialCluster: [string, string][] = [];
   if (!Array.isArray(given.initialCluster) || given.initialCluster.length > MAX_MEMBERS) return undefined;
   for (const pair of given.initialCluster as unknown[]) {
@@ -506,7 +521,17 @@ export function factsOf(hello: Hello): BootstrapFacts | undefined {
   const map = given.map === null ? null : parseClusterMap(given.map);
   if (proposal === undefined || map === undefined) return undefined;
   const featureLevel = parseFeatureLevel(given.featureLevel);
-  return { name: hello.name, id: hello.id, peerId: hello.peerId, initialCluster, proposal, map, featureLevel };
+  const { name, id, peerId } = hello;
+  return {
+    name,
+    id,
+    peerId,
+    initialCluster,
+    proposal,
+    map,
+    featureLevel,
+    ...(given.isHeld === true && { isHeld: true }),
+  };
 }
 
 /** Forms a cluster of one member, without connections. Resolves when the map is on disk. */

@@ -3,10 +3,11 @@
  * Otherwise it forms a cluster with the other first members, forms one alone, or joins a running
  * one.
  */
+import { KvorumError } from '../../errors.ts';
 import type { NodeId } from '../../raft/types.ts';
 import type { Store } from '../../storage/types.ts';
 import type { DialFailure } from '../../transport/dial-failure.ts';
-import type { Channel, Hello, PeerEvent, Transport } from '../../transport/types.ts';
+import type { Channel, Hello, PeerCredential, PeerEvent, Transport } from '../../transport/types.ts';
 import { Bootstrap, bootstrapAlone } from './bootstrap.ts';
 import type { ClusterMap } from '../platform/cluster-map.ts';
 import type { Credentials } from '../platform/credentials.ts';
@@ -14,7 +15,10 @@ import type { Environment } from '../platform/env.ts';
 import { stageFirstEntries } from '../replica/first-entry.ts';
 import type { Identity } from '../platform/identity.ts';
 import { FirstStartCheck } from './first-start-check.ts';
+import { FormationGuard } from './formation-guard.ts';
 import { JoinClient } from './join-client.ts';
+import { OtherClusters } from './other-clusters.ts';
+import { isProvenMember } from './peer-standing.ts';
 import type { ResolvedOptions } from '../platform/options.ts';
 
 export interface ClusterStartupOptions {
@@ -30,12 +34,16 @@ export interface ClusterStartupOptions {
   readonly featureLevel: number;
 }
 
+const POLL_INTERVAL_MS = 20;
+
 export class ClusterStartup {
   readonly bootstrap: Bootstrap;
   readonly firstStart: FirstStartCheck;
+  readonly others: OtherClusters;
   /** Set on a node that is to join a running cluster, or has joined one since it started. */
   joining: JoinClient | null = null;
   readonly #options: ClusterStartupOptions;
+  readonly #guard: FormationGuard;
   readonly #log: (message: string) => void;
 
   /** Throws ERR_CONFIG. */
@@ -45,7 +53,10 @@ export class ClusterStartup {
     const { advertise, initialCluster, join, joins, listen, logger, name } = options.options;
     this.#log = (message) => logger.info({ node: name }, message);
     this.firstStart = new FirstStartCheck(options);
+    this.others = new OtherClusters(store, () => env.now());
+    this.#guard = new FormationGuard(options.options, env, () => this.bootstrap.guardChanged());
     this.bootstrap = new Bootstrap({
+      guard: this.#guard,
       store,
       identity,
       name,
@@ -63,6 +74,13 @@ export class ClusterStartup {
     if (join === null || !joins || this.bootstrap.map !== null) return;
     credentials.assertAny();
     this.joining = this.#joinClient(join, false);
+  }
+
+  /** Takes the Hello of each handshake, before the peer is admitted or refused. */
+  met(hello: Hello, credential: PeerCredential): void {
+    const { map } = this.bootstrap;
+    if (map === null) this.#guard.met(hello, credential);
+    else if (isProvenMember(hello, credential)) this.others.met(hello, map);
   }
 
   #joinClient(addresses: readonly string[], isWiped: boolean): JoinClient {
@@ -83,13 +101,12 @@ export class ClusterStartup {
       return bootstrap.map;
     }
     if (joining !== null) return this.#join(joining, transport);
-    const addresses = Object.values(this.#options.options.initialCluster);
-    // The address of a sole first member is unknown before it listens, if its port is 0.
-    const mustSearch = bootstrap.mustSearch && !addresses[0]!.endsWith(':0');
-    if (addresses.length > 1 || mustSearch) return this.#withOthers(transport);
-    const map = await this.#alone();
-    bootstrap.settled(map);
-    return map;
+    this.#guard.start();
+    try {
+      return await this.#form(transport);
+    } finally {
+      this.#guard.stop();
+    }
   }
 
   /**
@@ -101,19 +118,22 @@ export class ClusterStartup {
    * Forming again is as safe as a restart of this node: its identity is new and has never voted,
    * and a cluster is formed only if every first member is without data.
    */
-  async #withOthers(transport: Transport): Promise<ClusterMap> {
+  async #form(transport: Transport): Promise<ClusterMap> {
     const { initialCluster, join, name: ownName, signal } = this.#options.options;
     const { bootstrap } = this;
     const others = Object.entries(initialCluster).flatMap(([name, address]) => (name === ownName ? [] : address));
+    // The address of a sole first member is unknown before it listens, if its port is 0.
+    const isAlone = others.length === 0 && (!bootstrap.mustSearch || initialCluster[ownName]!.endsWith(':0'));
     for (;;) {
       try {
-        return await bootstrap.run(transport, { signal });
+        return await (isAlone ? this.#alone() : bootstrap.run(transport, { signal }));
       } catch (error) {
-        if (join === null || !(await bootstrap.withdraw())) throw error;
+        const hasMetCluster = KvorumError.is(error, 'ERR_MEMBER_REPLACED');
+        if (join === null || !(isAlone ? hasMetCluster : await bootstrap.withdraw())) throw error;
       }
       this.#log(`the cluster is formed already, and this node has no data: it joins as a new member`);
       // The members in `join` may have been replaced meanwhile.
-      const joining = this.#joinClient([...new Set([...join, ...others])], true);
+      const joining = this.#joinClient([...new Set([...join, ...others, ...this.#guard.contacts])], true);
       this.joining = joining;
       // Dials at once, and says that it wants to join. Connected first members are dialled again,
       // too: they must not count on this node any more, and may have joined meanwhile.
@@ -156,10 +176,19 @@ export class ClusterStartup {
     this.joining?.peer(event);
   }
 
-  #alone(): Promise<ClusterMap> {
-    const { address, store, group, identity, featureLevel, options } = this.#options;
-    const { name } = options;
-    return bootstrapAlone({
+  /** Forms a cluster of this node, once the guard permits it. Rejects with its conflict. */
+  async #alone(): Promise<ClusterMap> {
+    const { address, env, store, group, identity, featureLevel, options } = this.#options;
+    const { name, signal } = options;
+    for (let logged = ''; ;) {
+      const { conflict, reason } = this.#guard;
+      if (conflict !== null) throw conflict;
+      if (reason === null) break;
+      if (reason !== logged) this.#log((logged = reason));
+      await new Promise<void>((resolve) => env.after(POLL_INTERVAL_MS, resolve));
+      signal?.throwIfAborted();
+    }
+    const map = await bootstrapAlone({
       store,
       identity,
       name,
@@ -168,6 +197,8 @@ export class ClusterStartup {
       log: this.#log,
       stage: (map) => stageFirstEntries(group, store.group(group), map),
     });
+    this.bootstrap.settled(map);
+    return map;
   }
 }
 

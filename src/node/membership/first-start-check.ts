@@ -117,13 +117,13 @@ export class FirstStartCheck {
 
   #refusalFor({ name: other, clusterId, extra }: Hello, address: string): KvorumError {
     const { name } = this.#options.options;
-    const join = `empty the data directory of ${name}, and start it with --join ${address}`;
+    const join = `move the data of ${name} aside, and start it with --join ${address}`;
     return new KvorumError(
       'ERR_WRONG_CLUSTER',
       extra['firstStart'] === true
         ? `${name} and ${other} were both restored, and would be two clusters. Restore on one member only: ${join}`
         : `${name} was restored, but ${other} at ${address} runs in cluster ${clusterId}, and both would grant the ` +
-            `same locks. To keep the data of ${name}, stop all other nodes and empty their data directories. ` +
+            `same locks. To keep the data of ${name}, stop all other nodes and move their data aside. ` +
             `To keep that of ${other}, ${join}`,
     );
   }

@@ -3,12 +3,17 @@
  * address. A new member is dialled as soon as its entry is in the log, because it would never
  * receive the entry without a connection.
  *
- * Members that have all moved find each other at the addresses in the options. A removed member is
- * told of its removal once that is committed and it has had time to learn it from the log.
+ * The addresses in the options are dialled too, for as long as no member is known there. Members
+ * that have all moved find each other at them. And a node that starts there without data, or with
+ * an old disk, learns that this cluster exists.
+ *
+ * A removed member is told of its removal once that is committed and it has had time to learn it
+ * from the log.
  */
 import type { MemberMap } from '../../machine/members.ts';
 import type { MemberRecord, RemovedMember } from '../../machine/types.ts';
 import type { NodeId } from '../../raft/types.ts';
+import type { DialFailure } from '../../transport/dial-failure.ts';
 import { contactsOf } from './join-frames.ts';
 import { NameFollower } from '../peers/name-follower.ts';
 import type { NodeContext } from '../peers/node-context.ts';
@@ -24,6 +29,8 @@ export interface MemberConnectionsOptions extends Pick<
   readonly first: readonly string[];
   /** Addresses in the options, where members that have moved may be found. */
   readonly given: readonly string[];
+  /** The part of `given` that is from the option `join`. */
+  readonly join: readonly string[];
   readonly electionTimeoutMs: number;
 }
 
@@ -42,35 +49,62 @@ export class MemberConnections {
   #removed: readonly RemovedMember[] = [];
   readonly #disconnecting = new Map<NodeId, () => void>();
   #contacts: readonly string[];
-  /** Null once every member was connected at its address in the configuration. */
-  #given: NameFollower | null;
+  /** Addresses in the options at which no member is known, and the follower of their names. */
+  #vacant: readonly string[] = [];
+  #names: NameFollower | null = null;
+  /** Addresses at which this node has found itself. */
+  readonly #own = new Set<string>();
   #closed = false;
 
   constructor(options: MemberConnectionsOptions) {
     this.#options = options;
     this.#contacts = loadContacts(options.store);
-    this.#given = new NameFollower(options.given, {
-      transport: options.transport,
-      after: (delayMs, task) => options.env.after(delayMs, task),
-      changed: () => this.#dialMembers(),
-    });
+  }
+
+  /** Addresses that are dialled. */
+  get addresses(): readonly string[] {
+    return [...this.#dialled];
+  }
+
+  /** False while the first lookup of a name may still bring further addresses. */
+  get isResolved(): boolean {
+    return this.#names?.isComplete ?? true;
+  }
+
+  /** True if `join` leads to this address, and no member is known there. */
+  isOfJoin(address: string): boolean {
+    return this.#options.join.some((given) => this.#names?.addressesOf(given).includes(address) === true);
   }
 
   /** `inForce`: members of the configuration in force; `committed`: members of the applied one. */
   update(inForce: MemberMap, committed: MemberMap): void {
     if (this.#closed) return;
-    const { ownId } = this.#options;
+    const { ownId, transport } = this.#options;
+    const before = this.#members;
     this.#members = new Map(inForce.members.map((member) => [member.id, member]));
+    this.#followVacant();
     this.#dialMembers();
+    for (const { id, address } of before.values()) {
+      if ((this.#members.get(id)?.address ?? address) === address || !this.#dialled.has(address)) continue;
+      // The transport seldom dials the former address of a peer that is linked elsewhere.
+      transport.disconnect(address);
+      transport.connect(address);
+    }
     if (committed.members.length > 0) this.#note(contactsOf(committed.members, ownId));
     this.#removed = committed.removed;
     for (const removed of this.#removed) this.#disconnectRemoved(removed);
   }
 
-  /** Called when a peer has connected. It may have moved, or was removed during its handshake. */
+  /** `failure`: why a dial has reached no other node. */
+  dialled(address: string, failure: DialFailure | null): void {
+    if (this.#closed || failure !== 'self' || !this.#dialled.has(address)) return;
+    this.#own.add(address);
+    this.#dialMembers();
+  }
+
+  /** Called when a peer has connected. It may have been removed during its handshake. */
   peerUp(): void {
     if (this.#closed) return;
-    if (this.#given !== null) this.#dialMembers();
     for (const removed of this.#removed) this.#disconnectRemoved(removed);
   }
 
@@ -81,23 +115,32 @@ export class MemberConnections {
 
   close(): void {
     this.#closed = true;
-    this.#given?.stop();
+    this.#names?.stop();
     for (const cancel of this.#disconnecting.values()) cancel();
     this.#disconnecting.clear();
   }
 
+  #followVacant(): void {
+    const { env, given, ownId, transport } = this.#options;
+    const taken = new Set(contactsOf([...this.#members.values()], ownId));
+    const vacant = given.filter((address) => !taken.has(address));
+    if (vacant.join() === this.#vacant.join()) return;
+    this.#vacant = vacant;
+    this.#names?.stop();
+    this.#names = new NameFollower(vacant, {
+      transport,
+      after: (delayMs, task) => env.after(delayMs, task),
+      changed: () => this.#dialMembers(),
+    });
+  }
+
   #dialMembers(): void {
-    const { first, ownId, transport } = this.#options;
+    const { first, ownId } = this.#options;
     const members = [...this.#members.values()];
     // A node without a configuration dials the addresses that it received when it joined.
     const known = members.length === 0 ? [...this.#contacts, ...first] : contactsOf(members, ownId);
-    const isSettled = ({ id, address }: MemberRecord): boolean =>
-      id === ownId || transport.peer(id)?.address === address;
-    if (members.length > 0 && members.every(isSettled)) {
-      this.#given?.stop();
-      this.#given = null;
-    }
-    this.#dial([...new Set([...known, ...(this.#given?.addresses ?? [])])]);
+    const vacant = (this.#names?.addresses ?? []).filter((address) => !this.#own.has(address));
+    this.#dial([...new Set([...known, ...vacant])]);
   }
 
   #dial(addresses: readonly string[]): void {

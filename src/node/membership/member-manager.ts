@@ -4,13 +4,12 @@
  */
 import type { KvorumError } from '../../errors.ts';
 import type { NodeId } from '../../raft/types.ts';
-import type { DialFailure } from '../../transport/dial-failure.ts';
-import type { PeerEvent } from '../../transport/types.ts';
+import type { Peer } from '../../transport/types.ts';
 import type { RemovedMember } from '../../machine/types.ts';
 import { RequestHandler } from '../api/request-handler.ts';
 import type { ClusterMap } from '../platform/cluster-map.ts';
 import type { MemberPart } from '../types/member-part.ts';
-import { ForeignAddressCheck } from './foreign-address-check.ts';
+import { ForgottenMembers } from './forgotten-members.ts';
 import { JoinServer } from './join-server.ts';
 import type { NodeContext } from '../peers/node-context.ts';
 import { wasRemoved } from './change-plan.ts';
@@ -36,6 +35,8 @@ export interface MemberManagerOptions extends NodeContext {
   readonly audit: AuditTrail | null;
   /** Addresses of other nodes in the options. */
   readonly given: readonly string[];
+  /** The part of `given` that is from the option `join`. */
+  readonly join: readonly string[];
   /** Called when an identity was removed for good. */
   forget(id: NodeId): void;
   /** Called when this node was removed, and has sent its last answers. */
@@ -50,11 +51,11 @@ const REMOVED_STOP_DELAY_MS = 500;
 const POLL_INTERVAL_MS = 50;
 
 export class MemberManager implements MemberPart {
+  readonly connections: MemberConnections;
   readonly #options: MemberManagerOptions;
   readonly #membership: MemberChangeHandler;
   readonly #joinServer: JoinServer;
-  readonly #connections: MemberConnections;
-  readonly #foreign: ForeignAddressCheck;
+  readonly #forgotten: ForgottenMembers;
   readonly #keeper: MemberReconciler;
   /** Ends the wait of a removed member; null while this node is a member. */
   #cancelStop: (() => void) | null = null;
@@ -87,16 +88,12 @@ export class MemberManager implements MemberPart {
       send: (to, parts) => transport.send(to, 'client', parts),
       audit: options.audit,
     });
-    this.#connections = new MemberConnections({
+    this.connections = new MemberConnections({
       ...options,
       ownId,
       first: map.members.filter(({ id }) => id !== ownId).map(({ address }) => address),
     });
-    this.#foreign = new ForeignAddressCheck({
-      ...options,
-      isMember: (address) => this.#membership.state.map.members.some((member) => member.address === address),
-    });
-    if (options.given.length > 0) this.#foreign.start();
+    this.#forgotten = new ForgottenMembers({ ...options, inForce: () => this.#membership.state.map });
     this.#keeper = new MemberReconciler({
       membership: this.#membership,
       ownId,
@@ -114,7 +111,11 @@ export class MemberManager implements MemberPart {
 
   /** True if the connection to this peer is kept. */
   keeps(id: NodeId): boolean {
-    return this.#connections.has(id);
+    return this.connections.has(id);
+  }
+
+  tick(): void {
+    this.#forgotten.tick();
   }
 
   fastTick(): void {
@@ -129,7 +130,7 @@ export class MemberManager implements MemberPart {
   configurationChanged(): void {
     const { identity, replica } = this.#options;
     const { memberMap } = replica.machine;
-    this.#connections.update(this.#membership.state.map, memberMap);
+    this.connections.update(this.#membership.state.map, memberMap);
     for (const { id } of memberMap.removed) this.#options.forget(id);
     const removed = memberMap.removed.find(({ id }) => id === identity.id);
     if (removed !== undefined) this.#stopRemoved(removed);
@@ -147,18 +148,9 @@ export class MemberManager implements MemberPart {
     this.#joinServer.frame(from, bytes);
   }
 
-  peerUp(): void {
-    this.#connections.peerUp();
-  }
-
-  /** Called when this node and a peer have not admitted each other. */
-  peerRefused(event: Extract<PeerEvent, { type: 'refused' }>): void {
-    this.#foreign.refused(event);
-  }
-
-  /** Called with the result of dialling an address, as `ForeignAddressCheck.dialled`. */
-  dialled(address: string, id: NodeId | null, failure: DialFailure | null): void {
-    this.#foreign.dialled(address, id, failure);
+  peerUp(peer: Peer): void {
+    this.connections.peerUp();
+    this.#forgotten.peerUp(peer);
   }
 
   peerDown(peer: NodeId): void {
@@ -168,8 +160,7 @@ export class MemberManager implements MemberPart {
   /** Rejects the pending changes with `error`, and stops dialling the members. */
   abort(error: KvorumError): void {
     this.#cancelStop?.();
-    this.#connections.close();
-    this.#foreign.close();
+    this.connections.close();
     this.#membership.close(error);
   }
 

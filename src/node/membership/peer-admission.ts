@@ -9,7 +9,6 @@ import { isStartOfCopy, checkClient, checkHello, otherCopy } from './admission-r
 import { checkProtocol } from '../peers/protocol-check.ts';
 import type { Bootstrap } from './bootstrap.ts';
 import type { CopyReports } from '../peers/copy-reports.ts';
-import type { FirstStartCheck } from './first-start-check.ts';
 import type { JoinClient } from './join-client.ts';
 import { joinRoleOf } from './join-frames.ts';
 import type { AppliedMemberMap } from '../../machine/members.ts';
@@ -24,7 +23,8 @@ export interface PeerAdmissionOptions {
   /** Group number → store. */
   readonly groups: ReadonlyMap<number, GroupStore>;
   readonly bootstrap: Bootstrap;
-  readonly firstStart: Pick<FirstStartCheck, 'hello'>;
+  /** Returns the fields of the Hello that peer-standing.ts reads. */
+  readonly standing: () => Readonly<Record<string, unknown>>;
   /** Set on a node that is to join a running cluster. */
   readonly joining: () => JoinClient | null;
   readonly history: PeerHistory;
@@ -67,7 +67,7 @@ export class PeerAdmission {
     const lastIndex = Object.fromEntries([...groups].map(([group, { log }]) => [group, log.lastIndex()]));
     return runtime.hello(clusterId, {
       bootstrap: bootstrap.facts(),
-      ...this.#options.firstStart.hello,
+      ...this.#options.standing(),
       lastIndex,
       starts: runtime.identity.starts,
       ...(clusterId === null && joining !== null ? { join: joining.role, role: joining.role } : {}),
@@ -101,12 +101,15 @@ export class PeerAdmission {
         checkProtocol(hello) ??
         (joining !== null ? joining.judge(hello) : joinRoleOf(hello) !== null ? NOT_FORMED : bootstrap.judge(hello));
       if (result.ok && typeof process === 'string') this.#admitted.set(hello.id, process);
+      // The link on which this node joins may be its only handshake with that start of the member.
+      if (result.ok && hello.extra['hasLeader'] === true && !isAgent(hello)) this.#noteStart(hello);
       return result;
     }
     const result = checkHello(
       {
         clusterId: map.clusterId,
         members,
+        firstMembers: map.members,
         removed: known?.removed ?? [],
         leaving: known?.leaving ?? [],
         featureLevel: this.#options.featureLevel(),
@@ -131,8 +134,6 @@ export class PeerAdmission {
       if (typeof process === 'string') this.#noteJoining(hello.id, process);
       return result;
     }
-    const { history, remembered } = this.#options;
-    const start = startsOf(hello)?.at(-1);
     const conflict = this.#options.conflicts.judge(hello);
     if (conflict === 'copy') {
       this.#refuseCopy(hello);
@@ -142,13 +143,19 @@ export class PeerAdmission {
       const message = `another process of ${hello.name} is connected to this node; reconnect`;
       return { ok: false, code: 'ERR_UNAVAILABLE', message };
     }
+    this.#noteStart(hello);
+    if (typeof process === 'string') this.#admitted.set(hello.id, process);
+    return result;
+  }
+
+  #noteStart(hello: Hello): void {
+    const { history, remembered } = this.#options;
+    const start = startsOf(hello)?.at(-1);
     history.noteEpoch(hello.id, hello.bootEpoch);
     if (start !== undefined) {
       history.noteStart(hello.id, [hello.bootEpoch, start[1]]);
       remembered();
     }
-    if (typeof process === 'string') this.#admitted.set(hello.id, process);
-    return result;
   }
 
   #refuseCopy(hello: Hello): void {

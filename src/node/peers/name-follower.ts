@@ -42,6 +42,11 @@ export class NameFollower {
     return [...new Set([...this.#found.values()].flat())];
   }
 
+  /** Returns the addresses that one of the given addresses stands for. */
+  addressesOf(given: string): readonly string[] {
+    return this.#found.get(given) ?? [];
+  }
+
   /** False while the first lookup of a name may still bring further addresses. */
   get isComplete(): boolean {
     return this.#pending.size === 0;

@@ -1,57 +1,97 @@
 /**
- * Decides between two processes of one member that run at the same time. Either the member was
- * restarted, and the link to its earlier process is dead but still open. Or somebody has started a
- * copy of the data directory of a running member.
+ * Decides between processes of one member that run at the same time. Either the member was
+ * restarted, and the link to its earlier process is dead but still open. Or machines have booted
+ * from the disk image of a running member.
  *
- * The newer process is asked to wait, and the old link is closed. If the older process is dead, the
- * next handshake admits the newer one, mostly within milliseconds, since this node dials the member
- * at once. If the older process returns and its link lives longer than a dead link can, the newer
- * process runs on a copy.
+ * A linked process keeps its link as long as it answers: any gap would let a copy in. Each newer
+ * process is asked to wait, and the linked process is probed. If that is silent, its link is
+ * closed, and the next handshake admits a newer process. If it answers for longer than a dead link
+ * can last, the newer process runs on a copy.
  */
 import type { NodeId } from '../../raft/types.ts';
 import { KEEPALIVE_INTERVAL_MS, KEEPALIVE_MISSED } from '../../transport/limits.ts';
-import type { Hello, Peer } from '../../transport/types.ts';
+import type { Hello, Peer, Transport } from '../../transport/types.ts';
+import type { Environment } from '../platform/env.ts';
 
 export interface ProcessConflictsOptions {
-  readonly now: () => number;
-  readonly soon: (task: () => void) => void;
-  readonly linked: (id: NodeId) => Peer | undefined;
-  readonly hangUp: (id: NodeId) => void;
+  readonly env: Pick<Environment, 'now' | 'after'>;
+  readonly transport: () => Pick<Transport, 'peer' | 'hangUp' | 'stats'>;
+  /** Sends the peer a frame that it answers. Returns false if this node cannot do that yet. */
+  readonly probe: (peer: Peer) => boolean;
 }
 
 /** A dead link has been closed after this time, with one interval to spare. */
 const DEAD_LINK_MS = KEEPALIVE_INTERVAL_MS * (KEEPALIVE_MISSED + 1);
+/** Time for an answer. A process that was asked to wait returns after 2.5 to 5 s. */
+const PROBE_MS = 2400;
+/** Answers that prove a living process. The first may be an old frame that was read late. */
+const ANSWERS = 2;
+const MAX_WAITING = 256;
+
+interface Conflict {
+  /** The linked process. */
+  readonly process: string;
+  /** Newer process → when it came first, and `answers` at that time. */
+  readonly waiting: Map<string, { readonly sinceMs: number; readonly answers: number }>;
+  answers: number;
+  cancelProbe: (() => void) | null;
+}
 
 export class ProcessConflicts {
   readonly #options: ProcessConflictsOptions;
-  /** By member: the newer process, and when it came first. */
-  readonly #waiting = new Map<NodeId, { readonly process: string; readonly sinceMs: number }>();
+  readonly #conflicts = new Map<NodeId, Conflict>();
 
   constructor(options: ProcessConflictsOptions) {
     this.#options = options;
   }
 
   /** Of the process that says this Hello. `null`: no other process of the member is linked. */
-  judge({ id, bootEpoch, extra }: Hello): 'wait' | 'copy' | null {
-    const { now, soon, linked, hangUp } = this.#options;
-    const { process } = extra;
-    const other = linked(id)?.hello;
-    const otherProcess = other?.extra['process'];
-    const waiting = this.#waiting.get(id);
-    if (typeof process !== 'string') return null;
-    if (other === undefined || typeof otherProcess !== 'string' || otherProcess === process) {
-      if (waiting?.process === process) this.#waiting.delete(id);
+  judge({ id, bootEpoch, extra: { process } }: Hello): 'wait' | 'copy' | null {
+    const { env, transport } = this.#options;
+    const linked = transport().peer(id);
+    const other = linked?.hello.extra['process'];
+    if (linked === undefined || typeof process !== 'string' || typeof other !== 'string' || other === process)
       return null;
-    }
     // A word of an earlier process that is read late.
-    if (bootEpoch < other.bootEpoch) return 'wait';
-    if (waiting?.process === process) return now() - waiting.sinceMs < DEAD_LINK_MS ? 'wait' : 'copy';
-    this.#waiting.set(id, { process, sinceMs: now() });
-    soon(() => hangUp(id));
+    if (bootEpoch < linked.hello.bootEpoch) return 'wait';
+    const conflict = this.#conflictWith(id, other);
+    const { waiting, answers } = conflict;
+    const first = waiting.get(process) ?? { sinceMs: env.now(), answers };
+    if (env.now() - first.sinceMs >= DEAD_LINK_MS && answers - first.answers >= ANSWERS) return 'copy';
+    if (waiting.set(process, first).size > MAX_WAITING) waiting.delete(waiting.keys().next().value!);
+    if (conflict.cancelProbe === null) this.#probe(linked, conflict);
     return 'wait';
   }
 
   forget(id: NodeId): void {
-    this.#waiting.delete(id);
+    this.#conflicts.get(id)?.cancelProbe?.();
+    this.#conflicts.delete(id);
+  }
+
+  close(): void {
+    for (const id of this.#conflicts.keys()) this.forget(id);
+  }
+
+  #conflictWith(id: NodeId, process: string): Conflict {
+    if (this.#conflicts.get(id)?.process !== process) {
+      this.forget(id);
+      this.#conflicts.set(id, { process, waiting: new Map(), answers: 0, cancelProbe: null });
+    }
+    return this.#conflicts.get(id)!;
+  }
+
+  #probe(peer: Peer, conflict: Conflict): void {
+    const { env, probe } = this.#options;
+    const transport = this.#options.transport();
+    const frames = (): number => transport.stats().peers.find(({ id }) => id === peer.id)?.framesReceived ?? 0;
+    const [before, sentMs] = [frames(), env.now()];
+    if (!probe(peer)) return;
+    conflict.cancelProbe = env.after(PROBE_MS, () => {
+      conflict.cancelProbe = null;
+      if (transport.peer(peer.id) !== peer) return;
+      if (frames() > before) conflict.answers++;
+      // After a pause of this process, the answer may still wait in the socket.
+      else if (env.now() - sentMs < 1.1 * PROBE_MS) transport.hangUp(peer.id);
+    });
   }
 }

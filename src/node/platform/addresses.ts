@@ -6,7 +6,7 @@
  *   127.0.0.1 and a free port.
  * - It tells peers `advertise`; its own entry in `initialCluster`; `listen`; the earlier address.
  * - It tells clients `http.advertise`; the URL of the HTTP API, if other machines reach it there.
- * - It dials the members, and until each of them is linked also `initialCluster` and `join`.
+ * - It dials the members, and all other addresses in `initialCluster` and `join`.
  *
  * The transport resolves names: for listening in listen-hosts.ts, for dialling at each dial.
  */

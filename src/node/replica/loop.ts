@@ -29,6 +29,7 @@ export class Loop {
   readonly #writes: (() => void)[][] = [];
   readonly #ticker: Ticker;
   #scheduled = false;
+  #isStarted = false;
   #stopped = false;
 
   constructor(options: LoopOptions) {
@@ -51,7 +52,10 @@ export class Loop {
     return this.#replicas.get(group);
   }
 
+  /** Before this, replicas take inputs, but no turn: they write nothing and send nothing. */
   start(): void {
+    if (this.#stopped) return;
+    this.#isStarted = true;
     this.#ticker.start();
     this.wake();
   }
@@ -86,7 +90,7 @@ export class Loop {
 
   /** Asks for a turn at the end of this event-loop iteration. Cheap, and safe to repeat. */
   wake(): void {
-    if (this.#scheduled || this.#stopped) return;
+    if (this.#scheduled || this.#stopped || !this.#isStarted) return;
     this.#scheduled = true;
     this.#options.env.endOfTurn(() => {
       this.#scheduled = false;

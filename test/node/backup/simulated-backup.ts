@@ -61,6 +61,7 @@ export async function restoreDisk(
   name: string,
   origin: Origin,
   above: number | null = null,
+  address = `${name}:1`,
 ): Promise<{ readonly disk: MemoryDisk; readonly founded: NewCluster }> {
   const { time, random } = cluster;
   const disk = new MemoryDisk({ schedule: (task) => void time.schedule(0.3, task), now: () => time.now });
@@ -70,7 +71,7 @@ export async function restoreDisk(
     const founded = await createClusterFrom(store, origin, {
       group: 1,
       name,
-      address: `${name}:1`,
+      address,
       above,
       wallTime,
       startId: name,

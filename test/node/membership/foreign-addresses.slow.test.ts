@@ -8,7 +8,7 @@ let cluster: SimCluster;
 
 afterEach(() => cluster.close());
 
-const WARNING = /the options of n6 name n1:1, which belongs to cluster \d+, but the data of n6 belongs to cluster \d+/;
+const WARNING = /another cluster was found: n1 at n1:1 belongs to cluster \d+, and n6 to cluster \d+/;
 
 /** Node n6 has formed its own cluster, and is started again with these addresses in `join`. */
 async function restarted(join: readonly string[]): Promise<{ n6: SimNode; warnings: string[] }> {
@@ -27,25 +27,27 @@ async function restarted(join: readonly string[]): Promise<{ n6: SimNode; warnin
 
 const isWarning = (message: string): boolean => WARNING.test(message);
 
-test('a node with a cluster of its own warns every ten minutes that it does not join the other one', async () => {
+test('a node with a cluster of its own does not start while join leads to another one', async () => {
   cluster = await simCluster();
-  const { n6, warnings } = await restarted(['n1:1']);
-  await cluster.advance(1000);
-  expect(warnings.filter(isWarning)).toHaveLength(1);
-  await cluster.advance(1_230_000);
-  expect(warnings.filter(isWarning)).toHaveLength(3);
+  const { n6 } = await restarted(['n1:1']);
+  expect(n6.failure).toMatchObject({ code: 'ERR_WRONG_CLUSTER' });
+  n6.options = { ...n6.options, join: undefined };
+  await cluster.run(n6.start());
   expect(n6.state).toBe('running');
 });
 
-test('the other cluster is found later, too', async () => {
+test('a node that finds the other cluster only later goes on, and warns every ten minutes', async () => {
   cluster = await simCluster();
   for (const { name } of cluster.nodes) cluster.network.cut(`${name}:1`, 'n6:1');
-  const { warnings } = await restarted(['n1:1']);
+  const { n6, warnings } = await restarted(['n1:1']);
   await cluster.advance(60_000);
   expect(warnings.filter(isWarning)).toEqual([]);
   cluster.heal();
-  await cluster.advance(600_000);
+  await cluster.advance(6000);
   expect(warnings.filter(isWarning)).toHaveLength(1);
+  await cluster.advance(610_000);
+  expect(warnings.filter(isWarning)).toHaveLength(2);
+  expect(n6.state).toBe('running');
 });
 
 test('a member whose options name its own cluster, or nobody, starts without a warning', async () => {
@@ -60,7 +62,7 @@ test('a member whose options name its own cluster, or nobody, starts without a w
   await cluster.run(n4.start());
   await cluster.until(() => n4.node.readiness().ready, 'n4 is ready');
   await cluster.advance(700_000);
-  expect(warnings.filter((message) => message.includes('the options of'))).toEqual([]);
+  expect(warnings.filter((message) => message.includes('another cluster'))).toEqual([]);
 });
 
 test('a member does not dial its own address in another spelling again', async () => {
@@ -70,7 +72,8 @@ test('a member does not dial its own address in another spelling again', async (
   cluster.network.addAlias('host1:1', 'n1:1');
   const dial = vi.spyOn(cluster.network, 'dial');
   await cluster.run(n1.start());
+  expect(dial).toHaveBeenCalled();
+  dial.mockClear();
   await cluster.advance(700_000);
-  // The first dial searches for a formed cluster.
-  expect(dial.mock.calls.map(([, address]) => address)).toEqual(['host1:1', 'host1:1']);
+  expect(dial).not.toHaveBeenCalled();
 });

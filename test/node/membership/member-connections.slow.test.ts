@@ -36,6 +36,7 @@ async function stage() {
     ownId: '1',
     first: ['n2:1'],
     given: [],
+    join: [],
     electionTimeoutMs: 1000,
     staged: () => undefined,
   });

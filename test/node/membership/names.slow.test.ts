@@ -49,8 +49,9 @@ test.each(['voter', 'agent'] as const)(
 
     await cluster.advance(20_000);
     const before = lookups;
-    await cluster.advance(20_000);
-    expect(lookups).toBe(before);
+    await cluster.advance(24_000);
+    // A member goes on dialling the addresses of the name, which it resolves every 8 s.
+    expect(lookups - before).toBe(role === 'voter' ? 3 : 0);
   },
 );
 

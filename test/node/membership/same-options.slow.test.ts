@@ -256,7 +256,8 @@ describe('n1 is the only first member, and join names all nodes', () => {
     const cluster = clusterOfSole(1);
     const [n1, n2, n3] = cluster.nodes as [SimNode, SimNode, SimNode];
     void n1.start();
-    await cluster.until(() => n1.state === 'running' && n1.node.readiness().ready, 'n1 is ready', 5000);
+    await cluster.until(() => n1.state === 'running' && n1.node.readiness().ready, 'n1 is ready', 6500);
+    expect(cluster.now, 'it has listened for members first').toBeGreaterThan(6000);
     for (const node of [n2, n3]) void node.start();
     await cluster.until(() => isDeepStrictEqual(rolesAt(n1), VOTERS), 'three voters');
     cluster.close();

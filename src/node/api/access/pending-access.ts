@@ -7,6 +7,7 @@ export function pendingAccess(
   current: () => NodeAccess | null,
   serving: <T>(action: (access: NodeAccess) => Promise<T>) => Promise<T>,
   awaitsPolicy: () => boolean,
+  isStarting: () => boolean,
 ): NodeAccess {
   return {
     get revision() {
@@ -19,7 +20,7 @@ export function pendingAccess(
       return current()?.limits ?? null;
     },
     get isPending() {
-      return current() === null;
+      return isStarting();
     },
     now: () => current()?.now() ?? null,
     policy: () => current()?.policy() ?? null,

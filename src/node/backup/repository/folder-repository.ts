@@ -23,8 +23,9 @@ export class FolderRepository implements Repository {
     try {
       yield* await readdir(this.#folder);
     } catch (error) {
-      // The first backup makes the folder.
-      if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw fileFailure('read', this.#folder, error);
+      // Without a folder there are no backups. The first backup makes it, or reports why it cannot.
+      const { code } = error as NodeJS.ErrnoException;
+      if (code !== 'ENOENT' && code !== 'ENOTDIR') throw fileFailure('read', this.#folder, error);
     }
   }
 

@@ -110,8 +110,8 @@ export const members = inArea('members', [
     name: 'copy-of-a-running-member-takes-its-place',
     file: 'src/node/peers/process-conflicts.ts',
     about: 'A copy that was made while the member ran never takes its place (ADR 0017).',
-    find: 'if (other === undefined || ',
-    replace: 'if (other !== undefined || ',
+    find: '|| other === process)',
+    replace: '|| other === process || bootEpoch > 0)',
   },
   {
     name: 'restarted-copy-forgets-where-it-differs',

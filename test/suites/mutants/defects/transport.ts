@@ -36,9 +36,9 @@ export const transport = inArea('transport', [
     file: MEMBERS,
     about: 'A node of another cluster is sent away with a word that says so.',
     find: `is not a wiped n1 of this one.
-  if (hello.clusterId !== null && hello.clusterId !== clusterId) {`,
+  if (hello.clusterId !== null && hello.clusterId !== clusterId)`,
     replace: `is not a wiped n1 of this one.
-  if (hello.clusterId === clusterId && hello.clusterId === null) {`,
+  if (hello.clusterId === clusterId && hello.clusterId === null)`,
   },
   {
     name: 'wiped-member-admitted',

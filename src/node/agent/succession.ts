@@ -1,0 +1,71 @@
+/**
+ * Succession decides when an agent gives up its cluster for one that was restored from it.
+ *
+ * The successor may be a drill or a mistake, and a cluster has no leader for a moment in many a
+ * restart. So the successor must serve for a while in which the agent's cluster has no leader.
+ *
+ * If the agent has seen both clusters work at once, it cannot tell a partition from the choice of
+ * an operator. The same holds if it finds a predecessor. Then it never moves, but stops after a
+ * minute without any of its members.
+ */
+import type { Hello } from '../../transport/types.ts';
+import { hasServed, mapOf, mayHaveLeader, relationOf } from '../membership/peer-standing.ts';
+import { isAgent } from '../peers/peer-kinds.ts';
+import type { ClusterMap } from '../platform/cluster-map.ts';
+
+/** Longer than an election, and than the usual restart of a member. */
+const PATIENCE_MS = 10_000;
+const PATIENCE_IN_DOUBT_MS = 60_000;
+/** Time for which a member may still report a leader that is gone. */
+const STALE_LEADER_MS = 4000;
+/** A successor that was not met for this long is new again. It is dialled every 5 s at most. */
+const GAP_MS = 15_000;
+const MAX_SUCCESSORS = 16;
+
+export interface SuccessionOptions {
+  readonly map: ClusterMap;
+  readonly now: () => number;
+  /** Returns the last time at which a member has reported a leader. */
+  readonly leaderMs: () => number;
+  readonly reachesMember: () => boolean;
+}
+
+export interface Successor {
+  readonly map: ClusterMap;
+  /** False: it may be the wrong cluster, so the agent must stop instead of moving there. */
+  readonly isCertain: boolean;
+}
+
+/** The latest series of handshakes with the members of a cluster. */
+interface Meetings {
+  readonly firstMs: number;
+  readonly lastMs: number;
+  readonly isDoubtful: boolean;
+}
+
+export class Succession {
+  readonly #options: SuccessionOptions;
+  /** By cluster id. */
+  readonly #met = new Map<string, Meetings>();
+
+  constructor(options: SuccessionOptions) {
+    this.#options = options;
+  }
+
+  /** Takes the Hello of a peer of another cluster. Returns null while the agent stays. */
+  met(hello: Hello): Successor | null {
+    const { leaderMs, map: own, now, reachesMember } = this.#options;
+    const map = mapOf(hello);
+    if (map === undefined || isAgent(hello) || !hasServed(hello) || !mayHaveLeader(hello)) return null;
+    const relation = relationOf(hello, own);
+    if (relation === 'unrelated') return null;
+    const [nowMs, before] = [now(), this.#met.get(map.clusterId)];
+    const firstMs = before !== undefined && nowMs - before.lastMs < GAP_MS ? before.firstMs : nowMs;
+    const isDoubtful =
+      before?.isDoubtful === true || relation === 'predecessor' || leaderMs() > firstMs + STALE_LEADER_MS;
+    this.#met.set(map.clusterId, { firstMs, lastMs: nowMs, isDoubtful });
+    if (this.#met.size > MAX_SUCCESSORS) this.#met.delete(this.#met.keys().next().value!);
+    if (nowMs - Math.max(firstMs, leaderMs()) < (isDoubtful ? PATIENCE_IN_DOUBT_MS : PATIENCE_MS)) return null;
+    return isDoubtful && reachesMember() ? null : { map, isCertain: !isDoubtful };
+  }
+}
