@@ -49,6 +49,12 @@ export const GENERATORS = {
     return [...(await playLocks(seed, log)), ...(await playShards(seed, log))];
   },
 
+  async life(seed, log) {
+    const { playLife } = await import('./life/life-history.ts');
+    const { playDeploys } = await import('./life/deploys.ts');
+    return [...(await playLife(seed, log)), ...(await playDeploys(seed, log))];
+  },
+
   async fuzz(seed, log) {
     const { playEpisode } = await import('../suites/fuzz/episode.ts');
     const { playHandshakes } = await import('../suites/fuzz/handshakes.ts');

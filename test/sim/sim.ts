@@ -46,6 +46,7 @@ const USAGE = `Usage: npm run sim -- [options]
                    hosts: slow disks, links and processors, and hedged calls;
                    flows: generated flows, edits and faults against a model;
                    owners: generated programs with locks and shards;
+                   life: clusters that outlive their machines, with restores and old disks;
                    fuzz: damaged frames and handshakes
   --jobs J         workers (default: one a processor)
   --keep-going     go on after a failure
@@ -67,6 +68,7 @@ const LAYERS: Readonly<Record<Layer, string>> = {
   hosts: 'sick hosts',
   flows: 'worlds of flows',
   owners: 'owners of locks and shards',
+  life: 'lives of clusters',
   fuzz: 'damaged frames',
 };
 
