@@ -28,6 +28,9 @@ export const VALUE_FILES_FEATURE_LEVEL = 6;
  */
 export const LONG_LIFE_FEATURE_LEVEL = 7;
 
+/** Lowest level that reads all records of the state. Raise it with a new kind of record. */
+export const RECORDS_FEATURE_LEVEL = 6;
+
 /** Feature level of the first release. A cluster keeps it until an `upgrade` command raises it. */
 export const FIRST_FEATURE_LEVEL = 2;
 

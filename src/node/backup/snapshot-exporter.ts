@@ -14,6 +14,7 @@ import type { Replica } from '../replica/replica.ts';
 import type { CallOptions } from '../../api/calls.ts';
 import type { Snapshot } from '../../api/snapshot.ts';
 import type { MemberPart } from '../types/member-part.ts';
+import { atBackupLevel } from './backup-level.ts';
 import { contentOf } from './store-content.ts';
 
 /** Limits the disk space that open iterators keep from being freed. */
@@ -100,12 +101,13 @@ export class SnapshotExporter implements MemberPart {
       const record = records.find(({ key }) => isMetaKey(key));
       if (record === undefined)
         throw this.#report(new KvorumError('ERR_CORRUPT', 'the meta record of the state is missing'));
-      const { time, featureLevel, kv } = decodeMeta(record.value);
-      const { index, term, sum } = state.position;
+      const { time, kv } = decodeMeta(record.value);
+      const { featureLevel, ...saved } = atBackupLevel(state, record.value);
+      const { index, term, sum } = saved.position;
       const header = { ...this.#options.cluster(), index, term, revision: kv.revision, time, featureLevel, sum };
       return {
         revision: kv.revision,
-        file: snapshotFile(header, state),
+        file: snapshotFile(header, saved),
         content: async () => {
           // The content is only a part of the records, so the sum needs a pass of its own.
           for await (const _ of readSteps(state));

@@ -3,6 +3,7 @@ import { expect, test } from 'vitest';
 import type { Client } from '../../../src/client/client.ts';
 import { StateDigest } from '../../../src/machine/digest.ts';
 import { Machine } from '../../../src/machine/machine.ts';
+import { decodeMeta, encodeMeta, metaKey } from '../../../src/machine/meta.ts';
 import { createClusterFrom, type NewCluster } from '../../../src/node/backup/new-cluster.ts';
 import { openMemoryStore } from '../../../src/storage/memory/memory-store.ts';
 import type { SimCluster } from '../../../src/testing/index.ts';
@@ -51,6 +52,8 @@ test.each([1, 2])('a snapshot saved under load equals a replay of the log up to 
   machine.writeMeta();
   expect(machine.appliedIndex).toBe(header.index);
   expect(header).toMatchObject({ revision: machine.revision, time: machine.time, term: machine.appliedTerm });
+  // A backup has the level of 0.5.0, whose backup jobs must be able to check it.
+  view.put(metaKey(), encodeMeta({ ...decodeMeta(view.get(metaKey())!), featureLevel: 6 }));
   const replayed = new StateDigest();
   for (const record of view.records()) replayed.add(record);
   expect(saved.value()).toBe(replayed.value());
