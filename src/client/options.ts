@@ -168,7 +168,8 @@ export interface PutOptions extends WriteOptions {
    * Deletes the key after this time unless it is put again: 1 s to 24 h. The client does not renew
    * it. The key may live up to an eighth longer, because the puts of a principal share leases, and
    * a change of the leader adds up to five minutes. To end the key, delete it, and leave its lease
-   * alone. A later put without `ttl` makes the key permanent. Default: permanent.
+   * alone. A put with `once: { key }` takes a lease of its own, unless the cluster has 50,000.
+   * A later put without `ttl` makes the key permanent. Default: permanent.
    */
   readonly ttl?: Duration | undefined;
   /** Media type of the value. Default: `contentType` of the codec. */

@@ -1,8 +1,11 @@
 /** Leases that last for long, or have many keys, on virtual time. */
-import { describe, expect, onTestFinished, test } from 'vitest';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
 
 import type { Lease } from '../../src/kv/leases.ts';
+import { Coordinator } from '../../src/machine/coordinator.ts';
 import { LONG_LIFE_FEATURE_LEVEL } from '../../src/machine/feature-level.ts';
+import { MAX_LEASES } from '../../src/machine/limits.ts';
+import { SCARCE_LEASES } from '../../src/node/api/lease-api.ts';
 import { Lessor, MAX_BATCH } from '../../src/node/api/lessor.ts';
 import { runAs } from '../../src/node/platform/caller.ts';
 import { simCluster, type SimCluster, type SimClusterOptions } from '../../src/testing/index.ts';
@@ -17,11 +20,17 @@ async function begin(options: SimClusterOptions): Promise<SimCluster> {
   return cluster;
 }
 
+/** Lets all members believe that the cluster has so many leases. */
+function pretendLeases(count: number): void {
+  vi.spyOn(Coordinator.prototype, 'leaseCount', 'get').mockReturnValue(count);
+}
+
 describe('lent leases', () => {
   test.each([0, 1, 2].map((more) => TEST_SEED + more))(
     'cold starts share few leases through crashes, and each key gets its TTL (seed %i)',
     async (seed) => {
       const cluster = await begin({ seed });
+      pretendLeases(SCARCE_LEASES);
       const rng = cluster.random.fork();
       const ends = new Map<string, number>();
       const coldStart = async (key: string, ttl: number, once: { key: string } | undefined): Promise<number> => {
@@ -86,16 +95,19 @@ describe('lent leases', () => {
   });
 
   test.each([
-    { featureLevel: LONG_LIFE_FEATURE_LEVEL - 1, count: 2 },
-    { featureLevel: LONG_LIFE_FEATURE_LEVEL, count: 1 },
+    { featureLevel: LONG_LIFE_FEATURE_LEVEL - 1, leases: SCARCE_LEASES, count: 2 },
+    { featureLevel: LONG_LIFE_FEATURE_LEVEL, leases: SCARCE_LEASES - 1, count: 2 },
+    { featureLevel: LONG_LIFE_FEATURE_LEVEL, leases: SCARCE_LEASES, count: 1 },
   ])(
-    'at level $featureLevel, two idempotency keys take $count, and earlier clients can repeat them',
-    async ({ featureLevel, count }) => {
+    'at level $featureLevel with $leases leases, two idempotency keys take $count, and can be repeated in a full table',
+    async ({ featureLevel, leases, count }) => {
       const cluster = await begin({ platform: (_, platform) => ({ ...platform, featureLevel }) });
       const grant = async (name: string, key: string, forKey?: true): Promise<string> =>
         (await cluster.run(cluster.node(name).node.leases.grant({ ttlMs: DAY, forKey, once: { key } }))).id;
+      pretendLeases(leases);
       const ids = [await grant('n1', 'a', true), await grant('n1', 'b', true)];
       expect(new Set(ids).size).toBe(count);
+      pretendLeases(MAX_LEASES);
       expect([await grant('n2', 'a', true), await grant('n3', 'b')]).toEqual(ids);
     },
   );

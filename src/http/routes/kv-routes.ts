@@ -62,8 +62,8 @@ const PUT_QUERY = {
   lease: text('Id of a lease: the key is deleted when it ends'),
   ttl: duration(
     'The key is deleted after this time, or up to an eighth later, unless it is put again: 1s to 24h. A later ' +
-      'put without ttl keeps it for good. The puts of a caller share leases. ' +
-      'Not together with lease or Kvorum-Session',
+      'put without ttl keeps it for good. The puts of a caller share leases, but with an Idempotency-Key ' +
+      'each put has a lease of its own, unless the cluster has 50,000. Not together with lease or Kvorum-Session',
     MIN_TTL_MS,
     MAX_TTL_MS,
   ),

@@ -7,6 +7,7 @@ import type { Sliced } from '../../kv/slices.ts';
 import type { Coordinator } from '../../machine/coordinator.ts';
 import { needsOfGrant } from '../../machine/access/needs.ts';
 import { LONG_LIFE_FEATURE_LEVEL } from '../../machine/feature-level.ts';
+import { MAX_LEASES } from '../../machine/limits.ts';
 import type { Machine } from '../../machine/machine.ts';
 import type { Operation } from '../../machine/types.ts';
 import { currentCaller } from '../platform/caller.ts';
@@ -27,6 +28,12 @@ import type { Renewals } from './renewals.ts';
 import type { CallOptions, StateOptions } from '../../api/calls.ts';
 import { TtlLeases } from './ttl-leases.ts';
 
+/**
+ * Number of leases from which a put with an idempotency key shares one too. Below it, such a put
+ * has a lease of its own, which programs may renew or revoke.
+ */
+export const SCARCE_LEASES = MAX_LEASES / 4;
+
 type Grant = Extract<Operation, { type: 'leaseGrant' }>;
 
 export class LeaseApi implements Leases {
@@ -46,7 +53,17 @@ export class LeaseApi implements Leases {
   async grant(options: GrantOptions = {}): Promise<LeaseAnswer> {
     const grant = { type: 'leaseGrant', ttlMs: checkTtl(options.ttlMs), owner: encodeOwner(options.owner) } as const;
     if (options.forKey !== true || !this.#lends(grant, options)) return await this.#propose(grant, options);
-    return await this.#lent.use(grant.ttlMs, checkTimeout(options.timeoutMs), async (id, timeoutMs) => {
+    try {
+      return await this.#lend(grant, options);
+    } catch (error) {
+      // A repetition needs no room: its result is stored.
+      if (options.once === undefined || !KvorumError.is(error) || error.details['isFull'] !== true) throw error;
+      return await this.#propose(grant, options);
+    }
+  }
+
+  #lend(grant: Grant, options: GrantOptions): Promise<LeaseAnswer> {
+    return this.#lent.use(grant.ttlMs, checkTimeout(options.timeoutMs), async (id, timeoutMs) => {
       const exists = (): boolean => this.#calls.machine.coordinator.leases.has(id);
       // This node may not have applied the grant yet.
       if (!exists()) await this.#calls.confirm({ timeoutMs, signal: options.signal });
@@ -60,14 +77,15 @@ export class LeaseApi implements Leases {
 
   /** A caller that may create no lease gets the refusal of an ordinary grant. */
   #lends(grant: Grant, { once }: GrantOptions): boolean {
-    const { access, featureLevel } = this.#calls.machine;
+    const { access, coordinator, featureLevel } = this.#calls.machine;
     const caller = currentCaller();
     if (
       caller !== null &&
       (access?.refusal(caller, needsOfGrant(grant, access.record.policy, caller.name)) ?? null) !== null
     )
       return false;
-    return grant.ttlMs >= MIN_LENT_TTL_MS && (once === undefined || featureLevel >= LONG_LIFE_FEATURE_LEVEL);
+    const lendsToKeyed = featureLevel >= LONG_LIFE_FEATURE_LEVEL && coordinator.leaseCount >= SCARCE_LEASES;
+    return grant.ttlMs >= MIN_LENT_TTL_MS && (once === undefined || lendsToKeyed);
   }
 
   async #propose(grant: Grant, options: MutationOptions): Promise<LeaseAnswer> {
