@@ -79,6 +79,7 @@ export class HandOver {
     if (!BY_CLOCK.has(refused)) {
       const { to } = transfer;
       held.holders = [...held.holders, to];
+      held.owedTo = Math.max(0, held.owedTo - 1);
       if (to.contact.peerId === held.record.peerId) held.signerEpoch = to.epoch;
     }
     this.#pump();
@@ -108,8 +109,11 @@ export class HandOver {
     held.holders = held.holders.filter((holder) => closest.includes(holder));
     const isOwn = record.peerId === state.options.peerId;
     const closer = held.holders.filter(({ contact }) => !state.isCloser(record.key, contact));
-    if (!isOwn && closer.length >= SENDERS) return;
-    for (const to of closest) if (!held.holders.includes(to)) this.#enqueue(to, held);
+    // A sender finishes its work: those that got the record from it take the others for holders.
+    if (!isOwn && held.owedTo === 0 && closer.length >= SENDERS) return;
+    const lacking = closest.filter((to) => !held.holders.includes(to));
+    held.owedTo = lacking.length;
+    for (const to of lacking) this.#enqueue(to, held);
     if (isOwn || record.kind !== 'provider') return;
     // Only a new process of the signer can withdraw what its killed process had provided.
     const epoch = state.epochOf(record.peerId);

@@ -19,6 +19,8 @@ export interface Held {
   replicateMs: number;
   /** Other processes that have the record, as far as this node knows (hand-over.ts). */
   holders: readonly PeerProcess[];
+  /** Number of processes to which this node has begun to send the record, and that lack it. */
+  owedTo: number;
   /** Latest run of the signer that knows of the record. */
   signerEpoch: number;
   /** Time since which the record is an orphan; null if it is none. */
@@ -113,7 +115,7 @@ export class RecordStore {
     }
     const text = idText(record.key);
     const shelf = this.#byKey.get(text);
-    const held: Held = { record, expiresMs, replicateMs, holders: [], signerEpoch: 1, orphanedMs: null };
+    const held: Held = { record, expiresMs, replicateMs, holders: [], owedTo: 0, signerEpoch: 1, orphanedMs: null };
     if (shelf === undefined) this.#byKey.set(text, [held]);
     else shelf.push(held);
     this.#count(record, 1);

@@ -27,6 +27,10 @@ import type {
 
 /** Unanswered requests after which a contact gets no more records, although it is vouched for. */
 const DOUBT_FAILURES = 3;
+/** Time from its first record in which a new process gets the others. */
+const NEW_PROCESS_MS = 5000;
+/** Up to this number of other holders, a new process offers them each record that it gets. */
+const FEW_HOLDERS = 4;
 /** Pause between two searches of a full store for records that can go. Each looks at all. */
 const SWEEP_EVERY_MS = 1000;
 
@@ -58,6 +62,7 @@ export class DhtState {
   peersChangedMs = Infinity;
   readonly #processes = new WeakMap<Entry, PeerProcess>();
   readonly #sweptMs = { value: -Infinity, provider: -Infinity };
+  #firstRecordMs: number | null = null;
   #effects: DhtEffect[] = [];
 
   constructor(options: DhtOptions) {
@@ -243,8 +248,19 @@ export class DhtState {
     }
     const leftMs = record.notAfter - this.options.wallMs();
     const held = store.keep(record, this.nowMs + leftMs, this.nowMs + this.replicateDelayMs());
-    if (held !== null) held.holders = this.closestProcesses(record.key);
+    if (held !== null) this.#noteHolders(held);
     return null;
+  }
+
+  /**
+   * Takes the k closest for holders, since the sender gives the record to them all. In a rolling
+   * restart, the sender may stop first. Among few nodes each copy counts, so a new process checks.
+   */
+  #noteHolders(held: Held): void {
+    const closest = this.closestProcesses(held.record.key);
+    const isNew = this.nowMs - (this.#firstRecordMs ??= this.nowMs) < NEW_PROCESS_MS;
+    if (isNew && closest.length <= FEW_HOLDERS && held.record.peerId !== this.options.peerId) this.peersChanged();
+    else held.holders = closest;
   }
 
   /** Returns why a new record is refused. Records that are of no use any more give way to it. */

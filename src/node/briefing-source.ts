@@ -1,6 +1,6 @@
 /** Collects the state of a member for the briefing of an agent. */
 import { KvorumError } from '../errors.ts';
-import { awaitingPolicy } from './api/access/initial-policy.ts';
+import { awaitingPolicy, lacksPolicy } from './api/access/initial-policy.ts';
 import type { JoinedNode } from './joined-node.ts';
 import type { PeerRuntime } from './peers/peer-runtime.ts';
 import type { BriefingSource } from './remote/briefing.ts';
@@ -13,7 +13,8 @@ export function briefingSourceOf({ replica }: JoinedNode, { clock, options }: Pe
   }
   const policy = machine.access?.record.policy ?? null;
   const isCatchingUp = softState.leader !== null && !replica.caughtUp;
-  if (policy === null && (options.initialPolicy !== null || isCatchingUp)) throw awaitingPolicy();
+  if ((policy === null && isCatchingUp) || (options.initialPolicy !== null && lacksPolicy(machine.access)))
+    throw awaitingPolicy();
   const { revision, accessRevision: policyRevision } = machine;
   return { clockMs: clock.now(), leader: softState.leader, term, revision, policyRevision, policy };
 }

@@ -22,6 +22,8 @@ class Fleet {
   stores = 0;
   /** Number of next records that get lost. */
   losses = 0;
+  /** All messages from the first node to the second get lost. */
+  cut: readonly [string, string] | null = null;
   result: QueryResult | null = null;
   readonly #tuning: Partial<DhtTuning>;
 
@@ -84,6 +86,7 @@ class Fleet {
         if (effect.type === 'result') this.result = effect;
         if (effect.type !== 'send') continue;
         hasSent = true;
+        if (this.cut?.[0] === contact.peerId && this.cut[1] === effect.to.peerId) continue;
         if (effect.message.type === 'Store') this.stores++;
         if (effect.message.type === 'Store' && this.losses > 0) this.losses--;
         else this.running.get(effect.to.peerId)?.dht.receive(contact, effect.message, this.nowMs);
@@ -138,6 +141,29 @@ test('a record that gets lost is sent again', () => {
   fleet.losses = 2;
   fleet.start('p1');
   fleet.advance(8000);
+  expect(keys.flatMap((key) => fleet.lacking(key))).toEqual([]);
+});
+
+test('the last holder goes on until each new process has the record', () => {
+  const { fleet, keys } = filled(8, 10);
+  fleet.advance(1000);
+  fleet.kill('p0');
+  for (let i = 2; i < 8; i++) fleet.start(`p${i}`);
+  fleet.cut = ['p1', 'p7'];
+  fleet.advance(1000);
+  fleet.cut = null;
+  fleet.advance(5000);
+  expect(keys.flatMap((key) => fleet.lacking(key))).toEqual([]);
+});
+
+test('among three nodes, a new process passes on what the last holder could not', () => {
+  const { fleet, keys } = filled(3, 5);
+  fleet.start('p1');
+  fleet.start('p2');
+  fleet.cut = ['p0', 'p2'];
+  fleet.advance(150);
+  fleet.kill('p0');
+  fleet.advance(1000);
   expect(keys.flatMap((key) => fleet.lacking(key))).toEqual([]);
 });
 

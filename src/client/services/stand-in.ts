@@ -31,8 +31,9 @@ export async function standIn(
       throw error;
     });
     signal.throwIfAborted();
-    if (cache !== null && cache.instances.length > 0 && cache.revision >= revision) {
-      ({ revision } = cache);
+    // Another member may lag more. The DHT has no revisions.
+    if (cache !== null && cache.instances.length > 0 && (cache.revision === 0 || cache.revision >= revision)) {
+      revision = Math.max(revision, cache.revision);
       update(cache);
     }
     await caller.pause(READ_EVERY_MS * (0.5 + caller.environment.random()), signal);

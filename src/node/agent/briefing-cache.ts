@@ -42,6 +42,8 @@ export class BriefingCache implements AgentRules {
   readonly #options: BriefingCacheOptions;
   /** Members that owe an answer. A frozen member is asked only once. */
   readonly #asked = new WeakSet<RemoteNode>();
+  /** Members of a release without briefings. */
+  readonly #older = new WeakSet<RemoteNode>();
   /** Wakes the calls that wait for the first briefing. */
   readonly #waiters = new Set<() => void>();
   #kept: KeptRules | undefined;
@@ -145,7 +147,10 @@ export class BriefingCache implements AgentRules {
     } catch (error) {
       // A member of an earlier release does not know the method.
       if (!KvorumError.is(error, 'ERR_INVALID_ARGUMENT') || this.#stop === null) throw error;
-      if (this.#kept === undefined) this.#keep({ revision: 0, policyRevision: -1, policy: null });
+      this.#older.add(member);
+      // If all members are such, none would tell of a policy that is enforced later.
+      const isInDoubt = this.isUnrestricted && this.#options.members().every((each) => this.#older.has(each));
+      if (this.#kept === undefined || isInDoubt) this.#keep({ revision: 0, policyRevision: -1, policy: null });
     } finally {
       this.#asked.delete(member);
     }
@@ -154,8 +159,9 @@ export class BriefingCache implements AgentRules {
   #take([clockMs, leader, term, revision, policyRevision, policy]: Briefing, sentMs: number): void {
     const { env, changed } = this.#options;
     const nowMs = env.now();
-    // A member without a leader may know too few clocks.
-    if (nowMs - sentMs <= MAX_ROUND_TRIP_MS && (leader !== null || this.#offsetMs === null)) {
+    // A member without a leader may know too few clocks, but it can confirm the own clock.
+    const isCredible = leader !== null || Math.abs(clockMs - env.wallTime()) < CLOCK_TOLERANCE_MS;
+    if (nowMs - sentMs <= MAX_ROUND_TRIP_MS && (isCredible || this.#offsetMs === null)) {
       this.#offsetMs = clockMs - (sentMs + nowMs) / 2;
     }
     if (leader !== null && term >= this.#term) [this.#leader, this.#term] = [leader, term];
