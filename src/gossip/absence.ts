@@ -40,6 +40,11 @@ export class Absence {
     return nowMs - this.#receivedMs > this.#silenceMs;
   }
 
+  /** Adds a time to the silence that the clock has not counted. */
+  onSleep(ms: number): void {
+    this.#receivedMs -= ms;
+  }
+
   /** Notes a message. `returning`: it ends a silence. `returned`: it is the first fresh one. */
   onMessage(nowMs: number): 'returning' | 'returned' | null {
     const wasAway = this.isAway(nowMs);

@@ -42,13 +42,17 @@ export class FormerMembers {
     if (this.#tombstones.size > MAX_TOMBSTONES) this.#tombstones.delete(this.#tombstones.keys().next().value!);
   }
 
-  /**
-   * Returns true if the process that made this update was gone afterwards. An earlier boot epoch
-   * passes: a node that was restored from an old copy could never exceed the tombstone.
-   */
+  /** Returns true if the member was gone after this update. */
   isOutdated({ id, incarnation }: AliveUpdate): boolean {
-    const last = this.#tombstones.get(id);
-    return last !== undefined && incarnation <= last && bootEpochOf(incarnation) === bootEpochOf(last);
+    return incarnation <= (this.#tombstones.get(id) ?? -1);
+  }
+
+  /**
+   * Returns true if the update is of an earlier boot than the tombstone. The member may have been
+   * restored from an old copy, and can never exceed the tombstone then.
+   */
+  isOfEarlierBoot({ id, incarnation }: AliveUpdate): boolean {
+    return bootEpochOf(incarnation) < bootEpochOf(this.#tombstones.get(id) ?? 0);
   }
 
   /** Removes a member that is in the table again. */

@@ -281,6 +281,10 @@ class GossipNode implements GossipCore {
     this.#awareness.apply(delta);
   }
 
+  reportSleep(ms: number): void {
+    this.#absence.onSleep(ms);
+  }
+
   // Queries.
 
   members(): Member[] {
@@ -512,11 +516,17 @@ class GossipNode implements GossipCore {
   #onAlive(update: AliveUpdate, nowMs: number): void {
     const table = this.#table;
     const known = table.slotOf(update.id);
-    if (known === undefined && this.#former.isOutdated(update)) return;
+    const isOutdated = known === undefined && this.#former.isOutdated(update);
+    if (isOutdated && !this.#former.isOfEarlierBoot(update)) return;
     if (known !== undefined && update.incarnation >= table.updateOf(known).incarnation) this.#refresh(known);
     if (known !== undefined && update.incarnation <= table.updateOf(known).incarnation) return;
     if (this.#options.idOf(update.peerId) !== update.id) return this.refuse('badIdentity');
     if (!this.#verified(update, update.peerId)) return;
+    if (isOutdated && this.#options.isLinked?.(update.id) !== true) {
+      // Only a link tells a restored member from old news.
+      this.#former.addContact(update);
+      return this.#pushPull.meet(update.id, update.peerId, nowMs);
+    }
     if (known === undefined) {
       const slot = table.add(update, (slot) => this.#onEvicted(slot));
       if (slot === null) return this.refuse('tableFull');

@@ -426,6 +426,8 @@ export interface GossipCore {
    * Positive is worse.
    */
   reportHealth(delta: number): void;
+  /** Reports that the machine may have slept for this long, while the clock stood still. */
+  reportSleep(ms: number): void;
   /** Returns all known members, this node first. */
   members(): Member[];
   /** As `members`, but without those that are gone for longer than `gossipToTheDeadMs`. */

@@ -1,8 +1,8 @@
 /** Rules of the core for members that come and go: extra probes, forgetting, and absence. */
 import { describe, expect, it } from 'vitest';
 import { FormerMembers, MAX_FORMER_CONTACTS, MAX_TOMBSTONES } from '../../src/gossip/former-members.ts';
-import type { GossipOptions } from '../../src/gossip/types.ts';
-import { alive, CLUSTER, dead, idOf, left, peerOf, Solo } from './solo.ts';
+import type { AliveUpdate, GossipOptions } from '../../src/gossip/types.ts';
+import { alive, CLUSTER, dead, idOf, left, peerOf, signed, Solo } from './solo.ts';
 
 describe('a broken link', () => {
   /** Breaks the link to member 1, and runs until helpers are asked. No other probe is due. */
@@ -65,6 +65,19 @@ describe('a member that is gone', () => {
     expect(solo.sentOf('sync').map(({ message }) => message.updates)).toEqual([[dead(1, 0), dead(2, 0)]]);
     solo.hear(1, alive(1, 1));
     expect([solo.stateOf(1), solo.core.formerMembers()]).toEqual(['alive', []]);
+  });
+
+  it('comes back with an earlier boot epoch only once it is linked, as after a restore', () => {
+    let isLinked = false;
+    const solo = forgotten({ isLinked: () => isLinked });
+    const earlier = signed<AliveUpdate>({ ...alive(2), incarnation: 0 }, 2);
+    solo.hear(1, earlier);
+    solo.run(solo.nowMs + 2000);
+    expect(solo.stateOf(2)).toBeUndefined();
+    expect(solo.sentOf('digest').map(({ to }) => to)).toContain(peerOf(2));
+    isLinked = true;
+    solo.hear(2, earlier);
+    expect(solo.stateOf(2)).toBe('alive');
   });
 
   it('leaves a bounded trace, in which agents do not displace a voter', () => {

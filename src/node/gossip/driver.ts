@@ -10,6 +10,7 @@
  * The core's `held` loops are not used. A full queue here belongs to one peer that does not read. A
  * stall of this process shows as a late timer, which the core is told.
  */
+import { sleepAwareClock } from '../../base/environment.ts';
 import { createGossip } from '../../gossip/index.ts';
 import type {
   AliveUpdate,
@@ -39,7 +40,7 @@ export interface Contact {
 }
 
 export interface GossipDriverOptions extends Pick<NodeContext, 'identity' | 'clusterId' | 'name' | 'http' | 'logger'> {
-  readonly env: Pick<Environment, 'now' | 'random' | 'after'>;
+  readonly env: Pick<Environment, 'now' | 'wallTime' | 'random' | 'after'>;
   /**
    * Role, addresses and URL may change. They are read whenever the core is due, and at once by
    * `refresh`.
@@ -83,6 +84,9 @@ export class GossipDriver {
   #cancelRemember: (() => void) | null = null;
   /** Ends the wait of `leave`. */
   #left: (() => void) | null = null;
+  readonly #sleepAwareNow: () => number;
+  /** Time asleep that the core knows of. */
+  #sleptMs = 0;
   #unsent = 0;
   #lags = 0;
   #suspicions = 0;
@@ -93,6 +97,10 @@ export class GossipDriver {
     const { env, identity, clusterId, name, metadata, store, settings = {} } = options;
     const signatures = new Signatures(identity.privateKey);
     this.#signatures = signatures;
+    this.#sleepAwareNow = sleepAwareClock(
+      () => env.now(),
+      () => env.wallTime(),
+    );
     this.#announced = { role: options.role(), addresses: options.addresses(), http: options.http() };
     this.#core = createGossip({
       ...settings,
@@ -201,6 +209,7 @@ export class GossipDriver {
     if (peerId === undefined) return;
     const message = decodeGossip(bytes, (reason) => this.#core.refuse(reason));
     if (message === null) return;
+    this.#noticeSleep();
     this.#core.receive(peerId, message, this.#options.env.now());
     if (message.type === 'ping') this.meet(peerId);
     this.#turn();
@@ -283,8 +292,17 @@ export class GossipDriver {
       this.#core.reportHealth(1);
     }
     this.refresh();
+    this.#noticeSleep();
     this.#core.tick(this.#options.env.now());
     this.#turn();
+  }
+
+  /** A wall clock that is set forward looks like sleep too. That costs one push/pull. */
+  #noticeSleep(): void {
+    const ms = this.#sleepAwareNow() - this.#options.env.now() - this.#sleptMs;
+    if (ms < LAG_MS) return;
+    this.#sleptMs += ms;
+    this.#core.reportSleep(ms);
   }
 
   // Effects of the core.

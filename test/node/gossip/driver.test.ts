@@ -106,6 +106,18 @@ describe('peers that gossip', () => {
     expect(slow.gossip.stats().stalls).toBeGreaterThan(0);
   });
 
+  test('one whose machine has slept does not tell a newcomer of the peers from before', async () => {
+    peers = new Peers(12);
+    const [sleeper, gone] = (await peers.meet(2)) as [TestPeer, TestPeer];
+    gone.crash();
+    // Only the wall clock runs during sleep.
+    sleeper.process.jump(3_600_000);
+    const newcomer = peers.add('newcomer');
+    await newcomer.start([sleeper]);
+    await peers.time.pass(30 * PERIOD_MS);
+    expect([newcomer.told(sleeper), newcomer.told(gone)]).toEqual([['up'], []]);
+  });
+
   test('merge after a partition that lasted longer than gossip to the dead', async () => {
     peers = new Peers(7, { gossipToTheDeadMs: 3000, deadRetryIntervalMs: 2000, pushPullIntervalMs: 5000 });
     const all = await peers.meet(8);
