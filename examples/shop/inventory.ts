@@ -31,7 +31,7 @@ app.post('/reservations', async ({ body, headers }, reply) => {
     },
     { once: headers['idempotency-key'] },
   );
-  if (!isReserved) return reply.code(409).send({ message: `${order.item} is sold out` });
+  if (!isReserved) return reply.code(422).send({ message: `${order.item} is sold out` });
   return { reserved: order.quantity };
 });
 

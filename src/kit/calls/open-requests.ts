@@ -10,7 +10,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { pause, within } from '../../base/environment.ts';
 import { KvorumError } from '../../errors.ts';
-import { NonRetryableError } from './non-retryable-error.ts';
+import { isDeclined, NonRetryableError } from './non-retryable-error.ts';
 import type { KitEnvironment } from '../types.ts';
 import type { StepScope } from './step-scope.ts';
 
@@ -32,9 +32,12 @@ export class OpenRequests {
   #errors: WeakMap<object, boolean> | null = null;
   /** An earlier owner of the run may have sent the same requests. */
   readonly #isRepetition: boolean;
+  /** Each refusal that says nothing about an earlier request, such as 401, is a conflict. */
+  readonly #isStrict: boolean;
   #wasAborted = false;
 
-  constructor(isRepetition: boolean) {
+  constructor(isRepetition: boolean, isStrict = false) {
+    this.#isStrict = isStrict;
     this.#isRepetition = isRepetition;
   }
 
@@ -56,7 +59,8 @@ export class OpenRequests {
       return answer;
     } catch (error) {
       if (KvorumError.is(error, 'ERR_SHARD_LOST')) this.#wasAborted = true;
-      const isConflict = wasOpen && statusOf(error) === 409;
+      const status = statusOf(error);
+      const isConflict = wasOpen && (this.#isStrict ? status !== undefined && !isDeclined({ status }) : status === 409);
       if (error instanceof Error) (this.#errors ??= new WeakMap()).set(error, isConflict);
       const hasNoEffect =
         NonRetryableError.is(error) || (KvorumError.is(error) && error.outcome === 'none' && !wasOpen);

@@ -16,8 +16,10 @@ export const URGENT_QUERY: object = {};
 const IDLE_MS = 1000;
 /** Time after which a statement or a connect fails, and so frees the place of a dead connection. */
 const TIMEOUT_MS = 30_000;
-/** Time without the spare after it has failed: the server may permit no further connection. */
+/** Time without the spare after the server has refused a further connection. */
 const REST_MS = 5000;
+/** SQLSTATE of that refusal: too many connections, also at PgBouncer; invalid authorization. */
+const NO_CONNECTION = /^(?:53300|08P01|08004|28)/u;
 
 /** Part of a `Pool` of `pg`. A pool without the counts gets no spare. */
 interface CountedPool {
@@ -61,7 +63,8 @@ export class SpareConnection<Pool extends object> {
     try {
       return await work((this.#spare ??= this.#open()));
     } catch (error) {
-      this.#restsUntil = this.#environment.now() + REST_MS;
+      if (NO_CONNECTION.test(String((error as { readonly code?: unknown } | null)?.code)))
+        this.#restsUntil = this.#environment.now() + REST_MS;
       throw error;
     }
   }

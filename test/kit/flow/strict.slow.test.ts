@@ -40,10 +40,10 @@ describe('a step with an unknown outcome', () => {
     expect([...world.doubts, ...world.reports]).toEqual(['unknown_outcome', 'Error: no receipt']);
   });
 
-  test('the run is stuck and backs off, also after a deploy, until the bank answers', async () => {
+  test('the run is stuck and backs off, also after a deploy without strict, until the bank answers', async () => {
     const { world, bank, code } = await charge(STRICT, { retryFor: 100 });
     await world.down();
-    await world.up(code, STRICT);
+    await world.up(code);
     expect(await world.order()).toMatchObject({
       state: 'stuck',
       reason: expect.stringContaining('step charge') as string,
@@ -143,6 +143,24 @@ describe('a step with an unknown outcome', () => {
     await world.cancel();
     await world.cluster.advance('1s');
     expect(world.effects).toEqual(['refund']);
+  });
+
+  test('after a 504 to httpClient, no number of answers 401 or 409 ends the doubt', async () => {
+    const world = await LedgerWorld.create();
+    let status = 504;
+    world.cluster.serve('bank.example', () => Promise.resolve(new Response(null, { status })));
+    await world.up((orders) => {
+      const bank = orders.httpClient('bank', { url: 'https://bank.example' });
+      const options = { attempts: 1, maxPause: 100, undo: world.effect('refund') };
+      const charge = () => bank.post('/charges').finally(() => status === 504 && (status = 401));
+      return orders.flow('checkout', (run) => run.step('charge', charge, options).catch(() => status));
+    }, STRICT);
+    await world.start();
+    for (const next of [409, 402, 402]) {
+      await world.cluster.advance('2s');
+      status = next;
+    }
+    expect((await world.order()).result).toBe(402);
   });
 
   test('a longer retryFor prolongs the repetitions', async () => {

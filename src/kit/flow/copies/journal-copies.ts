@@ -104,6 +104,8 @@ export class JournalCopies {
   #sent: readonly PendingWrite[] = [];
   /** Ids whose last change the database has refused. Their next change is the whole journal. */
   readonly #refused = new Set<string>();
+  /** Ids whose commits a restore has lost, so that no statement has copied them. */
+  readonly #lost = new Set<string>();
   #lastAwaited: Promise<boolean> | null = null;
   /** Resolves at the end of the next statement. Null unless a run waits for the backlog. */
   #nextStatement: PromiseWithResolvers<void> | null = null;
@@ -215,7 +217,7 @@ export class JournalCopies {
     const hasCommit = ({ flow, id, commit }: PendingWrite): boolean =>
       commit !== null && id === name.id && flow === name.flow;
     const isPending = (): boolean => (this.#queued.get(key)?.commit ?? null) !== null || this.#sent.some(hasCommit);
-    while (isPending() || this.#refused.has(key)) {
+    while (isPending() || this.#refused.has(key) || this.#lost.delete(key)) {
       if (this.#context.isStrict !== true) {
         reportDoubt(this.#context, 'late_copy', name);
         break;
@@ -317,6 +319,7 @@ export class JournalCopies {
     const changes = writes.flatMap((write): CopyChange | [] => {
       const { flow, id, commit, dropped, taken } = write;
       const written = commit && (commit.parts ? { ...commit, parts: commit.parts } : read[wholes.indexOf(write)]!);
+      if (written === 'lost' && this.#context.isStrict === true) this.#lost.add(keyOf(write));
       if (written === 'lost') return [];
       // The cluster uses the copy that was to be deleted, so a restore has taken the run back. Keep
       // the copy, and do not mark the messages as taken: the run needs them again.

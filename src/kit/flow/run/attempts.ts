@@ -177,7 +177,7 @@ export async function attempt(
   const { timeoutMs, maxPauseMs = BACKOFF.maxMs, retryForMs = Infinity } = options.limits ?? {};
   const backoff = new Backoff(environment, { baseMs: BACKOFF.baseMs, maxMs: maxPauseMs });
   const wait = new Backoff(environment, { baseMs: WAIT.baseMs, maxMs: Math.min(WAIT.maxMs, maxPauseMs) });
-  const requests = new OpenRequests(isRepetition);
+  const requests = new OpenRequests(isRepetition, doubt !== undefined);
   /** An attempt may take effect later in a way that `requests` does not show. */
   let isUncertain = isRepetition;
   const reads = { isKeyRead: false, isSignalRead: false };
@@ -279,7 +279,7 @@ export async function attempt(
       // A wait that a cancel has ended says nothing about the work before it, unlike a refusal.
       const isCutShort = control.isEnded && CancelledError.is(error);
       const hasOnlyWaited = wasCertain && !reads.isKeyRead && !requests.hasSent;
-      const isLastConflict = doubt === undefined ? isLast : refusals >= MAX_REFUSALS;
+      const isLastConflict = isLast && doubt === undefined;
       const isSettled = (isCutShort ? hasOnlyWaited : isRefused || isCertain()) && !requests.hasOpen(isLastConflict);
       let isEnd = isLast || (isRefused && !isOpen);
       if (isEnd && doubt !== undefined && !control.isEnded && (!isSettled || overruns.has(key))) {

@@ -45,7 +45,7 @@ import { keyFields, stepKey } from './step-key.ts';
 import type { KeyFields } from './step-key.ts';
 import { undoField } from './end/undo.ts';
 import type { RunWaits, WaitFields } from './waits/run-waits.ts';
-import { startOfWait, warnOfAmbiguity } from './waits/wait-limit.ts';
+import { prolonged, startOfWait, warnOfAmbiguity } from './waits/wait-limit.ts';
 import type { WaitPromise } from './waits/wait-races.ts';
 
 interface CallingRun extends OwnedRun, Omit<FailedRun, 'steps'> {
@@ -281,7 +281,9 @@ export class RunCalls implements CalledRun {
     const isRepetition = this.#run.isTakenOver;
     this.#run.stepBegins();
     const hasUndo = type === 'step' && step.undo !== undefined;
-    const doubt = hasUndo && this.#run.isStrict ? new StepDoubt(this.#run, name, step.limits) : undefined;
+    // In a rolling deploy, a step in doubt may come to an owner that is not strict yet.
+    const isStrict = this.#run.isStrict || stored?.isInDoubt === true;
+    const doubt = hasUndo && isStrict ? new StepDoubt(this.#run, name, step.limits) : undefined;
     if (doubt !== undefined) this.#doubts.add(doubt);
     if (doubt?.isOpen === true) doubt.show();
     // Store all earlier results first. The step may use them, so they must survive a crash: a
@@ -748,15 +750,4 @@ export class RunCalls implements CalledRun {
     const context = currentContext();
     return context.idempotencyKey !== undefined || (this.hasOpenStep && context !== this.#context);
   }
-}
-
-/** Returns an open sleep with the time of a call that may be another sleep, if that ends later. */
-function prolonged(
-  stored: JournalEntry | undefined,
-  { duration, timeoutMs }: WaitRequest,
-  guessedFrom: number | null,
-): JournalEntry | undefined {
-  if (guessedFrom === null) return stored;
-  const due = Math.ceil(guessedFrom + timeoutMs!);
-  return due > stored!.due! ? { ...stored!, duration: duration!, at: Math.floor(guessedFrom), due } : stored;
 }

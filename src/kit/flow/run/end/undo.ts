@@ -93,7 +93,7 @@ export async function undoSteps(run: FailedRun): Promise<boolean> {
       // An earlier attempt may still take effect. After the undo, nothing would reverse it.
       const onFailure = stuckAfter(run, `the outcome of ${title} is unknown`);
       const options = { ...common, untilSettled: true, fields: entry, onFailure, storeFailure, progress };
-      const doubt = run.isStrict ? new StepDoubt(run, name, limits) : undefined;
+      const doubt = run.isStrict || journal.record.isStrict === true ? new StepDoubt(run, name, limits) : undefined;
       const outcome = await run.attempt(name, work, { ...options, doubt, purpose: 'repetition' });
       if (outcome === null) return false;
       progress = undefined;
