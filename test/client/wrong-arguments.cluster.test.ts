@@ -76,7 +76,7 @@ const CONVERTED: Readonly<Record<string, readonly unknown[]>> = {
   prev: ['1'],
   'prev of a watch': ['1'],
   contentType: SCALARS,
-  once: SCALARS,
+  once: [5n, 7],
   name: SCALARS,
   'prefix of locks': SCALARS,
   'value of a leader': [...SCALARS, VALUES[0]],

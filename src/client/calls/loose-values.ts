@@ -3,6 +3,9 @@
  * is the lock `'42'`. Only a value with one clear meaning is converted, before any transport sees
  * it. Any other value is returned as it is, and the check of its type refuses it.
  */
+import { warn } from '../../base/warning.ts';
+
+let hasWarned = false;
 
 /** Text of a number, a flag, or an object that has a text of its own, such as an ObjectId. */
 export function asText<T>(value: T): T | string {
@@ -50,9 +53,12 @@ export function convertOptions(options: Readonly<Record<string, unknown>>, known
     (changes ??= {})[name] = name in known ? CONVERSIONS[TYPES[name]!](value) : undefined;
   }
   const key = (options['once'] as { readonly key?: unknown } | null | undefined)?.key;
-  // As the text `null`, a missing key would make all such writes repetitions of the first.
-  if (key !== undefined && typeof key !== 'string')
-    (changes ??= {})['once'] = key === null ? undefined : { key: asText(key) };
+  // As the text `null` or `false`, a missing key would make all such writes repeat the first one.
+  if (key === null) {
+    if (!hasWarned) warn('once.key is null, so a write that you repeat is applied again');
+    hasWarned = true;
+    (changes ??= {})['once'] = undefined;
+  } else if (typeof key !== 'boolean' && asText(key) !== key) (changes ??= {})['once'] = { key: asText(key) };
   // The prototype keeps the options that an instance of a class inherits.
   return changes === undefined ? options : { __proto__: options, ...options, ...changes };
 }

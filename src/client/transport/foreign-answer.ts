@@ -28,7 +28,7 @@ export async function judgeForeignAnswer(
 
 /**
  * Sends the request again, and lets `fetch` follow. Only `fetch` can do that in a browser, and can
- * keep from another origin the credentials that a wrapper has added.
+ * keep from another origin an `Authorization` that a wrapper has added. Other headers go along.
  */
 async function follow(redirect: HttpAnswer, sent: SentRequest): Promise<HttpAnswer | KvorumError | null> {
   const url = new URL(sent.base + sent.path);

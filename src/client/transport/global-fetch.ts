@@ -42,30 +42,31 @@ export function globalFetch(url: string, init: RequestInit): Promise<HttpAnswer>
     const abort = (): void => reject(signal!.reason as Error);
     signal?.addEventListener('abort', abort);
     const request = { origin: url.slice(0, pathAt), path: url.slice(pathAt), method, headers, body, signal };
-    const single = agentForFakeTimers(dispatcher, url);
-    (single ?? dispatcher).request!(
-      { ...request, maxRedirections: 0, ...(single && { reset: true }) },
-      (error, answer) => {
-        signal?.removeEventListener('abort', abort);
-        if (error === null) resolve(new MessageAnswer(answer.statusCode, answer.headers, answer.body));
-        else reject(error);
-      },
-    );
+    const reset = hasFakeTimers();
+    const agent = reset ? withoutConnections(dispatcher, url) : dispatcher;
+    agent.request!({ ...request, maxRedirections: 0, ...(reset && { reset }) }, (error, answer) => {
+      signal?.removeEventListener('abort', abort);
+      if (error === null) resolve(new MessageAnswer(answer.statusCode, answer.headers, answer.body));
+      else reject(error);
+    });
   });
 }
 
 /**
  * undici waits for `setImmediate` before it uses a connection again, so a call would hang under the
- * fake timers of a test. Such a call gets an agent of its own, unless the dispatcher is a proxy or
- * a mock, has an interceptor, or may have certificates.
+ * fake timers of a test. Such a call leaves no connection behind.
  */
-function agentForFakeTimers(usual: Dispatcher, url: string): Dispatcher | undefined {
+function hasFakeTimers(): boolean {
   const timer: { readonly name: string } | undefined = globalThis.setImmediate;
   // Vitest and Sinon mark their timers, and node:test binds its own.
-  if (timer === undefined || !('clock' in timer || timer.name.startsWith('bound '))) return undefined;
+  return timer !== undefined && ('clock' in timer || timer.name.startsWith('bound '));
+}
+
+/** Returns a new agent, unless the usual one is a proxy or mock, or may have certificates. */
+function withoutConnections(usual: Dispatcher, url: string): Dispatcher {
   const Agent = usual.constructor as (new () => Dispatcher) & { readonly prototype: Dispatcher };
   const isPlain = Agent.name === 'Agent' && usual.dispatch === Agent.prototype.dispatch;
-  return isPlain && url.startsWith('http:') ? new Agent() : undefined;
+  return isPlain && url.startsWith('http:') ? new Agent() : usual;
 }
 
 /** The `fetch` of Node.js is a few lines that load undici. A wrapper or `Proxy` has other text. */

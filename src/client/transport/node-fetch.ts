@@ -45,9 +45,10 @@ export function nodeFetch(endpoint: string, { ca, lookup }: { ca?: Authorities; 
     }
     return pool.agent;
   };
-  const fetch: SendRequest = (url, { method, headers, body, signal }) =>
+  const fetch: SendRequest = (url, { method, headers, body, signal, redirect }) =>
     new Promise((resolve, reject) => {
       signal?.throwIfAborted();
+      if (redirect === 'follow') throw new Error('a request with `ca`, or to one address, follows no redirect');
       const request = http.request({
         host,
         port,
