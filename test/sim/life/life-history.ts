@@ -69,6 +69,11 @@ async function checkAsNew(world: LifeWorld, service: LifeService): Promise<void>
 
   const frozen = random.pick(members.length > 1 ? nodes : [agent]);
   const witness = random.pick(members.filter((member) => member !== frozen));
+  // Each node that has just died takes turns of the probes, in a new cluster too.
+  await world.until(
+    async () => (await countProbed(witness)) === nodes.length,
+    'gossip has given up the nodes that are gone',
+  );
   frozen.pause();
   await world.until(() => !seesAlive(witness, frozen), `the frozen ${nameOf(frozen)} is noticed`, NOTICE_MS);
   frozen.resume();
@@ -83,6 +88,13 @@ async function checkAsNew(world: LifeWorld, service: LifeService): Promise<void>
     await world.cluster.advance('2s');
     return false;
   }, 'doctor is content');
+}
+
+/** Counts the nodes that gossip has as alive or suspect, the witness among them. */
+async function countProbed({ node }: SimNode): Promise<number> {
+  const { values } = await node.registry.getSingleMetric('kvorum_gossip_members')!.get();
+  const probed = values.filter(({ labels: { state } }) => state === 'alive' || state === 'suspect');
+  return probed.reduce((sum, { value }) => sum + value, 0);
 }
 
 /** Only gossip carries the metadata. */
