@@ -3,6 +3,7 @@
  * a new one does. At no time may a second cluster serve, or a rightful member stop.
  */
 import assert from 'node:assert/strict';
+import type { Registry } from 'prom-client';
 import type { FindingSource } from '../../../src/api/findings.ts';
 import { messageOf } from '../../../src/errors.ts';
 import type { SimNode } from '../../../src/testing/sim-node.ts';
@@ -92,7 +93,7 @@ async function checkAsNew(world: LifeWorld, service: LifeService): Promise<void>
 
 /** Counts the nodes that gossip has as alive or suspect, the witness among them. */
 async function countProbed({ node }: SimNode): Promise<number> {
-  const { values } = await node.registry.getSingleMetric('kvorum_gossip_members')!.get();
+  const { values } = await (node.registry as Registry).getSingleMetric('kvorum_gossip_members')!.get();
   const probed = values.filter(({ labels: { state } }) => state === 'alive' || state === 'suspect');
   return probed.reduce((sum, { value }) => sum + value, 0);
 }
