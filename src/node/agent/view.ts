@@ -172,10 +172,12 @@ export class AgentView {
     const { env, upstream, findMembers, given, logger, name: node } = this.#options;
     const now = env.now();
     if (upstream.size > 0) {
-      this.#aloneMs = null;
       // Gossip knows members by now. If they have no leader, the options may lead to a successor.
       const isLed = now - this.leaderMs < FIND_AFTER_MS;
-      if (isLed === (this.#found !== null)) this.#keepFound(isLed ? [] : given);
+      const mustDial = !isLed && given.length > 0;
+      const isDialling = this.#found !== null;
+      if (this.#aloneMs !== null || isDialling !== mustDial) this.#keepFound(mustDial ? given : []);
+      this.#aloneMs = null;
       return;
     }
     this.#aloneMs ??= now;
