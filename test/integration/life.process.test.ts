@@ -144,7 +144,10 @@ test('after the loss of all disks, the members wait for a restore, even if only 
     moveAside(node, 'lost');
     node.start(['--backup-to', folderOf(node)]);
   }
-  await until(() => [n2, n3].every((node) => node.logTail().includes('waiting for n1 to agree')), { what: 'the wait' });
+  // The first start may have logged the same line.
+  const waitsForN1 = (node: NodeProcess): boolean =>
+    node.logTail().split('is formed').at(-1)!.includes('waiting for n1 to agree');
+  await until(() => n1.logTail().includes('has backups') && [n2, n3].every(waitsForN1), { what: 'the wait' });
   const headers = { authorization: 'Bearer kva1.of-the-lost-cluster' };
   expect((await retryingFetch(`${n1.url}/livez`)).status).toBe(200);
   expect((await fetch(`${n1.url}/v1/kv/orders/1`, { headers })).status).toBe(503);
