@@ -1,4 +1,5 @@
 /** The ordered list of the parts of a member, and the parts that are too small for a class. */
+import type { NodeId } from '../raft/types.ts';
 import { isMember, type JoinedNode } from './joined-node.ts';
 import type { PeerRuntime } from './peers/peer-runtime.ts';
 import { ClockWatch } from './platform/clock-watch.ts';
@@ -72,10 +73,15 @@ function budgetPart({ budget, options }: PeerRuntime): MemberPart {
 
 /** Passes on a new secret, and closes the connections that were made with a former secret. */
 function secretsPart({ replica, secrets }: JoinedNode): MemberPart {
+  // A leader that has removed itself still owes its answer. Its link ends some seconds later.
+  const isKept = (id: NodeId): boolean => {
+    const { leaving, removed } = replica.machine.memberMap;
+    return isMember(replica, id) || [...leaving, ...removed].some((member) => member.id === id);
+  };
   return {
     tick: (nowMs) => {
       secrets.tick(nowMs);
-      secrets.hangUpFormer(nowMs, (id) => isMember(replica, id));
+      secrets.hangUpFormer(nowMs, isKept);
     },
   };
 }

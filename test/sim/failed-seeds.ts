@@ -6,5 +6,6 @@ import type { Layer } from './batch.ts';
 
 export const FAILED_SEEDS: Readonly<Partial<Record<Layer, readonly number[]>>> = {
   reactions: [8, 186, 406, 2003, 3039, 3046],
+  life: [499_341_146],
   flows: [48, 102, 8019],
 };
