@@ -11,7 +11,8 @@ import { flagName } from './options.ts';
 const CONNECTION = Object.keys(CLIENT_OPTIONS).filter((option) => option !== 'timeout' && option !== 'output');
 
 /** A command in backquotes that calls a cluster. Other commands work on files. */
-const CALL = /`kvorum (?:access|doctor|member|snapshot (?:save|confirm)|status|upgrade)\b[^`]*(?=`)/gu;
+const CALL =
+  /`kvorum (?:access|counter|doctor|lease|member|shards|snapshot (?:save|confirm)|status|upgrade)\b[^`]*(?=`)/gu;
 
 /**
  * Returns the flags that reach the same cluster. `given`: the options as `Invocation` has them. A

@@ -67,11 +67,19 @@ afterAll(async () => {
   await Promise.all(Array.from(nodes.values(), (node) => node.close()));
 });
 
+/** Returns the word that an operator would type, after creating what a placeholder stands for. */
+async function filledIn(word: string): Promise<string> {
+  if (word === 'ID') return (await n1().leases.grant({ ttlMs: 60_000 })).id;
+  if (word === 'NAME') await n1().counters.add(word, 1);
+  if (word === 'SPACE') await n1().shards.create(word);
+  return /^FILE$|\.kvorum$/u.test(word) ? file(word) : word;
+}
+
 const advised = new Set(messagesIn(DOCTOR).flatMap(({ text }) => commandsIn(text, 'n3')));
 
 test.each([...advised])('`kvorum %s` works as doctor prints it', async (args) => {
   const [printed = ''] = commandsIn(withFlags(`\`kvorum ${args}\``, as('root')), '');
-  await succeed(wordsOf(printed).map((word) => (/^FILE$|\.kvorum$/u.test(word) ? file(word) : word)));
+  await succeed(await Promise.all(wordsOf(printed).map(filledIn)));
   // The next command needs three voters again.
   if (args.startsWith('member demote')) await succeed(['member', 'promote', 'n3', '--timeout', '60s', ...as('root')]);
   if (!args.startsWith('member remove')) return;
