@@ -37,11 +37,16 @@ async function build(): Promise<void> {
   const bundle = await rolldown({
     input: join(root, 'console', 'main.tsx'),
     platform: 'browser',
+    optimization: { inlineConst: { mode: 'all', pass: 3 } },
     tsconfig: join(root, 'console', 'tsconfig.json'),
     // The script of the flows then imports the shared modules from the main script.
     preserveEntrySignatures: false,
-    // Otherwise all that src/kit/browser-tools.ts exports would be in the main script.
-    treeshake: { moduleSideEffects: [{ test: /[\\/]src[\\/]kit[\\/]/u, sideEffects: false }] },
+    treeshake: {
+      // Otherwise all that src/kit/browser-tools.ts exports would be in the main script.
+      moduleSideEffects: [{ test: /[\\/]src[\\/]kit[\\/]/u, sideEffects: false }],
+      // Drops the constant tables of shared modules that the console does not use.
+      manualPureFunctions: ['Array.from', 'Map', 'Object.entries', 'Object.keys', 'Set', 'TextEncoder'],
+    },
     // The client loads its reader of events on first use. The console needs it from the start.
     checks: { ineffectiveDynamicImport: false },
   });
@@ -65,8 +70,8 @@ async function build(): Promise<void> {
   rmSync(folder, { recursive: true, force: true });
   mkdirSync(folder, { recursive: true });
   writeFileSync(join(folder, fontName), font);
-  for (const { fileName, code } of scripts) writeFileSync(join(folder, `${fileName}.gz`), gzipSync(code, { level: 9 }));
-  writeFileSync(join(folder, `${stylesName}.gz`), gzipSync(styles, { level: 9 }));
+  for (const { fileName, code } of scripts) writeFileSync(join(folder, `${fileName}.gz`), compressed(code));
+  writeFileSync(join(folder, `${stylesName}.gz`), compressed(styles));
   writeFileSync(join(folder, 'LICENSES.txt'), PACKAGES.map(licenseOf).join(`\n\n${'-'.repeat(80)}\n\n`));
   const page = [
     '<!doctype html><html lang="en"><head><meta charset="utf-8">',
@@ -85,7 +90,13 @@ async function build(): Promise<void> {
   writeFileSync(list, `${JSON.stringify({ version, page, files }, null, 2)}\n`);
 }
 
-/** Removes comments, line breaks and spaces that have no meaning. */
+/** `memLevel` sets the size of the blocks, and the best size depends on the text. */
+function compressed(text: string): Buffer {
+  const candidates = [5, 6, 7, 8].map((memLevel) => gzipSync(text, { level: 9, memLevel }));
+  return candidates.toSorted((a, b) => a.length - b.length)[0]!;
+}
+
+/** Removes comments, and the spaces, quotes and zeros that have no meaning. */
 function smaller(css: string): string {
   return css
     .replaceAll(/\/\*.*?\*\//gsu, '')
@@ -93,6 +104,9 @@ function smaller(css: string): string {
     .replaceAll(/ ?([{};,>]) ?/gu, '$1')
     .replaceAll(/: /gu, ':')
     .replaceAll(';}', '}')
+    .replaceAll(/='([a-z][a-z-]*)'\]/gu, '=$1]')
+    .replaceAll(/(?<=\d) \/ (?=[\d-])/gu, '/')
+    .replaceAll(/(?<=[ :,(])0\.(?=\d)/gu, '.')
     .replaceAll(/url\('([^']*)'\)/gu, 'url($1)')
     .trim();
 }
