@@ -218,11 +218,14 @@ export class RunEnd {
   /** Before the end is stored, so that a crash can repeat the report, and cannot lose it. */
   #reportUnread(outcome: RunOutcome, recorded: FinishedRun | undefined): void {
     const { journal, flow, id } = this.#run;
-    // An older version does not tell which messages its run has got.
-    if (recorded === undefined ? !('error' in outcome) : recorded.messageIds === undefined) return;
+    const { context } = this.#owner;
+    // A row of an older version, or one past `keepRuns`, does not tell which messages its run has
+    // got. A strict service reports them all, since one may have come after the end.
+    const isInDoubt = recorded !== undefined && recorded.messageIds === undefined;
+    if (recorded === undefined ? !('error' in outcome) : isInDoubt && context.isStrict !== true) return;
     const known = new Set(recorded?.messageIds);
     const unread = journal.messages.filter((message) => !known.has(message.id));
-    if (unread.length > 0) this.#owner.context.report(unreadError(unread), { part: `flow ${flow.name}`, key: id });
+    if (unread.length > 0) context.report(unreadError(unread, isInDoubt), { part: `flow ${flow.name}`, key: id });
   }
 
   /** The run has ended with an error that no caller gets. */

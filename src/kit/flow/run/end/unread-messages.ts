@@ -46,14 +46,18 @@ export function knownMessageIds({ takenIds, messages }: Journal): readonly strin
   return [...[...takenIds].slice(-MAX_TAKEN_IDS), ...messages.slice(0, MAX_UNREAD_IDS).map(({ id }) => id)];
 }
 
-export function unreadError(messages: readonly StoredMessage[]): KvorumError {
+export function unreadError(messages: readonly StoredMessage[], isInDoubt: boolean): KvorumError {
   const count = messages.length;
   const names = [...new Set(messages.map(({ message }) => message))];
   const shown = [...names.slice(0, MAX_NAMES), ...(names.length > MAX_NAMES ? ['…'] : [])].join(', ');
   const what = count === 1 ? `its message ${shown}` : `${count} of its messages: ${shown}`;
-  return new KvorumError('ERR_RUN_FINISHED', `the run has ended without reading ${what}`, {
-    details: { unread: count },
-  });
+  return new KvorumError(
+    'ERR_RUN_FINISHED',
+    `the run has ended${isInDoubt ? ', perhaps' : ''} without reading ${what}`,
+    {
+      details: { unread: count },
+    },
+  );
 }
 
 /**
