@@ -40,7 +40,7 @@ async function follow(redirect: HttpAnswer, sent: SentRequest): Promise<HttpAnsw
   if (redirect.status === 0 && !(await leadsToNode(sent))) return null;
   const init: RequestInit = { ...sent.init, redirect: 'follow' };
   // The `fetch` of Node.js 22 cannot send bytes a second time.
-  if (ArrayBuffer.isView(init.body)) init.body = new Blob([init.body as Uint8Array<ArrayBuffer>]);
+  if (init.body instanceof Uint8Array) init.body = new Blob([new Uint8Array(init.body)]);
   const answer = await sent.fetch(sent.base + sent.path, init);
   const end = answer.url ? new URL(answer.url) : target;
   const hasLeft = target.origin !== url.origin || end.origin !== url.origin;
