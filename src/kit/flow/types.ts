@@ -334,7 +334,7 @@ export interface Run<Input = unknown, Db = unknown> {
   /**
    * Waits for a duration that may be months, or until a `Date` or its ISO text. A day without a
    * time begins in UTC. The run needs no process meanwhile. A time in the past ends at once. A
-   * sleep with a name keeps its stored deadline, also if the argument changes. Despite its type,
+   * sleep with a name keeps its stored deadline, even if the argument changes. Despite its type,
    * the promise resolves with null.
    *
    * If the flow has called `now()` since its last `await`, a number counts from that time, unless

@@ -21,7 +21,7 @@ const PAGE = 1000;
 export class KeptIds {
   readonly #context: KitContext;
   readonly #shard: Shard;
-  /** Bytes written since the last trim. Those of earlier owners are unknown. */
+  /** Bytes written since the last trim. A new owner does not know them, so it trims first. */
   #writtenBytes = Infinity;
 
   constructor(context: KitContext, shard: Shard) {
