@@ -5,7 +5,7 @@
  * streams.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { openIdentity } from '../src/node/platform/identity.ts';
+import { openIdentity } from '../src/node/identity/identity.ts';
 import { realPlatform } from '../src/node/platform/real-platform.ts';
 import { openMemoryStore } from '../src/storage/memory/memory-store.ts';
 import { createLibp2pTransport } from '../src/transport/libp2p/libp2p-transport.ts';

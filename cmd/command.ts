@@ -5,9 +5,16 @@ import { Command, Option as CommanderOption } from 'commander';
 
 import { readVariable } from '../src/base/outside-text.ts';
 import { reportError, exitCodeOf, exitCodeOfNode, UsageError, type ExitCode } from './exit.ts';
-import { environmentName, option, resolveOptions, type Options, type Resolved, type Values } from './options.ts';
-import { text } from './parse.ts';
-import { explainNoResource } from './unreachable.ts';
+import {
+  environmentName,
+  option,
+  resolveOptions,
+  type Options,
+  type Resolved,
+  type Values,
+} from './parsing/options.ts';
+import { text } from './parsing/parse.ts';
+import { explainNoResource } from './requests/unreachable.ts';
 
 export interface Invocation<O extends Options> {
   readonly args: readonly string[];

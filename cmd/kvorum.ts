@@ -14,12 +14,12 @@ if (refusal !== null) {
   console.error(`kvorum: ${refusal.code}: ${refusal.message}`);
   process.exitCode = 1;
 } else {
-  const { enableCompileCache } = await import('./compile-cache.ts');
+  const { enableCompileCache } = await import('./v8/compile-cache.ts');
   const cacheFolder = enableCompileCache(process.env);
   const args = process.argv.slice(2);
   if (args[0] === 'start' && import.meta.filename.endsWith('.js')) {
     // The package has all that a node needs in one script: see scripts/bundle-command.ts.
-    const { loadCachedScript } = await import('./process/cached-script.ts');
+    const { loadCachedScript } = await import('./v8/cached-script.ts');
     const path = process.getBuiltinModule('node:path');
     const { exports, saveCache } = loadCachedScript(path.join(import.meta.dirname, 'node', 'start.cjs'), cacheFolder);
     await (exports as typeof program).main(args, saveCache);

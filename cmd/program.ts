@@ -3,7 +3,7 @@ import { Command, CommanderError } from 'commander';
 
 import { VERSION } from '../src/node/types/versions.ts';
 import { buildCommand, buildGroup, configKeys, type Context } from './command.ts';
-import { synonymOf } from './command-synonyms.ts';
+import { synonymOf } from './parsing/command-synonyms.ts';
 import { COMMANDS } from './commands.ts';
 import { EXIT } from './exit.ts';
 

@@ -29,7 +29,7 @@ const CLIENT_BASE =
   /src[\\/](?:client[\\/][\w-]+|api[\\/]call-table[\\/]client-limits|base[\\/](?:name-addresses|duration-\w+|environment|hosts|count|utf8|warning))\.ts$/u;
 
 /** Modules that every command loads, and that later parts such as `kvorum init` import, too. */
-const COMMAND_BASE = /[\\/]cmd[\\/](?:connection|commands[\\/]start)\.ts$/u;
+const COMMAND_BASE = /[\\/]cmd[\\/](?:requests[\\/]connection|commands[\\/]start)\.ts$/u;
 
 const common = {
   platform: 'node',
@@ -82,7 +82,7 @@ async function bundleCommands(): Promise<RolldownOutput['output']> {
 
 /**
  * Bundles `kvorum start` with all that a node needs for its first answer, as one script. It is
- * CommonJS, because Node.js offers V8's code cache only for scripts (cmd/process/cached-script.ts).
+ * CommonJS, because Node.js offers V8's code cache only for scripts (cmd/v8/cached-script.ts).
  */
 async function bundleNode(): Promise<RolldownOutput['output']> {
   const { output } = await build({

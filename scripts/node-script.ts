@@ -14,7 +14,7 @@ export const ENTRY = '\0start';
 /** Modules that the sources import later. In the script, a file of their own would cost more. */
 const EAGER = [
   'cmd/commands/log.ts',
-  'cmd/process/nested-directory.ts',
+  'cmd/start/nested-directory.ts',
   'cmd/process/shutdown.ts',
   'src/http/server.ts',
   'src/index.ts',

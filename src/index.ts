@@ -31,7 +31,7 @@ import { isEtcdPath } from './etcd/gateway/paths.ts';
 import { startIsolated } from './isolate/isolated-node.ts';
 import { restrictNode } from './node/api/access/restricted-node.ts';
 import { openNode } from './node/create-node.ts';
-import { DEFAULT_TIMING } from './node/platform/options.ts';
+import { DEFAULT_TIMING } from './node/options/options.ts';
 import { realPlatform } from './node/platform/real-platform.ts';
 import type { GuestOptions } from './api/api-gate.ts';
 import type { KvorumNode, NodeOptions as Options } from './api/kvorum-node.ts';

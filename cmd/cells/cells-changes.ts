@@ -6,7 +6,7 @@ import { CELL_KEY } from '../../src/client/cells/cell-record.ts';
 import { withEndpoint } from '../../src/client/cells/endpoint-report.ts';
 import { initCells } from '../../src/client/cells/init-cells.ts';
 import { connect, KvorumError, type Cells, type Client } from '../../src/client/index.ts';
-import type { CellList } from '../cells-option.ts';
+import type { CellList } from './cells-option.ts';
 import { printable, printAnswer, table } from '../output/output.ts';
 import { cellOptionsOf, survey, type CellValues, type SurveyedCell } from './cells-client.ts';
 

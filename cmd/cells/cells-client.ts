@@ -6,10 +6,10 @@ import { openersOf } from '../../src/client/cells/cell-opener.ts';
 import { probeOptionsOf, surveyCells, type CellSurvey } from '../../src/client/cells/cell-survey.ts';
 import { connectCells, type Cells, type ConnectOptions } from '../../src/client/index.ts';
 import { firstToken } from '../../src/base/outside-text.ts';
-import type { CellList } from '../cells-option.ts';
-import type { Connection } from '../client.ts';
-import type { ClientValues } from '../cluster-client.ts';
-import { credentialsOf, trustCertificates } from '../connection.ts';
+import type { CellList } from './cells-option.ts';
+import type { Connection } from '../requests/client.ts';
+import type { ClientValues } from '../requests/cluster-client.ts';
+import { credentialsOf, trustCertificates } from '../requests/connection.ts';
 
 /** While tokens are being replaced, the file has two for each cell. */
 const MAX_TOKENS = 2 * MAX_CELLS;

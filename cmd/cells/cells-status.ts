@@ -10,7 +10,7 @@ import {
 } from '../../src/client/cells/cell-checks.ts';
 import type { CellSurvey } from '../../src/client/cells/cell-survey.ts';
 import { KvorumError } from '../../src/errors.ts';
-import type { CellList } from '../cells-option.ts';
+import type { CellList } from './cells-option.ts';
 import { EXIT, type ExitCode } from '../exit.ts';
 import { printable, printAnswer, table } from '../output/output.ts';
 import { survey, type CellValues } from './cells-client.ts';

@@ -3,16 +3,16 @@ import { KvorumError } from '../../src/errors.ts';
 import type { AccessAnswer } from '../../src/api/access.ts';
 import { MAX_POLICY_BYTES } from '../../src/api/limits.ts';
 import type { NewAccessToken } from '../../src/transport/handshake/access-token.ts';
-import type { Connection, Request } from '../client.ts';
+import type { Connection, Request } from '../requests/client.ts';
 import type { CommandDeclaration, CommandGroup } from '../command.ts';
-import { CLIENT_OPTIONS, connectionOf } from '../connection.ts';
+import { CLIENT_OPTIONS, connectionOf } from '../requests/connection.ts';
 import { EXIT, UsageError, type ExitCode } from '../exit.ts';
-import { readStandardInput } from '../input.ts';
-import { parseJsonFile } from '../json-reader.ts';
-import { option, type Options, type Values } from '../options.ts';
+import { readStandardInput } from '../parsing/input.ts';
+import { parseJsonFile } from '../parsing/json-reader.ts';
+import { option, type Options, type Values } from '../parsing/options.ts';
 import { printable, write, writeJson } from '../output/output.ts';
-import { duration, filePath, integer, type Parse } from '../parse.ts';
-import type { TokenIssuer } from '../token-issuer.ts';
+import { duration, filePath, integer, type Parse } from '../parsing/parse.ts';
+import type { TokenIssuer } from '../access/token-issuer.ts';
 
 type ClientValues = Values<typeof CLIENT_OPTIONS>;
 
@@ -23,7 +23,7 @@ async function ask<T>(
   connection: Connection,
   request: Omit<Request, 'body'> & { readonly json?: unknown; readonly ifRevision?: number | undefined },
 ): Promise<T> {
-  const { call, jsonOf } = await import('../client.ts');
+  const { call, jsonOf } = await import('../requests/client.ts');
   const { json, ifRevision, ...rest } = request;
   const headers: Record<string, string> = {};
   if (json !== undefined) headers['content-type'] = 'application/json';
@@ -99,7 +99,7 @@ async function issuerOf(values: ClientValues & Values<ReturnType<typeof secretOp
     if (cluster !== undefined) throw new UsageError('--cluster needs --secret-file');
     return null;
   }
-  const { TokenIssuer } = await import('../token-issuer.ts');
+  const { TokenIssuer } = await import('../access/token-issuer.ts');
   return await TokenIssuer.open(secretFile, cluster ?? values);
 }
 
@@ -155,7 +155,7 @@ const showPolicy: CommandDeclaration<typeof CLIENT_OPTIONS> = {
   options: CLIENT_OPTIONS,
   examples: [['kvorum access show', '']],
   run: async ({ values }) => {
-    const { surveyAccess } = await import('../access-survey.ts');
+    const { surveyAccess } = await import('../access/access-survey.ts');
     const answer = await surveyAccess(connectionOf(values));
     const code = await show(values, answer);
     if (answer.notReached.length > 0 && answer.policy !== null && values.output === 'text') {

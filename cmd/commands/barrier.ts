@@ -1,13 +1,13 @@
 /** `kvorum barrier NAME --parties N` */
 import { MAX_PARTIES } from '../../src/api/limits.ts';
-import { withClient } from '../cluster-client.ts';
+import { withClient } from '../requests/cluster-client.ts';
 import type { CommandDeclaration } from '../command.ts';
-import { CLIENT_OPTIONS, connectionOf } from '../connection.ts';
+import { CLIENT_OPTIONS, connectionOf } from '../requests/connection.ts';
 import { EXIT, UsageError } from '../exit.ts';
-import { HOLDING_OPTIONS } from '../hold-while.ts';
-import { option, type Options } from '../options.ts';
+import { HOLDING_OPTIONS } from '../hold/hold-while.ts';
+import { option, type Options } from '../parsing/options.ts';
 import { write, writeJson } from '../output/output.ts';
-import { flag, integer, wait } from '../parse.ts';
+import { flag, integer, wait } from '../parsing/parse.ts';
 import { exitCodeOfSignal, Signals } from '../process/signals.ts';
 
 const OPTIONS = {
@@ -50,11 +50,11 @@ export const barrier: CommandDeclaration<typeof OPTIONS> = {
   ],
   endsAtOnce: true,
   run: async ({ args: [name = ''], values }) => {
-    const { checkName, encodeName } = await import('../keys.ts');
+    const { checkName, encodeName } = await import('../parsing/keys.ts');
     checkName(name);
     const json = values.output === 'json';
     if (values.inspect) {
-      const { callJson } = await import('../client.ts');
+      const { callJson } = await import('../requests/client.ts');
       const request = { method: 'GET', path: `/v1/barriers/${encodeName(name)}` } as const;
       const info = (await callJson(connectionOf(values), request)) as { parties: number; entered: number };
       if (json) await writeJson(info);

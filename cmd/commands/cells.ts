@@ -1,11 +1,11 @@
 /** `kvorum cells init | status | of | move | forget` */
 import { KvorumError } from '../../src/errors.ts';
-import { cellList, CELLS_OPTION, type CellList } from '../cells-option.ts';
+import { cellList, CELLS_OPTION, type CellList } from '../cells/cells-option.ts';
 import type { CommandDeclaration, CommandGroup } from '../command.ts';
-import { CLIENT_OPTIONS } from '../connection.ts';
+import { CLIENT_OPTIONS } from '../requests/connection.ts';
 import { EXIT, UsageError } from '../exit.ts';
-import { option, type Options } from '../options.ts';
-import { filePath, flag, texts, wait } from '../parse.ts';
+import { option, type Options } from '../parsing/options.ts';
+import { filePath, flag, texts, wait } from '../parsing/parse.ts';
 
 const { endpoints: _, ...CONNECTION_OPTIONS } = CLIENT_OPTIONS;
 
@@ -210,7 +210,7 @@ const forget: CommandDeclaration<typeof FORGET_OPTIONS> = {
   run: async ({ args, values }) => {
     const list = cellsOf(args, { cells: undefined });
     if (!values.yes) {
-      const { ask } = await import('../question.ts');
+      const { ask } = await import('../parsing/question.ts');
       const named = list.map(([endpoint]) => endpoint).join(', ');
       if ((await ask(`Programs that use the cells at ${named} will fail. Type "forget" to go on: `)) !== 'forget') {
         console.error('kvorum: nothing was changed');

@@ -1,10 +1,10 @@
 /** `kvorum compact REVISION` */
 import type { CommandDeclaration } from '../command.ts';
-import { CLIENT_OPTIONS, connectionOf } from '../connection.ts';
+import { CLIENT_OPTIONS, connectionOf } from '../requests/connection.ts';
 import { EXIT, UsageError } from '../exit.ts';
-import type { Options } from '../options.ts';
+import type { Options } from '../parsing/options.ts';
 import { write, writeJson } from '../output/output.ts';
-import { integer } from '../parse.ts';
+import { integer } from '../parsing/parse.ts';
 
 const OPTIONS = { ...CLIENT_OPTIONS } satisfies Options;
 
@@ -19,7 +19,7 @@ export const compact: CommandDeclaration<typeof OPTIONS> = {
   examples: [['kvorum compact 1200', '']],
   run: async ({ args: [written = ''], values }) => {
     const revision = revisionOf(written);
-    const { callJson } = await import('../client.ts');
+    const { callJson } = await import('../requests/client.ts');
     const request = { method: 'POST', path: '/v1/compact', json: { revision } } as const;
     const result = (await callJson(connectionOf(values), request)) as { readonly compactedRevision: number };
     if (values.output === 'json') await writeJson(result);

@@ -1,7 +1,7 @@
 /** `kvorum completions SHELL` */
 import type { CommandDeclaration, CommandSection } from '../command.ts';
 import { EXIT, UsageError } from '../exit.ts';
-import type { Options } from '../options.ts';
+import type { Options } from '../parsing/options.ts';
 import { write } from '../output/output.ts';
 
 const SHELLS = ['bash', 'zsh', 'fish'] as const;

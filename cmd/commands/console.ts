@@ -1,10 +1,10 @@
 /** `kvorum console`: opens the web console. */
 import type { CommandDeclaration } from '../command.ts';
-import { CLIENT_OPTIONS, connectionOf } from '../connection.ts';
+import { CLIENT_OPTIONS, connectionOf } from '../requests/connection.ts';
 import { EXIT } from '../exit.ts';
-import { option, type Options } from '../options.ts';
+import { option, type Options } from '../parsing/options.ts';
 import { write, writeJson } from '../output/output.ts';
-import { flag } from '../parse.ts';
+import { flag } from '../parsing/parse.ts';
 
 const OPTIONS = {
   printOnly: option({
@@ -31,7 +31,7 @@ export const webConsole: CommandDeclaration<typeof OPTIONS> = {
   ],
   run: async ({ values }) => {
     const connection = connectionOf(values);
-    const { call } = await import('../client.ts');
+    const { call } = await import('../requests/client.ts');
     const { endpoint } = await call(connection, { method: 'GET', path: '/v1/cluster' });
     const url = new URL(endpoint);
     url.pathname = `${url.pathname.replace(/\/+$/u, '')}/`;

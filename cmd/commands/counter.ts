@@ -1,10 +1,10 @@
 /** `kvorum counter NAME` */
 import type { CommandDeclaration } from '../command.ts';
-import { CLIENT_OPTIONS, connectionOf, ONCE_OPTION } from '../connection.ts';
+import { CLIENT_OPTIONS, connectionOf, ONCE_OPTION } from '../requests/connection.ts';
 import { EXIT, UsageError } from '../exit.ts';
-import { option, type Options } from '../options.ts';
+import { option, type Options } from '../parsing/options.ts';
 import { write, writeJson } from '../output/output.ts';
-import { flag, integer } from '../parse.ts';
+import { flag, integer } from '../parsing/parse.ts';
 
 const OPTIONS = {
   add: option({
@@ -41,8 +41,8 @@ export const counter: CommandDeclaration<typeof OPTIONS> = {
     if (values.once !== undefined && values.add === undefined && !values.delete) {
       throw new UsageError('--once needs --add or --delete');
     }
-    const { encodeName } = await import('../keys.ts');
-    const { callJson } = await import('../client.ts');
+    const { encodeName } = await import('../parsing/keys.ts');
+    const { callJson } = await import('../requests/client.ts');
     const connection = connectionOf(values);
     const path = `/v1/counters/${encodeName(name)}`;
     const { once } = values;

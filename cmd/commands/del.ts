@@ -1,10 +1,10 @@
 /** `kvorum del KEY`, `kvorum del --prefix P` */
 import type { CommandDeclaration } from '../command.ts';
-import { CLIENT_OPTIONS, connectionOf, KEY_ENCODING_OPTION, ONCE_OPTION } from '../connection.ts';
+import { CLIENT_OPTIONS, connectionOf, KEY_ENCODING_OPTION, ONCE_OPTION } from '../requests/connection.ts';
 import { EXIT, UsageError } from '../exit.ts';
-import { option, type Options } from '../options.ts';
+import { option, type Options } from '../parsing/options.ts';
 import type { JsonEntry } from '../output/output.ts';
-import { flag, text } from '../parse.ts';
+import { flag, text } from '../parsing/parse.ts';
 import { CONDITION_OPTIONS, conditionHeaders } from './put.ts';
 
 const OPTIONS = {
@@ -63,8 +63,8 @@ export const del: CommandDeclaration<typeof OPTIONS> = {
     if (key === undefined && (Object.keys(headers).length > 0 || values.prev)) {
       throw new UsageError('--if-revision, --if-exists and --prev need a KEY, not --prefix or --all');
     }
-    const { encodeKey, encodePrefix } = await import('../keys.ts');
-    const { call, jsonOf } = await import('../client.ts');
+    const { encodeKey, encodePrefix } = await import('../parsing/keys.ts');
+    const { call, jsonOf } = await import('../requests/client.ts');
     const target = key === undefined ? null : encodeKey(key, values.keyEncoding);
     const range =
       target === null ? encodePrefix(values.prefix ?? '', values.prefix ? values.keyEncoding : 'utf8') : null;

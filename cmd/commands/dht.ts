@@ -1,12 +1,12 @@
 /** `kvorum dht get | put | providers | lookup` */
 import { MAX_PATHS, MAX_RECORD_TTL_MS, MIN_TTL_MS } from '../../src/api/limits.ts';
-import type { Answer, Connection, Request } from '../client.ts';
+import type { Answer, Connection, Request } from '../requests/client.ts';
 import type { CommandDeclaration, CommandGroup } from '../command.ts';
-import { CLIENT_OPTIONS, connectionOf } from '../connection.ts';
+import { CLIENT_OPTIONS, connectionOf } from '../requests/connection.ts';
 import { costOf, tableOfPeers, tableOfSteps, type Search } from '../output/dht-output.ts';
 import { EXIT, UsageError } from '../exit.ts';
-import { option, type Options, type Values } from '../options.ts';
-import { duration, filePath, flag, integer, nodeId } from '../parse.ts';
+import { option, type Options, type Values } from '../parsing/options.ts';
+import { duration, filePath, flag, integer, nodeId } from '../parsing/parse.ts';
 
 const SEARCH_OPTIONS = {
   trace: option({
@@ -212,7 +212,7 @@ export const dht: CommandGroup = {
 };
 
 async function encoded(name: string): Promise<string> {
-  const { encodeName } = await import('../keys.ts');
+  const { encodeName } = await import('../parsing/keys.ts');
   return encodeName(name);
 }
 
@@ -223,7 +223,7 @@ async function search(
   query: Request['query'] = {},
 ): Promise<unknown> {
   const connection: Connection = connectionOf(values);
-  const { call, jsonOf } = await import('../client.ts');
+  const { call, jsonOf } = await import('../requests/client.ts');
   const traced = values.trace && values.output !== 'json';
   let answer: Answer;
   try {

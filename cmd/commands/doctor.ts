@@ -1,16 +1,16 @@
 /** `kvorum doctor`: looks for problems on all nodes, and says what to do. */
-import { connectionFlags, withFlags } from '../advised-command.ts';
-import { CELLS_OPTION, chosenCells } from '../cells-option.ts';
-import type { Connection } from '../client.ts';
+import { connectionFlags, withFlags } from '../output/advised-command.ts';
+import { CELLS_OPTION, chosenCells } from '../cells/cells-option.ts';
+import type { Connection } from '../requests/client.ts';
 import type { CommandDeclaration } from '../command.ts';
-import { CLIENT_OPTIONS, connectionOf } from '../connection.ts';
+import { CLIENT_OPTIONS, connectionOf } from '../requests/connection.ts';
 import type { CellFinding } from '../doctor/cell-checks.ts';
 import type { Finding, NodeReport } from '../doctor/checks.ts';
 import { checkModes } from '../doctor/file-modes.ts';
 import { EXIT, type ExitCode } from '../exit.ts';
-import { option, type Options } from '../options.ts';
+import { option, type Options } from '../parsing/options.ts';
 import { printable, printAnswer } from '../output/output.ts';
-import { filePath, flag } from '../parse.ts';
+import { filePath, flag } from '../parsing/parse.ts';
 import type { View } from '../output/cluster-view.ts';
 
 const FILES = 'Files of the node on this machine, whose modes are checked:';
@@ -143,7 +143,7 @@ function showProgress(parts: ReadonlyMap<string, number> | null): void {
 }
 
 async function report(connection: Connection, { endpoint, cluster }: View): Promise<NodeReport> {
-  const { attempt, jsonOf } = await import('../client.ts');
+  const { attempt, jsonOf } = await import('../requests/client.ts');
   const { Metrics } = await import('../../src/node/health/metrics-text.ts');
   const get = (path: string, from: Connection) => attempt(from, endpoint, { method: 'GET', path }).catch(() => null);
   const anonymous = { ...connection, token: undefined };
@@ -174,7 +174,7 @@ async function report(connection: Connection, { endpoint, cluster }: View): Prom
 
 /** Warns if the checked cluster is one of several cells. */
 async function checkOtherCells(connection: Connection, endpoint: URL): Promise<Finding[]> {
-  const { attempt, jsonOf } = await import('../client.ts');
+  const { attempt, jsonOf } = await import('../requests/client.ts');
   const answer = await attempt(connection, endpoint, { method: 'GET', path: '/cellz' }).catch(() => null);
   if (answer?.status !== 200) return [];
   const { index, count } = jsonOf(answer) as { readonly index: number; readonly count: number };

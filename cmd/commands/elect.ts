@@ -1,15 +1,15 @@
 /** `kvorum elect NAME [-- COMMAND …]`, `kvorum elect NAME --inspect | --observe` */
 import type { ElectionInfo } from '../../src/client/index.ts';
-import { campaigner } from '../campaign.ts';
-import { withClient } from '../cluster-client.ts';
+import { campaigner } from '../hold/campaign.ts';
+import { withClient } from '../requests/cluster-client.ts';
 import type { CommandDeclaration } from '../command.ts';
-import { CLIENT_OPTIONS, connectionOf } from '../connection.ts';
+import { CLIENT_OPTIONS, connectionOf } from '../requests/connection.ts';
 import { EXIT, UsageError, type ExitCode } from '../exit.ts';
-import { COMMAND_OPTIONS, HOLDING_OPTIONS, hold } from '../hold-while.ts';
+import { COMMAND_OPTIONS, HOLDING_OPTIONS, hold } from '../hold/hold-while.ts';
 import { printableName, showOwner } from '../output/lock-output.ts';
-import { option, type Options, type Values } from '../options.ts';
+import { option, type Options, type Values } from '../parsing/options.ts';
 import { printable, write, writeJson } from '../output/output.ts';
-import { flag, text, wait } from '../parse.ts';
+import { flag, text, wait } from '../parsing/parse.ts';
 import { Signals } from '../process/signals.ts';
 
 const CAMPAIGN_OPTIONS = {
@@ -83,7 +83,7 @@ export const elect: CommandDeclaration<typeof OPTIONS> = {
   takesCommand: true,
   endsAtOnce: true,
   run: async ({ args: [name = ''], values, given, command }) => {
-    const { checkName } = await import('../keys.ts');
+    const { checkName } = await import('../parsing/keys.ts');
     checkName(name);
     if (values.inspect || values.observe) {
       if (values.inspect && values.observe) throw new UsageError('give --inspect or --observe, not both');
@@ -116,8 +116,8 @@ export const elect: CommandDeclaration<typeof OPTIONS> = {
 };
 
 async function inspect(name: string, values: Values<typeof OPTIONS>): Promise<ExitCode> {
-  const { callJson } = await import('../client.ts');
-  const { encodeName } = await import('../keys.ts');
+  const { callJson } = await import('../requests/client.ts');
+  const { encodeName } = await import('../parsing/keys.ts');
   const request = { method: 'GET', path: `/v1/elections/${encodeName(name)}` } as const;
   const found = (await callJson(connectionOf(values), request)) as ElectionInfo;
   await show(found, values);

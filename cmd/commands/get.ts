@@ -1,9 +1,9 @@
 /** `kvorum get KEY` */
 import type { CommandDeclaration } from '../command.ts';
-import { CLIENT_OPTIONS, connectionOf, KEY_ENCODING_OPTION } from '../connection.ts';
+import { CLIENT_OPTIONS, connectionOf, KEY_ENCODING_OPTION } from '../requests/connection.ts';
 import { EXIT } from '../exit.ts';
-import { option, type Options } from '../options.ts';
-import { integer, oneOf } from '../parse.ts';
+import { option, type Options } from '../parsing/options.ts';
+import { integer, oneOf } from '../parsing/parse.ts';
 
 export const READ_OPTIONS = {
   consistency: option({
@@ -40,9 +40,9 @@ export const get: CommandDeclaration<typeof OPTIONS> = {
   ],
   run: async ({ args: [key = ''], values }) => {
     const json = values.output === 'json';
-    const { encodeKey } = await import('../keys.ts');
+    const { encodeKey } = await import('../parsing/keys.ts');
     const encoded = encodeKey(key, values.keyEncoding);
-    const { call, jsonOf } = await import('../client.ts');
+    const { call, jsonOf } = await import('../requests/client.ts');
     const answer = await call(connectionOf(values), {
       method: 'GET',
       path: `/v1/kv/${encoded.path}`,

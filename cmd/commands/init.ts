@@ -1,10 +1,10 @@
 /** `kvorum init`: writes the files of a production cluster. */
 import type { CommandDeclaration } from '../command.ts';
-import { CLIENT_OPTIONS } from '../connection.ts';
+import { CLIENT_OPTIONS } from '../requests/connection.ts';
 import { EXIT, UsageError } from '../exit.ts';
-import { option, type Options } from '../options.ts';
+import { option, type Options } from '../parsing/options.ts';
 import { printAnswer } from '../output/output.ts';
-import { filePath, oneOf, texts } from '../parse.ts';
+import { filePath, oneOf, texts } from '../parsing/parse.ts';
 
 const OPTIONS = {
   dir: option({

@@ -6,12 +6,12 @@ import { KvorumError } from '../../src/errors.ts';
 import type { Repair, RepairResult, RunName, SelectedRun } from '../../src/kit/tools.ts';
 import type { CommandDeclaration } from '../command.ts';
 import { EXIT, exitCodeOf, UsageError, type ExitCode } from '../exit.ts';
-import type { KitCells } from '../kit-cells.ts';
-import { checkFlowName, KIT_OPTIONS, withKit } from '../kit-client.ts';
-import { option, type Option, type Options, type Values } from '../options.ts';
+import type { KitCells } from '../kit/kit-cells.ts';
+import { checkFlowName, KIT_OPTIONS, withKit } from '../kit/kit-client.ts';
+import { option, type Option, type Options, type Values } from '../parsing/options.ts';
 import { printable, printAnswer, table } from '../output/output.ts';
-import { duration, flag, json, oneOf, text, type Parse } from '../parse.ts';
-import { ask } from '../question.ts';
+import { duration, flag, json, oneOf, text, type Parse } from '../parsing/parse.ts';
+import { ask } from '../parsing/question.ts';
 
 const ARGS: readonly (readonly [string, string])[] = [
   ['<SERVICE>', 'name of the service'],

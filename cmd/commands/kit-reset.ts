@@ -1,11 +1,11 @@
 /** `kvorum kit reset` */
 import type { CommandDeclaration } from '../command.ts';
 import { EXIT, UsageError } from '../exit.ts';
-import { KIT_OPTIONS, withKit } from '../kit-client.ts';
-import { option, type Options } from '../options.ts';
+import { KIT_OPTIONS, withKit } from '../kit/kit-client.ts';
+import { option, type Options } from '../parsing/options.ts';
 import { printAnswer } from '../output/output.ts';
-import { flag, oneOf } from '../parse.ts';
-import { ask } from '../question.ts';
+import { flag, oneOf } from '../parsing/parse.ts';
+import { ask } from '../parsing/question.ts';
 
 const OPTIONS = {
   only: option({
@@ -45,7 +45,7 @@ export const reset: CommandDeclaration<typeof OPTIONS> = {
     'It prints the SQL that deletes the rows of the kit. Unless you run that, a service sends its outbox again, and\n' +
     '`once` keys keep their results. Any other id that you use again is a new run with new idempotency keys.',
   run: async ({ args: [name = ''], values, given }) => {
-    const { planCellReset } = await import('../kit-reset-plan.ts');
+    const { planCellReset } = await import('../kit/kit-reset-plan.ts');
     const { databaseStatements, showPlan, showRemains } = await import('../output/reset-output.ts');
     return await withKit({ values, given }, {}, async (cells) => {
       const { plan, perform } = await planCellReset(cells, name, values.only);

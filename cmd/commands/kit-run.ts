@@ -2,7 +2,7 @@
 import { KvorumError } from '../../src/errors.ts';
 import type { CommandDeclaration } from '../command.ts';
 import { EXIT } from '../exit.ts';
-import { checkFlowName, KIT_OPTIONS, warnIfNoInstance, withKit } from '../kit-client.ts';
+import { checkFlowName, KIT_OPTIONS, warnIfNoInstance, withKit } from '../kit/kit-client.ts';
 import { printAnswer } from '../output/output.ts';
 
 export const lookUpRun: CommandDeclaration<typeof KIT_OPTIONS> = {

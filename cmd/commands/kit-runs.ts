@@ -1,11 +1,11 @@
 /** `kvorum kit runs | continue | export` */
 import type { CommandDeclaration } from '../command.ts';
 import { EXIT, UsageError } from '../exit.ts';
-import { checkFlowName, KIT_OPTIONS, printList, warnIfNoInstance, withKit } from '../kit-client.ts';
-import { option, type Option, type Options } from '../options.ts';
+import { checkFlowName, KIT_OPTIONS, printList, warnIfNoInstance, withKit } from '../kit/kit-client.ts';
+import { option, type Option, type Options } from '../parsing/options.ts';
 import { showEndedRuns, showRuns, showVersions } from '../output/kit-output.ts';
 import { printAnswer, write } from '../output/output.ts';
-import { flag, integer, oneOf, text, texts } from '../parse.ts';
+import { flag, integer, oneOf, text, texts } from '../parsing/parse.ts';
 import { localUser } from './kit-repair.ts';
 
 const SERVICE: readonly [string, string] = ['<SERVICE>', 'name of the service'];

@@ -3,10 +3,10 @@ import type { Client } from '../../src/client/index.ts';
 import type { RequestContext } from '../../src/kit/tools.ts';
 import type { CommandDeclaration } from '../command.ts';
 import { EXIT } from '../exit.ts';
-import { checkFlowName, KIT_OPTIONS, warnIfNoInstance, withKit, type KitInvocation } from '../kit-client.ts';
-import { option, type Options } from '../options.ts';
+import { checkFlowName, KIT_OPTIONS, warnIfNoInstance, withKit, type KitInvocation } from '../kit/kit-client.ts';
+import { option, type Options } from '../parsing/options.ts';
 import { printAnswer } from '../output/output.ts';
-import { json, text } from '../parse.ts';
+import { json, text } from '../parsing/parse.ts';
 
 const ARGS: readonly (readonly [string, string])[] = [
   ['<SERVICE>', 'name of the service'],

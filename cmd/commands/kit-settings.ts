@@ -1,11 +1,11 @@
 /** `kvorum kit settings | set` */
 import type { CommandDeclaration } from '../command.ts';
 import { EXIT, UsageError } from '../exit.ts';
-import { KIT_OPTIONS, withKit } from '../kit-client.ts';
-import { option, type Options } from '../options.ts';
+import { KIT_OPTIONS, withKit } from '../kit/kit-client.ts';
+import { option, type Options } from '../parsing/options.ts';
 import { showSettings } from '../output/setting-output.ts';
 import { printable, printAnswer } from '../output/output.ts';
-import { filePath, flag } from '../parse.ts';
+import { filePath, flag } from '../parsing/parse.ts';
 import { readValue } from './put.ts';
 
 const SERVICE: readonly [string, string] = ['<SERVICE>', 'name of the service'];
@@ -83,7 +83,7 @@ export const set: CommandDeclaration<typeof SET_OPTIONS> = {
 };
 
 async function parseValue(bytes: Uint8Array, given: string | undefined, file: string | undefined): Promise<unknown> {
-  const { parseJsonFile } = await import('../json-reader.ts');
+  const { parseJsonFile } = await import('../parsing/json-reader.ts');
   try {
     return parseJsonFile(bytes);
   } catch (error) {

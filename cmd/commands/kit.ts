@@ -5,12 +5,12 @@
 import { KvorumError } from '../../src/errors.ts';
 import { CONFIG_OPTION, type CommandDeclaration, type CommandGroup } from '../command.ts';
 import { EXIT, UsageError, type ExitCode } from '../exit.ts';
-import { checkNames, KIT_OPTIONS, printList, withKit, type KitInvocation } from '../kit-client.ts';
-import { option, type Options } from '../options.ts';
+import { checkNames, KIT_OPTIONS, printList, withKit, type KitInvocation } from '../kit/kit-client.ts';
+import { option, type Options } from '../parsing/options.ts';
 import { showParked, showSubscribers, showTopics, sumTopics } from '../output/kit-output.ts';
 import { printableName } from '../output/lock-output.ts';
 import { printAnswer } from '../output/output.ts';
-import { flag, text } from '../parse.ts';
+import { flag, text } from '../parsing/parse.ts';
 import { lookUpRun } from './kit-run.ts';
 import { cancel, restart, retry, settle } from './kit-repair.ts';
 import { continueHeld, exportJournals, runs } from './kit-runs.ts';

@@ -2,16 +2,16 @@
 import { setTimeout as delay } from 'node:timers/promises';
 
 import { showDuration } from '../../src/base/duration-text.ts';
-import type { Connection, Request } from '../client.ts';
+import type { Connection, Request } from '../requests/client.ts';
 import type { CommandDeclaration, CommandGroup } from '../command.ts';
-import { CLIENT_OPTIONS, connectionOf, ONCE_OPTION } from '../connection.ts';
+import { CLIENT_OPTIONS, connectionOf, ONCE_OPTION } from '../requests/connection.ts';
 import { EXIT, exitCodeOf, UsageError } from '../exit.ts';
-import { HOLDING_OPTIONS } from '../hold-while.ts';
+import { HOLDING_OPTIONS } from '../hold/hold-while.ts';
 import { showOwner, tableOfHolders } from '../output/lock-output.ts';
-import { option, type Options } from '../options.ts';
+import { option, type Options } from '../parsing/options.ts';
 import { printable, printAnswer, writeJson } from '../output/output.ts';
 import { allPages } from '../output/pages.ts';
-import { flag, leaseId } from '../parse.ts';
+import { flag, leaseId } from '../parsing/parse.ts';
 import { Signals } from '../process/signals.ts';
 
 interface JsonLease {
@@ -229,6 +229,6 @@ async function ask(
   connection: Connection,
   request: Omit<Request, 'body' | 'headers'> & { readonly json?: unknown },
 ): Promise<unknown> {
-  const { callJson } = await import('../client.ts');
+  const { callJson } = await import('../requests/client.ts');
   return await callJson(connection, request);
 }

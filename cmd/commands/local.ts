@@ -1,7 +1,7 @@
 /** `kvorum local`: a cluster of real processes on this machine. */
 import { CONFIG_OPTION, type CommandDeclaration } from '../command.ts';
-import { option, type Options } from '../options.ts';
-import { filePath, integer, oneOf, port } from '../parse.ts';
+import { option, type Options } from '../parsing/options.ts';
+import { filePath, integer, oneOf, port } from '../parsing/parse.ts';
 
 export const DEFAULT_HTTP_PORT = 7101;
 export const DEFAULT_PEER_PORT = 7201;
@@ -83,7 +83,7 @@ export const local: CommandDeclaration<typeof OPTIONS> = {
     'With -o json, one line has "event":"ready", dataDir, cells, and the name, url, address and pid of each node.',
   run: async ({ values, given }) => {
     const path = await import('node:path');
-    const { runLocal } = await import('../process/supervisor.ts');
+    const { runLocal } = await import('../local/supervisor.ts');
     return await runLocal({
       nodes: given.has('nodes') ? values.nodes : undefined,
       cells: values.cells === undefined ? undefined : Number(values.cells),

@@ -1,15 +1,15 @@
 /** `kvorum lock NAME [-- COMMAND …]`, `kvorum lock --inspect | --list | --break [NAME]` */
 import { MAX_LOCK_DELAY_MS } from '../../src/api/limits.ts';
-import { withClient } from '../cluster-client.ts';
+import { withClient } from '../requests/cluster-client.ts';
 import type { CommandDeclaration } from '../command.ts';
-import { CLIENT_OPTIONS, connectionOf } from '../connection.ts';
+import { CLIENT_OPTIONS, connectionOf } from '../requests/connection.ts';
 import { EXIT, UsageError, type ExitCode } from '../exit.ts';
-import { COMMAND_OPTIONS, HOLDING_OPTIONS, hold } from '../hold-while.ts';
+import { COMMAND_OPTIONS, HOLDING_OPTIONS, hold } from '../hold/hold-while.ts';
 import { printableName, showLocks, showLock, type JsonLock } from '../output/lock-output.ts';
-import { option, type Options, type Values } from '../options.ts';
+import { option, type Options, type Values } from '../parsing/options.ts';
 import { printAnswer } from '../output/output.ts';
 import { allPages } from '../output/pages.ts';
-import { duration, flag, integer, oneOf, wait } from '../parse.ts';
+import { duration, flag, integer, oneOf, wait } from '../parsing/parse.ts';
 
 /** Options of locks and of semaphores, which are locks with several permits. */
 export const ACQUIRE_OPTIONS = {
@@ -115,7 +115,7 @@ export const lock: CommandDeclaration<typeof OPTIONS> = {
       if (mode === 'list') return await list(name ?? '', values);
     }
     if (name === undefined) throw new UsageError('NAME is missing');
-    const { checkName } = await import('../keys.ts');
+    const { checkName } = await import('../parsing/keys.ts');
     checkName(name);
     if (mode === 'inspect') return await inspect(name, values);
     if (mode === 'break') return await breakLock(name, values);
@@ -145,8 +145,8 @@ export const lock: CommandDeclaration<typeof OPTIONS> = {
 };
 
 async function inspect(name: string, values: Values<typeof OPTIONS>): Promise<ExitCode> {
-  const { callJson } = await import('../client.ts');
-  const { encodeName } = await import('../keys.ts');
+  const { callJson } = await import('../requests/client.ts');
+  const { encodeName } = await import('../parsing/keys.ts');
   const request = { method: 'GET', path: `/v1/locks/${encodeName(name)}` } as const;
   const found = (await callJson(connectionOf(values), request)) as JsonLock;
   await printAnswer(values, found, showLock(found));
@@ -161,8 +161,8 @@ async function list(prefix: string, values: Values<typeof OPTIONS>): Promise<Exi
 }
 
 async function breakLock(name: string, values: Values<typeof OPTIONS>): Promise<ExitCode> {
-  const { callJson } = await import('../client.ts');
-  const { encodeName } = await import('../keys.ts');
+  const { callJson } = await import('../requests/client.ts');
+  const { encodeName } = await import('../parsing/keys.ts');
   const query = { token: values.token };
   const request = { method: 'DELETE', path: `/v1/locks/${encodeName(name)}`, query } as const;
   const result = (await callJson(connectionOf(values), request)) as { readonly broken: number };

@@ -1,12 +1,12 @@
 /** `kvorum ls [PREFIX]` */
 import { MAX_PAGE } from '../../src/api/limits.ts';
 import type { CommandDeclaration } from '../command.ts';
-import { CLIENT_OPTIONS, connectionOf, KEY_ENCODING_OPTION } from '../connection.ts';
+import { CLIENT_OPTIONS, connectionOf, KEY_ENCODING_OPTION } from '../requests/connection.ts';
 import { EXIT, UsageError } from '../exit.ts';
 import { READ_OPTIONS } from './get.ts';
-import { option, type Options } from '../options.ts';
+import { option, type Options } from '../parsing/options.ts';
 import type { JsonEntry } from '../output/output.ts';
-import { flag, integer, text } from '../parse.ts';
+import { flag, integer, text } from '../parsing/parse.ts';
 
 const OPTIONS = {
   all: option({
@@ -70,8 +70,8 @@ export const ls: CommandDeclaration<typeof OPTIONS> = {
     if (values.revision !== undefined && values.cursor !== undefined) {
       throw new UsageError('give --revision or --cursor, not both: a cursor has the revision of its first page');
     }
-    const { encodePrefix } = await import('../keys.ts');
-    const { call, jsonOf } = await import('../client.ts');
+    const { encodePrefix } = await import('../parsing/keys.ts');
+    const { call, jsonOf } = await import('../requests/client.ts');
     const { printableKey, printableValue, write, writeJson } = await import('../output/output.ts');
     const connection = connectionOf(values);
     const range = prefix === '' ? null : encodePrefix(prefix, values.keyEncoding);

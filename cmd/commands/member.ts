@@ -1,13 +1,13 @@
 /** `kvorum member list | add | promote | demote | replace | remove | lead` */
-import type { Connection, Request } from '../client.ts';
+import type { Connection, Request } from '../requests/client.ts';
 import type { CommandDeclaration, CommandGroup } from '../command.ts';
-import { CLIENT_OPTIONS, connectionOf } from '../connection.ts';
+import { CLIENT_OPTIONS, connectionOf } from '../requests/connection.ts';
 import type { MemberInfo } from '../../src/client/index.ts';
 import { EXIT, UsageError, type ExitCode } from '../exit.ts';
-import { encodeName } from '../keys.ts';
-import { option, type Options, type Values } from '../options.ts';
+import { encodeName } from '../parsing/keys.ts';
+import { option, type Options, type Values } from '../parsing/options.ts';
 import { printable, table, printAnswer } from '../output/output.ts';
-import { flag, nodeName, oneOf, peerId, reachableAddress } from '../parse.ts';
+import { flag, nodeName, oneOf, peerId, reachableAddress } from '../parsing/parse.ts';
 
 /** Answer of the HTTP API to a change of a member. */
 interface MemberAnswer {
@@ -57,7 +57,7 @@ const list: CommandDeclaration<typeof LIST_OPTIONS> = {
 
 /** Shows the members as one node sees them. After a failure, another node continues. */
 async function watchList(values: Values<typeof LIST_OPTIONS>): Promise<ExitCode> {
-  const { withClient } = await import('../cluster-client.ts');
+  const { withClient } = await import('../requests/cluster-client.ts');
   const { Signals } = await import('../process/signals.ts');
   const ended = new AbortController();
   const signals = new Signals();
@@ -258,7 +258,7 @@ function memberIn<M extends Pick<MemberInfo, 'id' | 'name'> & { readonly role: s
  * answer, a retry would report that there is no such member even if the first attempt removed it.
  */
 async function removeUnknown(connection: Connection, name: string): Promise<boolean> {
-  const { call, jsonOf } = await import('../client.ts');
+  const { call, jsonOf } = await import('../requests/client.ts');
   const answer = await call(connection, { method: 'DELETE', path: `/v1/cluster/members/${name}` });
   return (jsonOf(answer) as { readonly removed: boolean }).removed;
 }
@@ -282,7 +282,7 @@ async function change(
   values: ClientValues,
   request: Pick<Request, 'method' | 'path'> & { readonly json?: unknown },
 ): Promise<unknown> {
-  const { callJson } = await import('../client.ts');
+  const { callJson } = await import('../requests/client.ts');
   const connection: Connection = connectionOf(values);
   return await callJson(connection, { ...request, repeatable: true });
 }

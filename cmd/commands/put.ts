@@ -1,12 +1,12 @@
 /** `kvorum put KEY [VALUE|-]` */
 import { MAX_TTL_MS, MIN_TTL_MS } from '../../src/api/limits.ts';
 import type { CommandDeclaration } from '../command.ts';
-import { CLIENT_OPTIONS, connectionOf, KEY_ENCODING_OPTION, ONCE_OPTION } from '../connection.ts';
+import { CLIENT_OPTIONS, connectionOf, KEY_ENCODING_OPTION, ONCE_OPTION } from '../requests/connection.ts';
 import { EXIT, UsageError } from '../exit.ts';
-import { readStandardInput } from '../input.ts';
-import { option, type Options } from '../options.ts';
+import { readStandardInput } from '../parsing/input.ts';
+import { option, type Options } from '../parsing/options.ts';
 import type { JsonEntry } from '../output/output.ts';
-import { duration, filePath, flag, integer, leaseId, text } from '../parse.ts';
+import { duration, filePath, flag, integer, leaseId, text } from '../parsing/parse.ts';
 
 /** Limits the memory for a value from a pipe. Far above any sensible limit of the cluster. */
 const MAX_INPUT_BYTES = 256 * 1024 * 1024;
@@ -111,11 +111,11 @@ export const put: CommandDeclaration<typeof OPTIONS> = {
     if (value !== undefined && values.file !== undefined) throw new UsageError('give VALUE or --file, not both');
     if (values.ttl !== undefined && values.lease !== undefined) throw new UsageError('give --ttl or --lease, not both');
     if (values.contentType !== undefined) headers['content-type'] = values.contentType;
-    const { encodeKey } = await import('../keys.ts');
+    const { encodeKey } = await import('../parsing/keys.ts');
     const encoded = encodeKey(key, values.keyEncoding);
     const connection = connectionOf(values);
     const body = await readValue(value, values.file);
-    const { call, jsonOf } = await import('../client.ts');
+    const { call, jsonOf } = await import('../requests/client.ts');
     const answer = await call(connection, {
       method: 'PUT',
       path: `/v1/kv/${encoded.path}`,

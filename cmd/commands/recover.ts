@@ -5,12 +5,12 @@ import type { Losses } from '../../src/node/backup/salvage.ts';
 import type { Survivor } from '../../src/node/backup/survivor.ts';
 import type { CommandDeclaration } from '../command.ts';
 import { EXIT, UsageError, type ExitCode } from '../exit.ts';
-import { option, type Options, type Values } from '../options.ts';
+import { option, type Options, type Values } from '../parsing/options.ts';
 import { lossesText } from '../output/losses.ts';
 import { printable, printAnswer } from '../output/output.ts';
 import { keepOwner } from '../process/directory-owner.ts';
-import { filePath, flag, nodeName, text, type Parse } from '../parse.ts';
-import { OUTPUT_OPTION, endedLeasesText, tokensText } from '../snapshot-input.ts';
+import { filePath, flag, nodeName, text, type Parse } from '../parsing/parse.ts';
+import { OUTPUT_OPTION, endedLeasesText, tokensText } from '../snapshot/snapshot-input.ts';
 import { NEW_CLUSTER_OPTIONS } from './snapshot-restore.ts';
 
 const names: Parse<readonly string[]> = (value, context) =>
@@ -106,8 +106,8 @@ const log = (message: string): void => console.error(`kvorum: ${message}`);
 async function resume(dataDir: string, values: Values<typeof OPTIONS>): Promise<ExitCode> {
   const { realPlatform } = await import('../../src/node/platform/real-platform.ts');
   const { DirectoryReplacement } = await import('../../src/storage/directory/directory-replacement.ts');
-  const { commit } = await import('../../src/node/platform/identity.ts');
-  const { stageResumption } = await import('../../src/node/platform/stop-mark.ts');
+  const { commit } = await import('../../src/node/identity/identity.ts');
+  const { stageResumption } = await import('../../src/node/records/stop-mark.ts');
   await DirectoryReplacement.checkData(dataDir);
   const store = await realPlatform.openStore({ directory: dataDir, log, outlivesState: true });
   try {

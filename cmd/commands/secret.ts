@@ -5,7 +5,7 @@
 import { existsSync, readFileSync, statSync } from 'node:fs';
 
 import { KvorumError } from '../../src/errors.ts';
-import { MAX_SECRETS } from '../../src/node/platform/secrets.ts';
+import { MAX_SECRETS } from '../../src/node/options/secrets.ts';
 import { cleanText, readVariable, splitTokens } from '../../src/base/outside-text.ts';
 
 /** The same number as of secrets. */

@@ -1,14 +1,14 @@
 /** `kvorum sem NAME --permits N [-- COMMAND …]` */
 import { MAX_PERMITS } from '../../src/api/limits.ts';
-import { withClient } from '../cluster-client.ts';
+import { withClient } from '../requests/cluster-client.ts';
 import type { CommandDeclaration } from '../command.ts';
-import { CLIENT_OPTIONS } from '../connection.ts';
+import { CLIENT_OPTIONS } from '../requests/connection.ts';
 import { UsageError } from '../exit.ts';
-import { hold } from '../hold-while.ts';
+import { hold } from '../hold/hold-while.ts';
 import { printableName } from '../output/lock-output.ts';
 import { ACQUIRE_OPTIONS } from './lock.ts';
-import { option, type Options } from '../options.ts';
-import { integer } from '../parse.ts';
+import { option, type Options } from '../parsing/options.ts';
+import { integer } from '../parsing/parse.ts';
 
 const OPTIONS = {
   permits: option({
@@ -34,7 +34,7 @@ export const sem: CommandDeclaration<typeof OPTIONS> = {
   takesCommand: true,
   endsAtOnce: true,
   run: async ({ args: [name = ''], values, command }) => {
-    const { checkName } = await import('../keys.ts');
+    const { checkName } = await import('../parsing/keys.ts');
     checkName(name);
     const { permits, ttl, wait, owner, delay } = values;
     if (permits === undefined) throw new UsageError('--permits is missing: the number of permits');

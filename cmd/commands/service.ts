@@ -1,17 +1,17 @@
 /** `kvorum service register | list | watch | deregister` */
 import { MAX_WEIGHT } from '../../src/api/limits.ts';
 import type { Registration, ServiceInstance, ServiceSummary } from '../../src/client/index.ts';
-import { CHECK_OPTIONS, checkOf } from '../check-options.ts';
-import { withClient } from '../cluster-client.ts';
+import { CHECK_OPTIONS, checkOf } from '../parsing/check-options.ts';
+import { withClient } from '../requests/cluster-client.ts';
 import type { CommandDeclaration, CommandGroup } from '../command.ts';
-import { CLIENT_OPTIONS, connectionOf } from '../connection.ts';
+import { CLIENT_OPTIONS, connectionOf } from '../requests/connection.ts';
 import { EXIT, UsageError, type ExitCode } from '../exit.ts';
-import { COMMAND_OPTIONS, hold, HOLDING_OPTIONS, type Held } from '../hold-while.ts';
+import { COMMAND_OPTIONS, hold, HOLDING_OPTIONS, type Held } from '../hold/hold-while.ts';
 import { printableName } from '../output/lock-output.ts';
-import { option, type Options, type Values } from '../options.ts';
+import { option, type Options, type Values } from '../parsing/options.ts';
 import { printable, table, printAnswer } from '../output/output.ts';
 import { allPages } from '../output/pages.ts';
-import { duration, flag, integer, json, text } from '../parse.ts';
+import { duration, flag, integer, json, text } from '../parsing/parse.ts';
 import { Signals } from '../process/signals.ts';
 
 /** Answer of `GET /v1/services/{name}`. */
@@ -104,7 +104,7 @@ const register: CommandDeclaration<typeof REGISTER_OPTIONS> = {
   takesCommand: true,
   endsAtOnce: true,
   run: async ({ args: [name = ''], values, command }) => {
-    const { checkName } = await import('../keys.ts');
+    const { checkName } = await import('../parsing/keys.ts');
     checkName(name);
     const { address, instance, serviceVersion, weight, metadata, ttl } = values;
     if (address === undefined) throw new UsageError('--address is missing: the address of the instance');
@@ -223,8 +223,8 @@ const list: CommandDeclaration<typeof LOOK_OPTIONS> = {
       if (given.has('passing')) throw new UsageError('--passing needs the NAME of a service');
       return await listAll(values);
     }
-    const { callJson } = await import('../client.ts');
-    const { encodeName } = await import('../keys.ts');
+    const { callJson } = await import('../requests/client.ts');
+    const { encodeName } = await import('../parsing/keys.ts');
     const query = { passing: values.passing };
     const request = { method: 'GET', path: `/v1/services/${encodeName(name)}`, query } as const;
     const found = (await callJson(connectionOf(values), request)) as JsonService;
@@ -271,7 +271,7 @@ const watch: CommandDeclaration<typeof LOOK_OPTIONS> = {
   ],
   endsAtOnce: true,
   run: async ({ args: [name = ''], values }) => {
-    const { checkName } = await import('../keys.ts');
+    const { checkName } = await import('../parsing/keys.ts');
     checkName(name);
     const ended = new AbortController();
     const signals = new Signals();
@@ -296,8 +296,8 @@ const deregister: CommandDeclaration<typeof CLIENT_OPTIONS> = {
   options: CLIENT_OPTIONS,
   examples: [['kvorum service deregister payments shop-1', '']],
   run: async ({ args: [name = '', instance = ''], values }) => {
-    const { callJson } = await import('../client.ts');
-    const { encodeName } = await import('../keys.ts');
+    const { callJson } = await import('../requests/client.ts');
+    const { encodeName } = await import('../parsing/keys.ts');
     const request = {
       method: 'DELETE',
       path: `/v1/services/${encodeName(name)}/${encodeName(instance)}`,

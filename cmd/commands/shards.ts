@@ -1,18 +1,18 @@
 /** `kvorum shards create | list | watch | owner | run | move | pause | resume | delete` */
 import { MAX_SHARD_DURATION_MS } from '../../src/api/limits.ts';
 import type { ShardMap, ShardSpaceInfo } from '../../src/api/shards.ts';
-import type { Request } from '../client.ts';
-import { withClient } from '../cluster-client.ts';
+import type { Request } from '../requests/client.ts';
+import { withClient } from '../requests/cluster-client.ts';
 import type { CommandDeclaration, CommandGroup } from '../command.ts';
-import { CLIENT_OPTIONS, connectionOf } from '../connection.ts';
+import { CLIENT_OPTIONS, connectionOf } from '../requests/connection.ts';
 import { EXIT, UsageError, type ExitCode } from '../exit.ts';
 import { printableName } from '../output/lock-output.ts';
-import { option, type Options, type Values } from '../options.ts';
+import { option, type Options, type Values } from '../parsing/options.ts';
 import { printable, printAnswer } from '../output/output.ts';
-import { duration, flag, integer } from '../parse.ts';
-import { ratio, shardCount } from '../shards-options.ts';
+import { duration, flag, integer } from '../parsing/parse.ts';
+import { ratio, shardCount } from '../shards/shards-options.ts';
 import { changesOf, showChanges, showShards, showSpace, showSpaces } from '../output/shards-output.ts';
-import { run } from '../process/shards-run.ts';
+import { run } from '../shards/shards-run.ts';
 import { Signals } from '../process/signals.ts';
 
 const SPACE: readonly [string, string] = ['<SPACE>', 'name of the shard space'];
@@ -24,8 +24,8 @@ async function ask(
   space: string,
   request: Omit<Request, 'path' | 'body' | 'headers'> & { readonly below?: string; readonly json?: unknown },
 ): Promise<unknown> {
-  const { callJson } = await import('../client.ts');
-  const { encodeName } = await import('../keys.ts');
+  const { callJson } = await import('../requests/client.ts');
+  const { encodeName } = await import('../parsing/keys.ts');
   const { below = '', ...rest } = request;
   return await callJson(connectionOf(values), { ...rest, path: `/v1/shards/${encodeName(space)}${below}` });
 }
@@ -112,14 +112,14 @@ const list: CommandDeclaration<typeof LIST_OPTIONS> = {
   run: async ({ args: [space], values }) => {
     if (space === undefined) {
       if (values.all) throw new UsageError('--all needs the name of a SPACE');
-      const { callJson } = await import('../client.ts');
+      const { callJson } = await import('../requests/client.ts');
       const request = { method: 'GET', path: '/v1/shards' } as const;
       const found = (await callJson(connectionOf(values), request)) as { readonly spaces: readonly ShardSpaceInfo[] };
       await printAnswer(values, found, showSpaces(found.spaces));
       return EXIT.ok;
     }
     const map = (await ask(values, space, { method: 'GET' })) as ShardMap;
-    const { readFailing } = await import('../shard-failures.ts');
+    const { readFailing } = await import('../shards/shard-failures.ts');
     const failing = await readFailing(connectionOf(values), space);
     const json = failing.length === 0 ? map : { ...map, failing };
     await printAnswer(values, json, values.all ? showShards(map) : showSpace(map, failing));
@@ -139,7 +139,7 @@ const watch: CommandDeclaration<typeof CLIENT_OPTIONS> = {
   notes: 'Lines are VERSION, what happened, INSTANCE, and its address, lease or shards, with tabs between them.',
   endsAtOnce: true,
   run: async ({ args: [space = ''], values }) => {
-    const { checkName } = await import('../keys.ts');
+    const { checkName } = await import('../parsing/keys.ts');
     checkName(space);
     const ended = new AbortController();
     const signals = new Signals();

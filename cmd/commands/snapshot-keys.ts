@@ -2,12 +2,12 @@
 import { KvorumError } from '../../src/errors.ts';
 import type { ByteKey, KeyEntry, KvEntry } from '../../src/kv/types.ts';
 import type { CommandDeclaration } from '../command.ts';
-import { KEY_ENCODING_OPTION } from '../connection.ts';
+import { KEY_ENCODING_OPTION } from '../requests/connection.ts';
 import { EXIT } from '../exit.ts';
-import { option, type Options } from '../options.ts';
+import { option, type Options } from '../parsing/options.ts';
 import { printableKey, printableValue, write, type JsonEntry } from '../output/output.ts';
-import { flag } from '../parse.ts';
-import { FILE, OUTPUT_OPTION, fromFile, refuseEtcdSnapshot } from '../snapshot-input.ts';
+import { flag } from '../parsing/parse.ts';
+import { FILE, OUTPUT_OPTION, fromFile, refuseEtcdSnapshot } from '../snapshot/snapshot-input.ts';
 
 const GET_OPTIONS = { ...KEY_ENCODING_OPTION, ...OUTPUT_OPTION } satisfies Options;
 
@@ -25,7 +25,7 @@ async function withKeys<T>(
   use: (found: Found) => T | Promise<T>,
 ): Promise<T> {
   const { SnapshotKeys } = await import('../../src/node/backup/snapshot-keys.ts');
-  const { findSnapshot, withLocalFile } = await import('../snapshot-address.ts');
+  const { findSnapshot, withLocalFile } = await import('../snapshot/snapshot-address.ts');
   const input = await findSnapshot(given);
   return await withLocalFile(input, async (path) => {
     await refuseEtcdSnapshot(path);
@@ -51,7 +51,7 @@ export const get: CommandDeclaration<typeof GET_OPTIONS> = {
   notes: 'To bring a key back, use `kvorum undo KEY --snapshot FILE`.',
   run: async ({ args: [given = '', name = ''], values }) => {
     const { entryJson } = await import('../../src/http/request/entry-json.ts');
-    const { byteKeyOf } = await import('../stored-key.ts');
+    const { byteKeyOf } = await import('../parsing/stored-key.ts');
     const wanted = byteKeyOf(name, values.keyEncoding);
     const entry = await withKeys(
       given,
@@ -91,7 +91,7 @@ export const ls: CommandDeclaration<typeof LS_OPTIONS> = {
   examples: [['kvorum snapshot ls backup.kvorum config/', '']],
   run: async ({ args: [given = '', start = ''], values }) => {
     const { entryJson } = await import('../../src/http/request/entry-json.ts');
-    const { byteKeyOf } = await import('../stored-key.ts');
+    const { byteKeyOf } = await import('../parsing/stored-key.ts');
     const prefix = start === '' ? '' : byteKeyOf(start, values.keyEncoding);
     const isJson = values.output === 'json';
     await withKeys(

@@ -5,10 +5,19 @@ import type { RestoreOptions } from '../../src/node/backup/restore.ts';
 import type { CommandDeclaration } from '../command.ts';
 import { keepOwner } from '../process/directory-owner.ts';
 import { EXIT } from '../exit.ts';
-import { option, type Options } from '../options.ts';
+import { option, type Options } from '../parsing/options.ts';
 import { printAnswer } from '../output/output.ts';
-import { filePath, flag, hostPort, integer, members, nodeName, reachableAddress, showHostPort } from '../parse.ts';
-import { FILE, OUTPUT_OPTION, endedLeasesText, fromFile, tokensText } from '../snapshot-input.ts';
+import {
+  filePath,
+  flag,
+  hostPort,
+  integer,
+  members,
+  nodeName,
+  reachableAddress,
+  showHostPort,
+} from '../parsing/parse.ts';
+import { FILE, OUTPUT_OPTION, endedLeasesText, fromFile, tokensText } from '../snapshot/snapshot-input.ts';
 
 /** 2^52, which leaves as many numbers for the new cluster. */
 const MAX_ABOVE = 2 ** 52;
@@ -89,17 +98,17 @@ export const restore: CommandDeclaration<typeof OPTIONS> = {
   ],
   run: async ({ args: [given = ''], values }) => {
     const { name, listen, above = null, endTokens } = values;
-    const input = await (await import('../snapshot-address.ts')).findSnapshot(given);
+    const input = await (await import('../snapshot/snapshot-address.ts')).findSnapshot(given);
     const { address: file } = input;
     const dataDir = values.dataDir ?? filePath(`.kvorum/${name}`, { base: process.cwd() });
     const { restoreSnapshot } = await import('../../src/node/backup/restore.ts');
     const { realPlatform } = await import('../../src/node/platform/real-platform.ts');
     const own = new Map(Object.entries(values.initialCluster ?? {})).get(name);
     const address = listen === undefined ? (own ?? null) : showHostPort(listen);
-    const { reachableOrNull } = await import('../../src/node/platform/addresses.ts');
+    const { reachableOrNull } = await import('../../src/node/identity/addresses.ts');
     const advertise = values.advertise ?? reachableOrNull(own);
     const options = { dataDir, name, listen: address, advertise, above, endTokens };
-    const { withEtcdSnapshot } = await import('../etcd-snapshot.ts');
+    const { withEtcdSnapshot } = await import('../snapshot/etcd-snapshot.ts');
     const imported =
       input.path === null
         ? null
@@ -130,7 +139,7 @@ async function importEtcd(
   etcd: EtcdSnapshot,
   options: RestoreOptions,
 ): Promise<Imported & Pick<EtcdSnapshot, 'isOfKvorum'>> {
-  const { warningsOf } = await import('../etcd-snapshot.ts');
+  const { warningsOf } = await import('../snapshot/etcd-snapshot.ts');
   const { checkLimits } = await import('../../src/node/backup/content-limits.ts');
   const { restoreContent } = await import('../../src/node/backup/restore.ts');
   const { realPlatform } = await import('../../src/node/platform/real-platform.ts');

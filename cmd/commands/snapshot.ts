@@ -3,15 +3,15 @@ import { KvorumError, messageOf } from '../../src/errors.ts';
 import type { EtcdSnapshot } from '../../src/etcd/bolt/etcd-import.ts';
 import type { SnapshotTarget } from '../../src/node/backup/repository/repository.ts';
 import type { SnapshotHeader } from '../../src/storage/snapshot-file/snapshot-format.ts';
-import type { Connection } from '../client.ts';
+import type { Connection } from '../requests/client.ts';
 import type { CommandDeclaration, CommandGroup } from '../command.ts';
-import { CLIENT_OPTIONS, connectionOf } from '../connection.ts';
+import { CLIENT_OPTIONS, connectionOf } from '../requests/connection.ts';
 import { EXIT } from '../exit.ts';
-import type { Options } from '../options.ts';
+import type { Options } from '../parsing/options.ts';
 import { printAnswer } from '../output/output.ts';
-import { showMeasuredBytes } from '../parse.ts';
-import type { SnapshotOutput } from '../snapshot-address.ts';
-import { FILE, OUTPUT_OPTION, fromFile } from '../snapshot-input.ts';
+import { showMeasuredBytes } from '../parsing/parse.ts';
+import type { SnapshotOutput } from '../snapshot/snapshot-address.ts';
+import { FILE, OUTPUT_OPTION, fromFile } from '../snapshot/snapshot-input.ts';
 import { get, ls } from './snapshot-keys.ts';
 import { restore } from './snapshot-restore.ts';
 
@@ -42,7 +42,7 @@ const save: CommandDeclaration<typeof SAVE_OPTIONS> = {
   ],
   run: async ({ args: [given = ''], values }) => {
     const connection = connectionOf(values);
-    const { findOutput } = await import('../snapshot-address.ts');
+    const { findOutput } = await import('../snapshot/snapshot-address.ts');
     const checked = await saveFromAny(connection, await findOutput(given));
     if (checked.file === null) {
       console.error(`kvorum: saved ${shown(checked)}`);
@@ -80,7 +80,7 @@ const confirm: CommandDeclaration<typeof CLIENT_OPTIONS> = {
 
 /** Rejects ERR_NOT_FOUND only if all endpoints are agents, or of an earlier release. */
 async function confirmAtAny(connection: Connection): Promise<void> {
-  const { callJson } = await import('../client.ts');
+  const { callJson } = await import('../requests/client.ts');
   const failures: unknown[] = [];
   for (const endpoint of connection.endpoints) {
     const request = { method: 'POST', path: '/v1/snapshot/confirm', repeatable: true } as const;
@@ -104,7 +104,7 @@ async function saveFromAny(
   outputOf: (clusterId: string) => SnapshotOutput,
 ): Promise<Checked & { readonly file: string | null }> {
   const { allViews } = await import('../output/cluster-view.ts');
-  const { download } = await import('../download.ts');
+  const { download } = await import('../requests/download.ts');
   const views = await allViews(connection);
   const isLeader = ({ cluster }: (typeof views)[number]): number => Number(cluster.leader === cluster.name);
   const failures: unknown[] = [];
@@ -177,9 +177,9 @@ const verify: CommandDeclaration<typeof OUTPUT_OPTION> = {
     ['age -d -i KEY backup.age | kvorum snapshot verify -', ''],
   ],
   run: async ({ args: [given = ''], values }) => {
-    const input = await (await import('../snapshot-address.ts')).findSnapshot(given);
+    const input = await (await import('../snapshot/snapshot-address.ts')).findSnapshot(given);
     const { address: path } = input;
-    const { withEtcdSnapshot } = await import('../etcd-snapshot.ts');
+    const { withEtcdSnapshot } = await import('../snapshot/etcd-snapshot.ts');
     const etcd = input.path === null ? null : await fromFile(path, () => withEtcdSnapshot(path, checkEtcd));
     if (etcd !== null) {
       const verdict = etcd.hasChecksum ? 'is complete' : 'is readable, and has no SHA-256';

@@ -5,13 +5,13 @@ import module from 'node:module';
 import type { HttpOptions, KvorumNode, Limits, NodeOptions, StoreOptions, Timing } from '../../src/api/kvorum-node.ts';
 import { readVariable } from '../../src/base/outside-text.ts';
 import { KvorumError, messageOf } from '../../src/errors.ts';
-import { BACKUP_OPTIONS, backupOptions } from '../backup-options.ts';
+import { BACKUP_OPTIONS, backupOptions } from '../start/backup-options.ts';
 import { CONFIG_OPTION, type CommandDeclaration, type Invocation } from '../command.ts';
 import { EXIT, exitCodeOfNode, reportError, UsageError, type ExitCode } from '../exit.ts';
-import { HTTP_OPTIONS } from '../http-options.ts';
-import { JOIN_OPTIONS, joinOptions } from '../join-options.ts';
-import { parseJsonFile } from '../json-reader.ts';
-import { flagName, option, type Options, type Values } from '../options.ts';
+import { HTTP_OPTIONS } from '../start/http-options.ts';
+import { JOIN_OPTIONS, joinOptions } from '../start/join-options.ts';
+import { parseJsonFile } from '../parsing/json-reader.ts';
+import { flagName, option, type Options, type Values } from '../parsing/options.ts';
 import {
   bytes,
   duration,
@@ -26,12 +26,12 @@ import {
   showHostPort,
   type Parse,
   type ParseContext,
-} from '../parse.ts';
-import { readChanging } from '../changing-file.ts';
-import { limitOldGeneration } from '../process/old-generation.ts';
-import { registeredTracer } from '../process/registered-tracer.ts';
-import { withOriginalFlags } from '../process/v8-flags.ts';
-import { limitYoungGeneration } from '../process/young-generation.ts';
+} from '../parsing/parse.ts';
+import { readChanging } from '../start/changing-file.ts';
+import { limitOldGeneration } from '../v8/old-generation.ts';
+import { registeredTracer } from '../start/registered-tracer.ts';
+import { withOriginalFlags } from '../v8/v8-flags.ts';
+import { limitYoungGeneration } from '../v8/young-generation.ts';
 import { openToOthers, readSecret, readTokens } from './secret.ts';
 
 /** Interval for checking whether the started node is ready. */
@@ -322,7 +322,7 @@ second is ignored too, because a Ctrl-C often arrives twice.`,
 async function runNode({ values, given, overridden, saveCodeCache }: Invocation<typeof OPTIONS>): Promise<ExitCode> {
   const options = nodeOptions(values);
   limitYoungGeneration();
-  const { refuseHiddenDirectory, refuseNestedDirectory } = await import('../process/nested-directory.ts');
+  const { refuseHiddenDirectory, refuseNestedDirectory } = await import('../start/nested-directory.ts');
   if (values.dataDir !== undefined) {
     refuseNestedDirectory(values.dataDir);
     refuseHiddenDirectory(values.dataDir, given.get('dataDir')!, overridden);

@@ -2,14 +2,14 @@
  * `kvorum status`: asks every endpoint for its view of the cluster, and also shows dead endpoints.
  */
 import { messageOf } from '../../src/errors.ts';
-import { CELLS_OPTION, chosenCells } from '../cells-option.ts';
-import type { Connection } from '../client.ts';
+import { CELLS_OPTION, chosenCells } from '../cells/cells-option.ts';
+import type { Connection } from '../requests/client.ts';
 import type { Cluster, Member } from '../output/cluster-view.ts';
 import type { CommandDeclaration } from '../command.ts';
-import { CLIENT_OPTIONS, connectionOf } from '../connection.ts';
+import { CLIENT_OPTIONS, connectionOf } from '../requests/connection.ts';
 import { EXIT } from '../exit.ts';
-import type { Options } from '../options.ts';
-import { errorOfAll, isRefusal } from '../unreachable.ts';
+import type { Options } from '../parsing/options.ts';
+import { errorOfAll, isRefusal } from '../requests/unreachable.ts';
 
 const OPTIONS = { ...CLIENT_OPTIONS, cells: { ...CELLS_OPTION.cells, flags: '--cells [endpoints]' } } satisfies Options;
 
@@ -92,7 +92,7 @@ async function view(
   connection: Connection,
   endpoint: URL,
 ): Promise<{ node: NodeStatus; cluster: Cluster | null; isStalled: boolean; error?: unknown }> {
-  const { attempt } = await import('../client.ts');
+  const { attempt } = await import('../requests/client.ts');
   const { clusterAt } = await import('../output/cluster-view.ts');
   try {
     const cluster = await clusterAt(connection, endpoint);

@@ -2,11 +2,11 @@
 import { MAX_JOIN_TOKEN_MS, MIN_TTL_MS } from '../../src/api/limits.ts';
 import type { Member } from '../output/cluster-view.ts';
 import type { CommandDeclaration, CommandGroup } from '../command.ts';
-import { CLIENT_OPTIONS, connectionOf } from '../connection.ts';
+import { CLIENT_OPTIONS, connectionOf } from '../requests/connection.ts';
 import { EXIT } from '../exit.ts';
-import { option, type Options } from '../options.ts';
+import { option, type Options } from '../parsing/options.ts';
 import { write, writeJson } from '../output/output.ts';
-import { duration, oneOf } from '../parse.ts';
+import { duration, oneOf } from '../parsing/parse.ts';
 
 /** Members in the join command. One is enough; the others are for when it is down. */
 const MAX_JOIN_ADDRESSES = 3;
@@ -47,7 +47,7 @@ const create: CommandDeclaration<typeof OPTIONS> = {
   run: async ({ values }) => {
     const { ttl, role } = values;
     const connection = connectionOf(values);
-    const { callJson } = await import('../client.ts');
+    const { callJson } = await import('../requests/client.ts');
     const { bestView } = await import('../output/cluster-view.ts');
     const json = values.output === 'json';
     const members = json ? [] : (await bestView(connection)).members;

@@ -1,12 +1,12 @@
 /** `kvorum txn [FILE|-]` */
 import type { CommandDeclaration } from '../command.ts';
-import { CLIENT_OPTIONS, connectionOf, ONCE_OPTION } from '../connection.ts';
+import { CLIENT_OPTIONS, connectionOf, ONCE_OPTION } from '../requests/connection.ts';
 import { EXIT, UsageError } from '../exit.ts';
-import { readStandardInput } from '../input.ts';
-import { parseJsonFile } from '../json-reader.ts';
-import { option, type Options } from '../options.ts';
+import { readStandardInput } from '../parsing/input.ts';
+import { parseJsonFile } from '../parsing/json-reader.ts';
+import { option, type Options } from '../parsing/options.ts';
 import { printableKey, printableValue, write, writeJson, type JsonEntry } from '../output/output.ts';
-import { flag } from '../parse.ts';
+import { flag } from '../parsing/parse.ts';
 
 /** Limits the memory for the input. Above the limit of the nodes. */
 const MAX_INPUT_BYTES = 16 * 1024 * 1024;
@@ -59,7 +59,7 @@ export const txn: CommandDeclaration<typeof OPTIONS> = {
   run: async ({ args: [file], values }) => {
     const source = file === undefined || file === '-' ? 'standard input' : file;
     const transaction = parse(await read(file), source);
-    const { callJson } = await import('../client.ts');
+    const { callJson } = await import('../requests/client.ts');
     const { once } = values;
     const request = { method: 'POST', path: '/v1/txn', json: transaction, once } as const;
     const result = (await callJson(connectionOf(values), request)) as Result;

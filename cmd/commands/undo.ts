@@ -3,11 +3,11 @@ import { parseDuration } from '../../src/base/duration.ts';
 import { KvorumError } from '../../src/errors.ts';
 import type { KeyRange } from '../../src/kv/types.ts';
 import type { CommandDeclaration } from '../command.ts';
-import { CLIENT_OPTIONS, connectionOf, KEY_ENCODING_OPTION } from '../connection.ts';
+import { CLIENT_OPTIONS, connectionOf, KEY_ENCODING_OPTION } from '../requests/connection.ts';
 import { EXIT, UsageError, type ExitCode } from '../exit.ts';
-import { option, type Options, type Values } from '../options.ts';
-import { flag, integer, moment, text, type Parse } from '../parse.ts';
-import { limitYoungGeneration } from '../process/young-generation.ts';
+import { option, type Options, type Values } from '../parsing/options.ts';
+import { flag, integer, moment, text, type Parse } from '../parsing/parse.ts';
+import { limitYoungGeneration } from '../v8/young-generation.ts';
 import type { Past } from '../undo/undo-run.ts';
 
 /** A number without a unit is refused: it may be a revision, or seconds since 1970. */
@@ -93,10 +93,10 @@ async function undoTo(
   given: ReadonlyMap<string, string>,
 ): Promise<ExitCode> {
   const folder = (await import('../undo/work-folder.ts')).workFolder();
-  const { withClient } = await import('../cluster-client.ts');
+  const { withClient } = await import('../requests/cluster-client.ts');
   const { printAnswer } = await import('../output/output.ts');
   const { progressLines, showCounts, showPlan } = await import('../output/undo-output.ts');
-  const { ask } = await import('../question.ts');
+  const { ask } = await import('../parsing/question.ts');
   const { changesIn } = await import('../undo/undo-plan.ts');
   const { runUndo } = await import('../undo/undo-run.ts');
   limitYoungGeneration();
@@ -135,7 +135,7 @@ async function rangeOf(key: string | undefined, values: Values<typeof OPTIONS>):
   if ([key !== undefined, prefix !== undefined, all].filter(Boolean).length !== 1) {
     throw new UsageError('give a KEY, --prefix or --all, and only one of them');
   }
-  const { byteKeyOf } = await import('../stored-key.ts');
+  const { byteKeyOf } = await import('../parsing/stored-key.ts');
   const { prefixEnd } = await import('../../src/kv/keys.ts');
   const start = all ? '' : byteKeyOf(key ?? prefix!, keyEncoding);
   return { start, end: key === undefined ? prefixEnd(start) : `${start}\0` };
@@ -154,8 +154,8 @@ async function withPast<T>(values: Values<typeof OPTIONS>, use: (past: Past) => 
     const timeMs = typeof time === 'number' ? time : await timeAgo(connection, time.agoMs);
     return await use({ timeMs, findRevision: () => revisionAt(connection, timeMs) });
   }
-  const { findSnapshot, withLocalFile } = await import('../snapshot-address.ts');
-  const { refuseEtcdSnapshot } = await import('../snapshot-input.ts');
+  const { findSnapshot, withLocalFile } = await import('../snapshot/snapshot-address.ts');
+  const { refuseEtcdSnapshot } = await import('../snapshot/snapshot-input.ts');
   const input = await findSnapshot(snapshot!);
   return await withLocalFile(input, async (file) => {
     await refuseEtcdSnapshot(file);

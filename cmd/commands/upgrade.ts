@@ -1,13 +1,13 @@
 /** `kvorum upgrade`: how far a rolling upgrade is, and its last step. */
 import { KvorumError } from '../../src/errors.ts';
-import type { Connection } from '../client.ts';
+import type { Connection } from '../requests/client.ts';
 import type { Member, View } from '../output/cluster-view.ts';
 import type { CommandDeclaration } from '../command.ts';
-import { CLIENT_OPTIONS, connectionOf } from '../connection.ts';
+import { CLIENT_OPTIONS, connectionOf } from '../requests/connection.ts';
 import { EXIT, type ExitCode } from '../exit.ts';
-import { option, type Options, type Values } from '../options.ts';
+import { option, type Options, type Values } from '../parsing/options.ts';
 import { printable, table, printAnswer } from '../output/output.ts';
-import { flag } from '../parse.ts';
+import { flag } from '../parsing/parse.ts';
 
 const OPTIONS = {
   finish: option({
@@ -74,7 +74,7 @@ async function finish(
     const names = views.map(({ cluster }) => cluster.name).join(', ');
     throw new KvorumError('ERR_FEATURE_LEVEL', `there is no upgrade to finish: ${names} run the older version`);
   }
-  const { callJson } = await import('../client.ts');
+  const { callJson } = await import('../requests/client.ts');
   const request = { method: 'POST', path: '/v1/cluster/upgrade', repeatable: true } as const;
   const answer = await callJson({ ...connection, endpoints }, request);
   const { featureLevel, changed } = answer as { readonly featureLevel: number; readonly changed: boolean };

@@ -6,11 +6,11 @@ import { sumRequests } from '../../src/api/request-rates.ts';
 import { KvorumError } from '../../src/errors.ts';
 import type { KeyUsage, PrefixUsage, Usage } from '../../src/kv/usage.ts';
 import type { CommandDeclaration, CommandGroup } from '../command.ts';
-import { CLIENT_OPTIONS, connectionOf, KEY_ENCODING_OPTION } from '../connection.ts';
+import { CLIENT_OPTIONS, connectionOf, KEY_ENCODING_OPTION } from '../requests/connection.ts';
 import { EXIT } from '../exit.ts';
-import { option, type Options } from '../options.ts';
+import { option, type Options } from '../parsing/options.ts';
 import { printableKey, printAnswer, table } from '../output/output.ts';
-import { integer, showMeasuredBytes, text } from '../parse.ts';
+import { integer, showMeasuredBytes, text } from '../parsing/parse.ts';
 
 interface JsonUsage extends KeyUsage {
   readonly largest: readonly (PrefixUsage & { readonly keyEncoding?: 'base64url' })[];
@@ -50,8 +50,8 @@ const keys: CommandDeclaration<typeof KEYS_OPTIONS> = {
     ['kvorum usage keys --delimiter :', 'for keys such as session:42'],
   ],
   run: async ({ args: [prefix = ''], values }) => {
-    const { callJson } = await import('../client.ts');
-    const { encodePrefix } = await import('../keys.ts');
+    const { callJson } = await import('../requests/client.ts');
+    const { encodePrefix } = await import('../parsing/keys.ts');
     const { delimiter, limit, keyEncoding } = values;
     const query = { ...(prefix === '' ? { keyEncoding } : encodePrefix(prefix, keyEncoding)), delimiter, limit };
     const request = { method: 'GET', path: '/v1/usage', query: { ...query, consistency: 'stale' } } as const;
@@ -95,7 +95,7 @@ const requests: CommandDeclaration<typeof CLIENT_OPTIONS> = {
   options: CLIENT_OPTIONS,
   examples: [['kvorum usage requests', '']],
   run: async ({ values }) => {
-    const { callJson } = await import('../client.ts');
+    const { callJson } = await import('../requests/client.ts');
     const get = (path: string, query = {}): Promise<unknown> =>
       callJson(connectionOf(values), { method: 'GET', path, query });
     const { members } = (await get('/v1/cluster')) as ClusterInfo;

@@ -1,12 +1,12 @@
 /** `kvorum watch [KEY]`, `kvorum watch --prefix P` */
 import type { Entry, ResyncBatch, WatchBatch } from '../../src/client/index.ts';
-import { withClient } from '../cluster-client.ts';
+import { withClient } from '../requests/cluster-client.ts';
 import type { CommandDeclaration } from '../command.ts';
-import { CLIENT_OPTIONS, KEY_ENCODING_OPTION } from '../connection.ts';
+import { CLIENT_OPTIONS, KEY_ENCODING_OPTION } from '../requests/connection.ts';
 import { EXIT, UsageError } from '../exit.ts';
-import { option, type Options } from '../options.ts';
+import { option, type Options } from '../parsing/options.ts';
 import { printableKey, printableValue, write, writeJson, type JsonEntry } from '../output/output.ts';
-import { flag, integer, oneOf, text } from '../parse.ts';
+import { flag, integer, oneOf, text } from '../parsing/parse.ts';
 import { Signals } from '../process/signals.ts';
 
 const OPTIONS = {
@@ -78,7 +78,7 @@ export const watch: CommandDeclaration<typeof OPTIONS> = {
   endsAtOnce: true,
   run: async ({ args: [key], values }) => {
     if (key !== undefined && values.prefix !== undefined) throw new UsageError('give a KEY or --prefix, not both');
-    const { keyOf } = await import('../keys.ts');
+    const { keyOf } = await import('../parsing/keys.ts');
     const { keyEncoding, from, filter, prev, resync, progress } = values;
     const span =
       key !== undefined

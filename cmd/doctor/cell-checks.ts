@@ -1,11 +1,11 @@
 /** `kvorum doctor` on cells: a line for each cell, the worst first, and then their problems. */
-import type { CellList } from '../cells-option.ts';
+import type { CellList } from '../cells/cells-option.ts';
 import { statusOf, type CellStatus } from '../cells/cells-status.ts';
 import { survey, type CellValues } from '../cells/cells-client.ts';
-import type { Connection } from '../client.ts';
+import type { Connection } from '../requests/client.ts';
 import { UsageError } from '../exit.ts';
-import { nullIfUnavailable } from '../unreachable.ts';
-import { isPeerPort } from '../parse.ts';
+import { nullIfUnavailable } from '../requests/unreachable.ts';
+import { isPeerPort } from '../parsing/parse.ts';
 import type { Finding, Level } from './checks.ts';
 
 /** `cell` is null for endpoints that have not said which cell of the set they are. */

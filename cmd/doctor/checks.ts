@@ -21,7 +21,7 @@ import {
   type Verdict,
 } from '../../src/node/health/problems.ts';
 import { newestOf, type Cluster, type Member, type MemberViews } from '../output/cluster-view.ts';
-import { isRefusal } from '../unreachable.ts';
+import { isRefusal } from '../requests/unreachable.ts';
 import { manual } from './manual.ts';
 
 export type { Finding, Level } from '../../src/api/findings.ts';

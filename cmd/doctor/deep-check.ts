@@ -4,10 +4,10 @@ import type { DiskCheckReport } from '../../src/api/disk-check.ts';
 import { adviceToReplace, isOnlyVoter } from '../../src/node/health/member-checks.ts';
 import { Metrics } from '../../src/node/health/metrics-text.ts';
 import { judgementsOf, limitedTo } from '../../src/node/health/problems.ts';
-import { attempt, type Connection } from '../client.ts';
-import { download } from '../download.ts';
-import { showMeasuredBytes } from '../parse.ts';
-import { isRefusal } from '../unreachable.ts';
+import { attempt, type Connection } from '../requests/client.ts';
+import { download } from '../requests/download.ts';
+import { showMeasuredBytes } from '../parsing/parse.ts';
+import { isRefusal } from '../requests/unreachable.ts';
 import { newestView, type Finding, type NodeReport } from './checks.ts';
 import { manual } from './manual.ts';
 

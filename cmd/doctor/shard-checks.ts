@@ -1,7 +1,7 @@
 /** The check of `kvorum doctor` for instances of shard spaces that cannot work. */
 import type { FailingInstance } from '../../src/api/shard-failures.ts';
-import type { Connection } from '../client.ts';
-import { readFailing } from '../shard-failures.ts';
+import type { Connection } from '../requests/client.ts';
+import { readFailing } from '../shards/shard-failures.ts';
 import type { Finding, NodeReport } from './checks.ts';
 import { manual } from './manual.ts';
 

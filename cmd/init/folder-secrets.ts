@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 
 import { firstToken } from '../../src/base/outside-text.ts';
 import type { AccessPolicy } from '../../src/machine/access/policy.ts';
-import { checkSecrets, secretsIn, textOf } from '../../src/node/platform/secrets.ts';
+import { checkSecrets, secretsIn, textOf } from '../../src/node/options/secrets.ts';
 import {
   DEFAULT_TOKEN_TTL_MS,
   newAccessToken,

@@ -5,7 +5,7 @@ import path from 'node:path';
 
 import { parsePolicy } from '../../src/machine/access/policy.ts';
 import { UsageError } from '../exit.ts';
-import { parseJsonText } from '../json-reader.ts';
+import { parseJsonText } from '../parsing/json-reader.ts';
 import { ClusterFolder, FILES } from './cluster-folder.ts';
 import { stageCertificates, type Step } from './folder-certificates.ts';
 import { stageAdminToken, stageSecrets } from './folder-secrets.ts';

@@ -6,7 +6,7 @@ import { splitList } from '../../src/base/outside-text.ts';
 import { messageOf } from '../../src/errors.ts';
 import { UsageError } from '../exit.ts';
 import { printable } from '../output/output.ts';
-import { nodeName, port, showHostPort } from '../parse.ts';
+import { nodeName, port, showHostPort } from '../parsing/parse.ts';
 
 export const PEER_PORT = 7201;
 export const HTTPS_PORT = 7143;

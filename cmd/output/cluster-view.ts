@@ -1,7 +1,7 @@
 /** Views of the cluster, one from each endpoint. */
 import type { Sickness } from '../../src/api/members.ts';
-import type { Connection } from '../client.ts';
-import { errorOfAll, explainNoResource } from '../unreachable.ts';
+import type { Connection } from '../requests/client.ts';
+import { errorOfAll, explainNoResource } from '../requests/unreachable.ts';
 
 export interface Member {
   readonly id: string;
@@ -40,7 +40,7 @@ export interface View {
 
 /** Asks one node for its view. @throws KvorumError */
 export async function clusterAt(connection: Connection, endpoint: URL): Promise<Cluster> {
-  const { open, jsonOf, read } = await import('../client.ts');
+  const { open, jsonOf, read } = await import('../requests/client.ts');
   const answer = await open(connection, endpoint, { method: 'GET', path: '/v1/cluster' }).catch((error: unknown) => {
     throw explainNoResource(error, [endpoint]);
   });

@@ -1,6 +1,6 @@
 /** Completion scripts for shells, generated from the declarations of the commands. */
 import type { AnyCommand, CommandGroup, CommandSection } from '../command.ts';
-import type { Option } from '../options.ts';
+import type { Option } from '../parsing/options.ts';
 
 type Takes = 'nothing' | 'text' | 'file' | readonly string[];
 

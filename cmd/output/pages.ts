@@ -1,5 +1,5 @@
 /** Lists of the HTTP API, which come in pages. */
-import type { Connection, Request } from '../client.ts';
+import type { Connection, Request } from '../requests/client.ts';
 
 /** Returns the items of `field` on all pages. `next` of a page is `after` of the following page. */
 export async function allPages<T>(
@@ -8,7 +8,7 @@ export async function allPages<T>(
   field: string,
   query: Request['query'] = {},
 ): Promise<readonly T[]> {
-  const { callJson } = await import('../client.ts');
+  const { callJson } = await import('../requests/client.ts');
   const all: T[] = [];
   for (let after: string | null | undefined; after !== null;) {
     const page = (await callJson(connection, { method: 'GET', path, query: { ...query, after } })) as {

@@ -2,7 +2,7 @@
 import { isUtf8 } from 'node:buffer';
 
 import type { ByteKey } from '../../src/kv/types.ts';
-import { showMeasuredBytes } from '../parse.ts';
+import { showMeasuredBytes } from '../parsing/parse.ts';
 import type { Step, StepProgress } from '../undo/key-states.ts';
 import type { Counts, Plan, Verdict } from '../undo/undo-plan.ts';
 import { printable } from './output.ts';

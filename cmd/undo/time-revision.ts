@@ -1,6 +1,6 @@
 /** Finds the revision that was current at a time. */
 import { KvorumError } from '../../src/errors.ts';
-import { call, callJson, type Connection } from '../client.ts';
+import { call, callJson, type Connection } from '../requests/client.ts';
 
 /** Difference between two right clocks. The header `Date` has whole seconds, and travels. */
 const MAX_DIFFERENCE_MS = 10_000;

@@ -1,7 +1,7 @@
 /** Writes the command line that undoes a deletion. */
-import { connectionFlags, shellWords } from '../advised-command.ts';
-import type { KeyEncoding } from '../keys.ts';
-import { byteKeyOf } from '../stored-key.ts';
+import { connectionFlags, shellWords } from '../output/advised-command.ts';
+import type { KeyEncoding } from '../parsing/keys.ts';
+import { byteKeyOf } from '../parsing/stored-key.ts';
 import { printable } from '../output/output.ts';
 import { isOwnedKey } from './undo-plan.ts';
 

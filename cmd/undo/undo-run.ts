@@ -12,7 +12,7 @@ import { withOutcome } from '../../src/base/retry.ts';
 import type { Client } from '../../src/client/index.ts';
 import { KvorumError } from '../../src/errors.ts';
 import type { KeyRange } from '../../src/kv/types.ts';
-import { fromFile } from '../snapshot-input.ts';
+import { fromFile } from '../snapshot/snapshot-input.ts';
 import { writeChanges } from './change-writer.ts';
 import { keysAt, presentKeys, type KeyState, type StepProgress } from './key-states.ts';
 import { readSnapshot } from './snapshot-states.ts';

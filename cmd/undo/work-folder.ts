@@ -3,7 +3,7 @@ import os from 'node:os';
 import path from 'node:path';
 
 import { KvorumError } from '../../src/errors.ts';
-import { firstWritable, inUserCache } from '../compile-cache.ts';
+import { firstWritable, inUserCache } from '../v8/compile-cache.ts';
 
 /** Prefers the user's cache, since the temporary directory may be in memory. */
 export function workFolder(): string {

@@ -2,8 +2,8 @@
 import type { AnyCommand, CommandGroup } from '../../cmd/command.ts';
 import { COMMANDS } from '../../cmd/commands.ts';
 import { start } from '../../cmd/commands/start.ts';
-import { CLIENT_OPTIONS } from '../../cmd/connection.ts';
-import { environmentName, type Option, type Options } from '../../cmd/options.ts';
+import { CLIENT_OPTIONS } from '../../cmd/requests/connection.ts';
+import { environmentName, type Option, type Options } from '../../cmd/parsing/options.ts';
 import { anchorOf, capitalized, codeBlock, compactTable, generatedPage } from './markdown.ts';
 import { helpProse, linkTo, prose, table } from './markdown.ts';
 

@@ -52,7 +52,11 @@ export const ENTRY_POINTS: readonly EntryPoint[] = [
       topic('Look-up and repair of runs', 'kit-operation.md', /\/flow\//u),
       topic('Transactions and databases', 'kit-events.md', /\/(?:tx|database)\//u),
       topic('Events', 'kit-events.md', /\/(?:topic|schema)\//u),
-      topic('Calls, rate limits, caches and settings', 'kit-services.md', /\/(?:calls|setting)\//u),
+      topic(
+        'Calls, rate limits, caches and settings',
+        'kit-services.md',
+        /\/(?:calls|cache|http|rate-limit|setting)\//u,
+      ),
       ERRORS,
     ],
   },

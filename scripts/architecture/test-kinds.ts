@@ -15,7 +15,7 @@ export interface MisnamedTest {
 
 /** Modules and imported names that decide a kind, most expensive kind first. */
 const SIGNS: readonly (readonly [TestKind, RegExp])[] = [
-  ['process', /^(?:node:child_process|playwright-core|bench\/browser\.ts|cmd\/process\/child\.ts)$/],
+  ['process', /^(?:node:child_process|playwright-core|bench\/browser\.ts|cmd\/local\/child\.ts)$/],
   ['cluster', /^(?:node:(?:net|tls|https?|http2|dgram)|startNode|startHttp|.*\/libp2p-(?:host|transport)\.ts)$/],
 ];
 

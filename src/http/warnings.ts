@@ -1,5 +1,5 @@
 /** Warns about settings that leave the API without protection. They are allowed. */
-import { isRepetitive } from '../node/platform/secrets.ts';
+import { isRepetitive } from '../node/options/secrets.ts';
 import { textsOf } from './bearer-tokens.ts';
 import type { ServeOptions } from './options.ts';
 

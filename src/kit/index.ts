@@ -14,11 +14,11 @@ export type { EventInput, EventOutput, EventSchema, JsonSchema } from './schema/
 export type { KitEnvironment, KitErrorContext } from './types.ts';
 export { currentTrace, runInContext } from './calls/call-context.ts';
 export type { CallContext, TraceFields } from './calls/call-context.ts';
-export type { Cache, CacheOptions } from './calls/cache.ts';
-export type { HttpClient, HttpClientOptions, HttpRequestOptions } from './calls/http-client.ts';
-export type { OpenBreaker } from './calls/http-clients.ts';
-export type { HttpAnswer } from './calls/http-exchange.ts';
-export type { AcquireOptions, RateLimit, RateLimitOptions } from './calls/rate-limit.ts';
+export type { Cache, CacheOptions } from './cache/cache.ts';
+export type { HttpClient, HttpClientOptions, HttpRequestOptions } from './http/http-client.ts';
+export type { OpenBreaker } from './http/http-clients.ts';
+export type { HttpAnswer } from './http/http-exchange.ts';
+export type { AcquireOptions, RateLimit, RateLimitOptions } from './rate-limit/rate-limit.ts';
 export type * from './flow/types.ts';
 export type {
   ChildrenDescription,

@@ -6,7 +6,7 @@ import type { Member, MemberState } from '../gossip/index.ts';
 import type { MemberRecord } from '../machine/types.ts';
 import { httpsOf } from '../transport/handshake/hello.ts';
 import type { Transport } from '../transport/types.ts';
-import { decodeMetadata } from './platform/metadata.ts';
+import { decodeMetadata } from './options/metadata.ts';
 import type { UnhealthyMembers } from './inspect/member-status.ts';
 import type { Inspector } from './inspect/inspector.ts';
 import type { PeerDiscovery } from './dht/peer-discovery.ts';

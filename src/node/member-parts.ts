@@ -3,7 +3,7 @@ import type { NodeId } from '../raft/types.ts';
 import { isMember, type JoinedNode } from './joined-node.ts';
 import type { PeerRuntime } from './peers/peer-runtime.ts';
 import { ClockWatch } from './platform/clock-watch.ts';
-import { permitFormatOf } from './platform/data-format.ts';
+import { permitFormatOf } from './records/data-format.ts';
 import type { Replica } from './replica/replica.ts';
 import type { MemberPart } from './types/member-part.ts';
 

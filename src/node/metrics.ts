@@ -15,8 +15,8 @@ import type { HostMonitor } from './replica/hosts/host-monitor.ts';
 import type { Replica } from './replica/replica.ts';
 import type { ReplicaComparison } from './replica/replica-comparison.ts';
 import type { GroupApi } from './api/group-api.ts';
-import type { ResolvedOptions } from './platform/options.ts';
-import { secretFingerprint } from './platform/secrets.ts';
+import type { ResolvedOptions } from './options/options.ts';
+import { secretFingerprint } from './options/secrets.ts';
 import { registerShardMetrics } from './api/shards/metrics.ts';
 
 export interface MetricsSources {

@@ -14,7 +14,7 @@ import { PeerHistory } from './peers/peer-history.ts';
 import { isAgent, isClient } from './peers/peer-kinds.ts';
 import type { PeerRuntime } from './peers/peer-runtime.ts';
 import { ProcessConflicts } from './peers/process-conflicts.ts';
-import { tokenIssuersOf } from './platform/lineage.ts';
+import { tokenIssuersOf } from './records/lineage.ts';
 import type { RemoteServer } from './remote/server.ts';
 import type { MemberPart } from './types/member-part.ts';
 

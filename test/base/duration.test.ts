@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 
-import { duration, wait } from '../../cmd/parse.ts';
+import { duration, wait } from '../../cmd/parsing/parse.ts';
 import { durationMs } from '../../src/base/duration-option.ts';
 import { parseDuration } from '../../src/base/duration.ts';
 import { showDuration } from '../../src/base/duration-text.ts';

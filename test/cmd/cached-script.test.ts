@@ -5,7 +5,7 @@ import { join } from 'node:path';
 
 import { afterEach, beforeEach, expect, test } from 'vitest';
 
-import { loadCachedScript } from '../../cmd/process/cached-script.ts';
+import { loadCachedScript } from '../../cmd/v8/cached-script.ts';
 
 let folder: string;
 let script: string;

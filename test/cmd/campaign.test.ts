@@ -1,7 +1,7 @@
 /** Tests the campaigns of `kvorum elect` around an outage of the cluster. */
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 
-import { campaigner } from '../../cmd/campaign.ts';
+import { campaigner } from '../../cmd/hold/campaign.ts';
 import type { CampaignOptions, Term } from '../../src/client/index.ts';
 import { KvorumError, type ErrorCode } from '../../src/errors.ts';
 

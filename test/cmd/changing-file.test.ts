@@ -3,7 +3,7 @@ import { renameSync, rmSync, writeFileSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { expect, test } from 'vitest';
 
-import { readChanging } from '../../cmd/changing-file.ts';
+import { readChanging } from '../../cmd/start/changing-file.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
 
 test('a file is read again after it was replaced, and after an error', () => {

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 
 import { expect, test } from 'vitest';
 
-import { firstWritable } from '../../cmd/compile-cache.ts';
+import { firstWritable } from '../../cmd/v8/compile-cache.ts';
 import { needs } from '../support/needs.ts';
 import { suiteDirectory } from '../support/temporary-directory.ts';
 

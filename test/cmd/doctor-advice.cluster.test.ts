@@ -4,7 +4,7 @@ import path from 'node:path';
 
 import { afterAll, beforeAll, expect, test } from 'vitest';
 
-import { withFlags } from '../../cmd/advised-command.ts';
+import { withFlags } from '../../cmd/output/advised-command.ts';
 import type { Finding } from '../../src/api/findings.ts';
 import { startNode, type KvorumNode } from '../../src/index.ts';
 import { commandsIn, DOCTOR, messagesIn, wordsOf } from '../docs/advice.ts';

@@ -4,8 +4,8 @@ import { mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync }
 import path from 'node:path';
 import { beforeEach, expect, test } from 'vitest';
 
-import { parseJsonText } from '../../cmd/json-reader.ts';
-import { secretsIn } from '../../src/node/platform/secrets.ts';
+import { parseJsonText } from '../../cmd/parsing/json-reader.ts';
+import { secretsIn } from '../../src/node/options/secrets.ts';
 import { verifyAccessToken } from '../../src/transport/handshake/access-token.ts';
 import { needs } from '../support/needs.ts';
 import { testDirectory } from '../support/temporary-directory.ts';

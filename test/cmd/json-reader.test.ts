@@ -1,7 +1,7 @@
 /** JSON as people, editors and PowerShell write it. */
 import { expect, test } from 'vitest';
 
-import { parseJsonFile, parseJsonText } from '../../cmd/json-reader.ts';
+import { parseJsonFile, parseJsonText } from '../../cmd/parsing/json-reader.ts';
 import * as fc from '../support/property.ts';
 
 const BOM = '\uFEFF';

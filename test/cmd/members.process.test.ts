@@ -6,7 +6,7 @@ import { readFileSync } from 'node:fs';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 
 import { exitCodeOf, exitCodeOfNode } from '../../cmd/exit.ts';
-import { joinOptions } from '../../cmd/join-options.ts';
+import { joinOptions } from '../../cmd/start/join-options.ts';
 import { joinCommand } from '../../cmd/commands/token.ts';
 import { KvorumError } from '../../src/errors.ts';
 import { kvorum } from './cli.ts';

@@ -3,8 +3,8 @@ import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
-import { CLIENT_OPTIONS } from '../../cmd/connection.ts';
-import { resolveOptions } from '../../cmd/options.ts';
+import { CLIENT_OPTIONS } from '../../cmd/requests/connection.ts';
+import { resolveOptions } from '../../cmd/parsing/options.ts';
 import { startNode, type KvorumNode, type NodeOptions } from '../../src/index.ts';
 import { freePorts } from '../support/processes/ports.ts';
 import { testDirectory } from '../support/temporary-directory.ts';

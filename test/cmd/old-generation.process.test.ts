@@ -6,7 +6,7 @@ import { describe, expect, it, vi } from 'vitest';
 // Starts processes, which takes seconds on a busy machine.
 vi.setConfig({ testTimeout: 40_000 });
 
-const MODULE = JSON.stringify(join(import.meta.dirname, '..', '..', 'cmd', 'process', 'old-generation.ts'));
+const MODULE = JSON.stringify(join(import.meta.dirname, '..', '..', 'cmd', 'v8', 'old-generation.ts'));
 
 async function run(program: string, flags: readonly string[] = []): Promise<string> {
   const { stdout, stderr } = await promisify(execFile)(

@@ -3,7 +3,7 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { describe, expect, test } from 'vitest';
 
-import { environmentName, flagName, option, resolveOptions } from '../../cmd/options.ts';
+import { environmentName, flagName, option, resolveOptions } from '../../cmd/parsing/options.ts';
 import {
   addresses,
   bytes,
@@ -20,8 +20,8 @@ import {
   oneOf,
   peerId,
   reachableAddress,
-} from '../../cmd/parse.ts';
-import { refuseHiddenDirectory } from '../../cmd/process/nested-directory.ts';
+} from '../../cmd/parsing/parse.ts';
+import { refuseHiddenDirectory } from '../../cmd/start/nested-directory.ts';
 import { KvorumError } from '../../src/errors.ts';
 import { DATABASE, MARKER } from '../../src/storage/directory/directory-marker.ts';
 import { needs } from '../support/needs.ts';

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 
-import { ReleaseLines } from '../../cmd/process/release-lines.ts';
+import { ReleaseLines } from '../../cmd/shards/release-lines.ts';
 import type { ShardOwnership } from '../../src/api/shards.ts';
 import * as fc from '../support/property.ts';
 

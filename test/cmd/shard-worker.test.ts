@@ -7,7 +7,7 @@ import { PassThrough } from 'node:stream';
 import { beforeEach, expect, onTestFinished, test, vi } from 'vitest';
 
 import { COMMAND_NOT_FOUND, COMMAND_NOT_STARTED } from '../../cmd/process/process-tree.ts';
-import { ShardWorker, type WorkerShard } from '../../cmd/process/shard-worker.ts';
+import { ShardWorker, type WorkerShard } from '../../cmd/shards/shard-worker.ts';
 import { eachTestNeeds } from '../support/needs.ts';
 
 // Starts processes, which takes seconds on a busy machine.

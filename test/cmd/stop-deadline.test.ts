@@ -1,7 +1,7 @@
 /** Tests when a command is stopped whose lock cannot be renewed. */
 import { expect, onTestFinished, test } from 'vitest';
 
-import { stopLeadMs, watchDeadline } from '../../cmd/stop-deadline.ts';
+import { stopLeadMs, watchDeadline } from '../../cmd/hold/stop-deadline.ts';
 import type { Hold } from '../../src/client/index.ts';
 import { simCluster, type SimCluster } from '../../src/testing/index.ts';
 import { linkedClient } from '../client/generated/lock-link.ts';

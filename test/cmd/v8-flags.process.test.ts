@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process';
 import { expect, test } from 'vitest';
 
-const moduleOf = (name: string): string => JSON.stringify(new URL(`../../cmd/process/${name}`, import.meta.url));
+const moduleOf = (name: string): string => JSON.stringify(new URL(`../../cmd/v8/${name}`, import.meta.url));
 
 /** Prints V8's hash of its flags: at first, after a change, while they are reset, and at last. */
 const PROGRAM = `

@@ -6,7 +6,7 @@ import { describe, expect, it, vi } from 'vitest';
 // Starts processes, which takes seconds on a busy machine.
 vi.setConfig({ testTimeout: 40_000 });
 
-const MODULE = join(import.meta.dirname, '..', '..', 'cmd', 'process', 'young-generation.ts');
+const MODULE = join(import.meta.dirname, '..', '..', 'cmd', 'v8', 'young-generation.ts');
 
 /** Load of a server: many turns of the event loop, some with objects that survive a collection. */
 const PROGRAM = `

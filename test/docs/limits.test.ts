@@ -6,8 +6,8 @@ import { DEFAULT_SETTINGS, LIMITS } from '../../src/gossip/index.ts';
 import { DEDUP_LIMITS, KEEP_KEYS_MS } from '../../src/kv/dedup-table.ts';
 import { DEFAULT_QUOTA_BYTES } from '../../src/kv/settings.ts';
 import * as machine from '../../src/machine/limits.ts';
-import { MAX_MEMBERS } from '../../src/node/platform/cluster-map.ts';
-import { DEFAULT_LIMITS } from '../../src/node/platform/options.ts';
+import { MAX_MEMBERS } from '../../src/node/records/cluster-map.ts';
+import { DEFAULT_LIMITS } from '../../src/node/options/options.ts';
 import { MAX_FRAME_BYTES, MAX_INFLIGHT, MAX_STREAMS } from '../../src/node/remote/protocol.ts';
 import { readPage, tableRows } from './pages.ts';
 

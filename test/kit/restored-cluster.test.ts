@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 
 import type { Client } from '../../src/client/index.ts';
-import { Caches } from '../../src/kit/calls/caches.ts';
+import { Caches } from '../../src/kit/cache/caches.ts';
 import { KitMetrics } from '../../src/kit/health/metrics.ts';
 import { ServiceKeys } from '../../src/kit/keys.ts';
 import { SettingStore } from '../../src/kit/setting/setting-store.ts';

@@ -1,9 +1,9 @@
 /** Listen address and advertised address of a node, over the starts of one data directory. */
 import { expect, test } from 'vitest';
 import { KvorumError } from '../../src/errors.ts';
-import { NodeAddresses } from '../../src/node/platform/addresses.ts';
-import { makeClusterMap, stageClusterMap } from '../../src/node/platform/cluster-map.ts';
-import { resolveOptions } from '../../src/node/platform/options.ts';
+import { NodeAddresses } from '../../src/node/identity/addresses.ts';
+import { makeClusterMap, stageClusterMap } from '../../src/node/records/cluster-map.ts';
+import { resolveOptions } from '../../src/node/options/options.ts';
 import type { NodeOptions } from '../../src/api/kvorum-node.ts';
 import { openMemoryStore } from '../../src/storage/memory/memory-store.ts';
 import type { Store } from '../../src/storage/types.ts';

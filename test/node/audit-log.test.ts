@@ -6,7 +6,7 @@ import { pino } from 'pino';
 import { expect, test, vi } from 'vitest';
 
 import { AuditLog } from '../../src/node/platform/audit/audit-log.ts';
-import { resolveOptions } from '../../src/node/platform/options.ts';
+import { resolveOptions } from '../../src/node/options/options.ts';
 import type { Logger } from '../../src/api/kvorum-node.ts';
 import { needs } from '../support/needs.ts';
 import { testDirectory } from '../support/temporary-directory.ts';

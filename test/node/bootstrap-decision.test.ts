@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest';
 import { conflictBetween, decide, sortedInitialCluster } from '../../src/node/membership/bootstrap-decision.ts';
 import type { BootstrapFacts } from '../../src/node/membership/bootstrap-decision.ts';
-import { makeClusterMap, parseClusterMap } from '../../src/node/platform/cluster-map.ts';
-import type { ClusterMap } from '../../src/node/platform/cluster-map.ts';
+import { makeClusterMap, parseClusterMap } from '../../src/node/records/cluster-map.ts';
+import type { ClusterMap } from '../../src/node/records/cluster-map.ts';
 import * as fc from '../support/property.ts';
 
 const INITIAL = sortedInitialCluster({ c: 'c:1', a: 'a:1', b: 'b:1' });

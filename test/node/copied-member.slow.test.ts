@@ -3,7 +3,7 @@
  * makes them refuse the member.
  */
 import { describe, expect, test } from 'vitest';
-import { MAX_STARTS } from '../../src/node/platform/starts.ts';
+import { MAX_STARTS } from '../../src/node/identity/starts.ts';
 import { Random } from '../../src/testing/random.ts';
 import { simCluster, type SimCluster } from '../../src/testing/sim-cluster.ts';
 import type { SimNode } from '../../src/testing/sim-node.ts';

@@ -1,7 +1,7 @@
 import { peerIdFromPrivateKey } from '@libp2p/peer-id';
 import { describe, expect, test } from 'vitest';
-import { commit, openIdentity } from '../../src/node/platform/identity.ts';
-import { MAX_STARTS, stageRefusal } from '../../src/node/platform/starts.ts';
+import { commit, openIdentity } from '../../src/node/identity/identity.ts';
+import { MAX_STARTS, stageRefusal } from '../../src/node/identity/starts.ts';
 import { realPlatform } from '../../src/node/platform/real-platform.ts';
 import { openMemoryStore } from '../../src/storage/memory/memory-store.ts';
 import { isU64 } from '../../src/transport/handshake/hello.ts';

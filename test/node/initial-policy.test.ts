@@ -7,7 +7,7 @@ import { parsePolicy } from '../../src/machine/access/policy.ts';
 import { guardNode } from '../../src/node/api/access/guarded-node.ts';
 import { originOf } from '../../src/node/backup/store-content.ts';
 import { runAs } from '../../src/node/platform/caller.ts';
-import { resolveOptions } from '../../src/node/platform/options.ts';
+import { resolveOptions } from '../../src/node/options/options.ts';
 import { SimCluster } from '../../src/testing/sim-cluster.ts';
 import type { SimNode } from '../../src/testing/sim-node.ts';
 import { addNode, restoreDisk } from './backup/simulated-backup.ts';

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { resolveOptions } from '../../src/node/platform/options.ts';
+import { resolveOptions } from '../../src/node/options/options.ts';
 import type { NodeOptions } from '../../src/api/kvorum-node.ts';
 
 const secret = 'a secret of at least sixteen bytes';

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { PeerHistory } from '../../src/node/peers/peer-history.ts';
-import { commit } from '../../src/node/platform/identity.ts';
+import { commit } from '../../src/node/identity/identity.ts';
 import { openMemoryStore } from '../../src/storage/memory/memory-store.ts';
 
 describe('the stored history of peers', () => {

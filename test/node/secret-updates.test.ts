@@ -1,7 +1,7 @@
 /** A new secret is passed on to peers that have proved a secret, never to bearers of tokens. */
 import { expect, test } from 'vitest';
 
-import type { Credentials } from '../../src/node/platform/credentials.ts';
+import type { Credentials } from '../../src/node/identity/credentials.ts';
 import { SecretUpdates } from '../../src/node/peers/secret-updates.ts';
 import type { Peer, PeerCredential } from '../../src/transport/types.ts';
 

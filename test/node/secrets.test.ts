@@ -1,8 +1,8 @@
 /** Tests lists of secrets, and what a node does if they change. */
 import { describe, expect, test } from 'vitest';
-import { Credentials } from '../../src/node/platform/credentials.ts';
-import { stageSecret } from '../../src/node/platform/join-records.ts';
-import { secretCredential, secretFingerprint, secretsIn, textOf } from '../../src/node/platform/secrets.ts';
+import { Credentials } from '../../src/node/identity/credentials.ts';
+import { stageSecret } from '../../src/node/records/join-records.ts';
+import { secretCredential, secretFingerprint, secretsIn, textOf } from '../../src/node/options/secrets.ts';
 import { agentKeyOf } from '../../src/transport/handshake/proof.ts';
 import { openMemoryStore } from '../../src/storage/memory/memory-store.ts';
 

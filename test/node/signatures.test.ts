@@ -1,7 +1,7 @@
 import { generateKeyPair } from '@libp2p/crypto/keys';
 import { peerIdFromPrivateKey } from '@libp2p/peer-id';
 import { expect, test } from 'vitest';
-import { Signatures } from '../../src/node/platform/signatures.ts';
+import { Signatures } from '../../src/node/identity/signatures.ts';
 import { Random } from '../../src/testing/random.ts';
 import { seededKey } from '../../src/testing/seeded-key.ts';
 import { memberId } from '../../src/transport/libp2p/peer-id.ts';

@@ -1,5 +1,5 @@
 import { describe, expect, it, vi } from 'vitest';
-import { commit } from '../../src/node/platform/identity.ts';
+import { commit } from '../../src/node/identity/identity.ts';
 import type { SnapshotMeta } from '../../src/raft/types.ts';
 import { openMemoryStore, type MemoryStore } from '../../src/storage/memory/memory-store.ts';
 import { readErrorOf } from '../../src/storage/shortage.ts';

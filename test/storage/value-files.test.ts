@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { readFileSync, readdirSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { permitFormatOf } from '../../src/node/platform/data-format.ts';
+import { permitFormatOf } from '../../src/node/records/data-format.ts';
 import { openLevelStore } from '../../src/storage/leveldb/level-store.ts';
 import type { Store } from '../../src/storage/types.ts';
 import { testDirectory } from '../support/temporary-directory.ts';

@@ -1,7 +1,7 @@
 /** OutgoingTransaction collects what a transaction publishes, starts, sends and invalidates. */
 import { invalidOption, KvorumError } from '../../errors.ts';
 import type { ActiveTracer } from '../../base/tracing.ts';
-import { Cache } from '../calls/cache.ts';
+import { Cache } from '../cache/cache.ts';
 import { currentContext, traceOf } from '../calls/call-context.ts';
 import type { Trace } from '../calls/call-context.ts';
 import { traceOfStart } from '../calls/spans.ts';

@@ -22,7 +22,7 @@ import type { Shard } from '../../client/index.ts';
 import { get, missing, modRevision, put, value } from '../../client/index.ts';
 import type { Codec, Guard, Operation } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
-import { invalidations } from '../calls/caches.ts';
+import { invalidations } from '../cache/caches.ts';
 import { ownedShard } from '../cells/cell-shard.ts';
 import { TopicKeys } from '../keys.ts';
 import { entryOf, groupsOf, retentionOf } from '../topic/event-entry.ts';

@@ -1,6 +1,6 @@
 /** Interfaces between transactions of the database, topics and flows. */
 import type { Guard, PutOperation, Shard } from '../../client/index.ts';
-import type { Cache } from '../calls/cache.ts';
+import type { Cache } from '../cache/cache.ts';
 import type { IsolationOptions, Sql } from '../database/types.ts';
 import type { KvorumError } from '../../errors.ts';
 import type { EventType } from '../topic/topic.ts';

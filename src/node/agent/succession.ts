@@ -11,7 +11,7 @@
 import type { Hello } from '../../transport/types.ts';
 import { hasServed, mapOf, mayHaveLeader, relationOf } from '../membership/peer-standing.ts';
 import { isAgent } from '../peers/peer-kinds.ts';
-import type { ClusterMap } from '../platform/cluster-map.ts';
+import type { ClusterMap } from '../records/cluster-map.ts';
 
 /** Longer than an election, and than the usual restart of a member. */
 const PATIENCE_MS = 10_000;

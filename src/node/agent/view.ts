@@ -7,7 +7,7 @@ import { KvorumError } from '../../errors.ts';
 import type { Member } from '../../gossip/index.ts';
 import type { NodeId } from '../../raft/types.ts';
 import type { GossipDriver } from '../gossip/driver.ts';
-import { decodeMetadata } from '../platform/metadata.ts';
+import { decodeMetadata } from '../options/metadata.ts';
 import { NameFollower, type NameFollowerOptions } from '../peers/name-follower.ts';
 import type { NodeContext } from '../peers/node-context.ts';
 import type { ClusterInfo, MemberInfo } from '../../api/kvorum-node.ts';

@@ -14,7 +14,7 @@ import type { Logger } from '../../api/kvorum-node.ts';
 import type { Snapshot } from '../../api/snapshot.ts';
 import { LiveMetrics } from '../../base/live-metrics.ts';
 import { messageOf } from '../../errors.ts';
-import type { BackupPlan } from '../platform/backup-options.ts';
+import type { BackupPlan } from '../options/backup-options.ts';
 import type { Environment } from '../platform/env.ts';
 import type { MemberPart } from '../types/member-part.ts';
 import { listBackups, nextBackup, type Backup } from './repository/catalog.ts';

@@ -5,7 +5,7 @@ import { DEFAULT_QUOTA_BYTES } from '../../kv/settings.ts';
 import type { ByteKey } from '../../kv/types.ts';
 import { costOf } from '../../kv/versions/history.ts';
 import { ACCESS_KEY, textOf } from '../../machine/access/policy.ts';
-import { DEFAULT_LIMITS, LIMIT_BOUNDS } from '../platform/options.ts';
+import { DEFAULT_LIMITS, LIMIT_BOUNDS } from '../options/options.ts';
 
 /** Limits on the keys that a warning names, and on the characters of each. */
 const MAX_NAMED_KEYS = 20;

@@ -16,9 +16,9 @@ import { EMPTY_CONFIGURATION, encodeConfiguration } from '../../raft/configurati
 import type { Configuration, Entry } from '../../raft/types.ts';
 import type { SnapshotHeader } from '../../storage/snapshot-file/snapshot-format.ts';
 import type { AppliedPosition, GroupStore, StateRecord, Store } from '../../storage/types.ts';
-import { makeClusterMap, stageClusterMap, withFeatureLevel, type ClusterMap } from '../platform/cluster-map.ts';
-import { commit, openIdentity } from '../platform/identity.ts';
-import { lineageAfter, stageFirstStart, tokenIssuersOf, type FirstStart } from '../platform/lineage.ts';
+import { makeClusterMap, stageClusterMap, withFeatureLevel, type ClusterMap } from '../records/cluster-map.ts';
+import { commit, openIdentity } from '../identity/identity.ts';
+import { lineageAfter, stageFirstStart, tokenIssuersOf, type FirstStart } from '../records/lineage.ts';
 import { loadMachine } from '../replica/load-machine.ts';
 
 /** The state to begin with. */

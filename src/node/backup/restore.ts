@@ -3,7 +3,7 @@ import type { StoreContent } from '../../api/snapshot.ts';
 import { DirectoryReplacement } from '../../storage/directory/directory-replacement.ts';
 import { SnapshotReader } from '../../storage/snapshot-file/snapshot-reader.ts';
 import type { Store } from '../../storage/types.ts';
-import { stageAddresses } from '../platform/addresses.ts';
+import { stageAddresses } from '../identity/addresses.ts';
 import { processId, type Platform } from '../platform/platform.ts';
 import { originOfEtcdFile, originOfFile } from './backup-check.ts';
 import { createClusterFrom, type NewCluster, type NewClusterOptions, type Origin } from './new-cluster.ts';

@@ -6,7 +6,7 @@ import { decodeMeta, metaKey } from '../../machine/meta.ts';
 import type { MemberRecord } from '../../machine/types.ts';
 import { EMPTY_CONFIGURATION, isVoter } from '../../raft/configuration.ts';
 import type { GroupStore, Store } from '../../storage/types.ts';
-import { loadMemberId } from '../platform/identity.ts';
+import { loadMemberId } from '../identity/identity.ts';
 import { loadMachine } from '../replica/load-machine.ts';
 import { loadMark, type Mark } from '../replica/repair/state-trust.ts';
 import { describeDamage } from '../replica/repair/verified-snapshot.ts';

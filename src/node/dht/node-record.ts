@@ -5,7 +5,7 @@
 import type { MemberRole } from '../../gossip/index.ts';
 import { LIMITS } from '../../dht/index.ts';
 import type { NodeCard } from '../../api/dht.ts';
-import { isAddress } from '../platform/options.ts';
+import { isAddress } from '../options/options.ts';
 
 const MAX_HTTP_CHARS = 512;
 const ROLES: readonly unknown[] = ['voter', 'learner', 'agent'] satisfies MemberRole[];

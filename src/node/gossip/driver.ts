@@ -30,7 +30,7 @@ import { DueTimer } from '../platform/due-timer.ts';
 import type { Environment } from '../platform/env.ts';
 import type { LinkPool } from '../peers/links.ts';
 import type { NodeContext } from '../peers/node-context.ts';
-import { Signatures } from '../platform/signatures.ts';
+import { Signatures } from '../identity/signatures.ts';
 import { decodeGossip, encodeGossip } from './frames.ts';
 import { loadRemembered, stageRemembered } from './remembered.ts';
 

@@ -11,7 +11,7 @@ import { joinRoleOf } from './join-frames.ts';
 import { wasRemoved } from './change-plan.ts';
 import { mapOf } from './peer-standing.ts';
 import type { PeerRecord } from '../peers/peer-history.ts';
-import { startAt, startsOf } from '../platform/starts.ts';
+import { startAt, startsOf } from '../identity/starts.ts';
 import { VERSION, versionsOf } from '../types/versions.ts';
 
 export interface AdmissionContext {

@@ -19,11 +19,11 @@
  * to the level: it becomes log entries that Raft commits or drops (first-entry.ts). So first
  * members may adopt different levels.
  */
-import { reachableOrNull } from '../platform/addresses.ts';
+import { reachableOrNull } from '../identity/addresses.ts';
 import type { ErrorCode } from '../../errors.ts';
 import { parseFeatureLevel } from '../../machine/feature-level.ts';
-import { describeMembers, makeClusterMap, withFeatureLevel } from '../platform/cluster-map.ts';
-import type { ClusterMap } from '../platform/cluster-map.ts';
+import { describeMembers, makeClusterMap, withFeatureLevel } from '../records/cluster-map.ts';
+import type { ClusterMap } from '../records/cluster-map.ts';
 
 /** State of a node's bootstrap, as it sends it to its peers. */
 export interface BootstrapFacts {

@@ -35,15 +35,15 @@ import {
   parseClusterMap,
   stageClusterMap,
   withFeatureLevel,
-} from '../platform/cluster-map.ts';
-import type { ClusterMap } from '../platform/cluster-map.ts';
+} from '../records/cluster-map.ts';
+import type { ClusterMap } from '../records/cluster-map.ts';
 import type { DialFailure } from '../../transport/dial-failure.ts';
 import { ClusterSearch } from './cluster-search.ts';
 import type { FormationGuard } from './formation-guard.ts';
 import { joinRoleOf } from './join-frames.ts';
 import { MapProposal } from './map-proposal.ts';
-import { commit } from '../platform/identity.ts';
-import type { Identity } from '../platform/identity.ts';
+import { commit } from '../identity/identity.ts';
+import type { Identity } from '../identity/identity.ts';
 
 export interface BootstrapOptions {
   readonly store: Store;

@@ -8,8 +8,8 @@ import { KvorumError } from '../../errors.ts';
 import type { MemberMap } from '../../machine/members.ts';
 import type { MemberRecord, RemovedMember } from '../../machine/types.ts';
 import type { Configuration, ConfigurationChange, MemberChange, NodeId } from '../../raft/types.ts';
-import { MAX_MEMBERS } from '../platform/cluster-map.ts';
-import { isAddress } from '../platform/options.ts';
+import { MAX_MEMBERS } from '../records/cluster-map.ts';
+import { isAddress } from '../options/options.ts';
 
 /** Configuration in force, and the member map in its context. */
 export interface MembershipState {

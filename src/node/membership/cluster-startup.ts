@@ -9,17 +9,17 @@ import type { Store } from '../../storage/types.ts';
 import type { DialFailure } from '../../transport/dial-failure.ts';
 import type { Channel, Hello, PeerCredential, PeerEvent, Transport } from '../../transport/types.ts';
 import { Bootstrap, bootstrapAlone } from './bootstrap.ts';
-import type { ClusterMap } from '../platform/cluster-map.ts';
-import type { Credentials } from '../platform/credentials.ts';
+import type { ClusterMap } from '../records/cluster-map.ts';
+import type { Credentials } from '../identity/credentials.ts';
 import type { Environment } from '../platform/env.ts';
 import { stageFirstEntries } from '../replica/first-entry.ts';
-import type { Identity } from '../platform/identity.ts';
+import type { Identity } from '../identity/identity.ts';
 import { FirstStartCheck } from './first-start-check.ts';
 import { FormationGuard } from './formation-guard.ts';
 import { JoinClient } from './join-client.ts';
 import { OtherClusters } from './other-clusters.ts';
 import { isProvenMember } from './peer-standing.ts';
-import type { ResolvedOptions } from '../platform/options.ts';
+import type { ResolvedOptions } from '../options/options.ts';
 
 export interface ClusterStartupOptions {
   readonly options: ResolvedOptions;

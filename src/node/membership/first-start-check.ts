@@ -22,9 +22,9 @@ import type { DialFailure } from '../../transport/dial-failure.ts';
 import type { Hello, PeerEvent, Transport } from '../../transport/types.ts';
 import { isAgent } from '../peers/peer-kinds.ts';
 import type { Environment } from '../platform/env.ts';
-import { commit } from '../platform/identity.ts';
-import { loadFirstStart, stageFirstStart } from '../platform/lineage.ts';
-import type { ResolvedOptions } from '../platform/options.ts';
+import { commit } from '../identity/identity.ts';
+import { loadFirstStart, stageFirstStart } from '../records/lineage.ts';
+import type { ResolvedOptions } from '../options/options.ts';
 
 const LOOK_MS = 20;
 const LOG_EVERY_MS = 5000;

@@ -12,9 +12,9 @@ import { BACKOFF_MAX_MS, DIAL_TIMEOUT_MS, REFUSED_RETRY_MS } from '../../transpo
 import type { Hello, PeerCredential } from '../../transport/types.ts';
 import { BackupGuard } from '../backup/backup-guard.ts';
 import { openRepository } from '../backup/repository/open-repository.ts';
-import { MAX_MEMBERS } from '../platform/cluster-map.ts';
+import { MAX_MEMBERS } from '../records/cluster-map.ts';
 import type { Environment } from '../platform/env.ts';
-import type { ResolvedOptions } from '../platform/options.ts';
+import type { ResolvedOptions } from '../options/options.ts';
 import { isProvenMember } from './peer-standing.ts';
 
 /** The longest gap between two dials of a member, and a second for the handshake. */

@@ -12,14 +12,14 @@ import { DIAL_TIMEOUT_MS } from '../../transport/limits.ts';
 import type { Channel, Hello, PeerEvent, Transport, AdmissionResult } from '../../transport/types.ts';
 import { NameFollower } from '../peers/name-follower.ts';
 import { checkProtocol } from '../peers/protocol-check.ts';
-import type { ClusterMap } from '../platform/cluster-map.ts';
-import { stageClusterMap } from '../platform/cluster-map.ts';
+import type { ClusterMap } from '../records/cluster-map.ts';
+import { stageClusterMap } from '../records/cluster-map.ts';
 import type { Environment } from '../platform/env.ts';
 import { FRAME } from '../peers/frame-kinds.ts';
-import { commit } from '../platform/identity.ts';
+import { commit } from '../identity/identity.ts';
 import { decodeJoined, encodeJoin } from './join-frames.ts';
 import type { Invitation, JoinRole } from './join-frames.ts';
-import { stageAgentKey, stageContacts, stageSecret } from '../platform/join-records.ts';
+import { stageAgentKey, stageContacts, stageSecret } from '../records/join-records.ts';
 
 export interface JoinClientOptions {
   readonly store: Store;

@@ -7,8 +7,8 @@ import { TOKEN_CLOCK_TOLERANCE_MS } from '../../transport/handshake/join-token.t
 import { agentKeyOf } from '../../transport/handshake/proof.ts';
 import type { Hello, Peer } from '../../transport/types.ts';
 import { checkFeatureLevel } from './admission-rules.ts';
-import type { ClusterMap } from '../platform/cluster-map.ts';
-import { secretCredential } from '../platform/secrets.ts';
+import type { ClusterMap } from '../records/cluster-map.ts';
+import { secretCredential } from '../options/secrets.ts';
 import { contactsOf, decodeJoin, encodeJoined } from './join-frames.ts';
 import type { Invitation, JoinFrame } from './join-frames.ts';
 import { joinRoleOf } from './join-frames.ts';

@@ -11,9 +11,9 @@
  */
 import type { Store } from '../../storage/types.ts';
 import type { Hello } from '../../transport/types.ts';
-import { loadProposal, stageProposal } from '../platform/cluster-map.ts';
-import type { ClusterMap } from '../platform/cluster-map.ts';
-import { commit } from '../platform/identity.ts';
+import { loadProposal, stageProposal } from '../records/cluster-map.ts';
+import type { ClusterMap } from '../records/cluster-map.ts';
+import { commit } from '../identity/identity.ts';
 
 export class MapProposal {
   readonly #store: Store;

@@ -20,7 +20,7 @@ import type {
   UpgradeAnswer,
 } from '../../api/members.ts';
 import { Observation } from '../api/observation.ts';
-import { isAddress, isName } from '../platform/options.ts';
+import { isAddress, isName } from '../options/options.ts';
 
 export interface MemberApiOptions {
   call(operation: MemberOperation, timeoutMs: number, signal?: AbortSignal): Promise<MemberChanged>;

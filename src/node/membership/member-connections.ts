@@ -17,7 +17,7 @@ import type { DialFailure } from '../../transport/dial-failure.ts';
 import { contactsOf } from './join-frames.ts';
 import { NameFollower } from '../peers/name-follower.ts';
 import type { NodeContext } from '../peers/node-context.ts';
-import { loadContacts, stageContacts } from '../platform/join-records.ts';
+import { loadContacts, stageContacts } from '../records/join-records.ts';
 import { wasRemoved } from './change-plan.ts';
 
 export interface MemberConnectionsOptions extends Pick<

@@ -7,7 +7,7 @@ import type { NodeId } from '../../raft/types.ts';
 import type { Peer } from '../../transport/types.ts';
 import type { RemovedMember } from '../../machine/types.ts';
 import { RequestHandler } from '../api/request-handler.ts';
-import type { ClusterMap } from '../platform/cluster-map.ts';
+import type { ClusterMap } from '../records/cluster-map.ts';
 import type { MemberPart } from '../types/member-part.ts';
 import { ForgottenMembers } from './forgotten-members.ts';
 import { JoinServer } from './join-server.ts';

@@ -11,9 +11,9 @@ import { KvorumError } from '../../errors.ts';
 import type { NodeId } from '../../raft/types.ts';
 import type { Store } from '../../storage/types.ts';
 import type { Hello } from '../../transport/types.ts';
-import type { ClusterMap } from '../platform/cluster-map.ts';
-import type { ResolvedOptions } from '../platform/options.ts';
-import { loadTolerated, MAX_TOLERATED, type StopMark } from '../platform/stop-mark.ts';
+import type { ClusterMap } from '../records/cluster-map.ts';
+import type { ResolvedOptions } from '../options/options.ts';
+import { loadTolerated, MAX_TOLERATED, type StopMark } from '../records/stop-mark.ts';
 import { hasServed, mayHaveLeader, relationOf, toleratedBy, type Relation } from './peer-standing.ts';
 
 /** Time for which a handshake counts. A refused peer is dialled again within 5 s. */

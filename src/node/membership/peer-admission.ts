@@ -16,7 +16,7 @@ import type { PeerHistory } from '../peers/peer-history.ts';
 import type { PeerRuntime } from '../peers/peer-runtime.ts';
 import type { ProcessConflicts } from '../peers/process-conflicts.ts';
 import { isClient } from '../peers/peer-kinds.ts';
-import { startsOf } from '../platform/starts.ts';
+import { startsOf } from '../identity/starts.ts';
 
 export interface PeerAdmissionOptions {
   readonly runtime: Pick<PeerRuntime, 'hello' | 'identity'>;

@@ -1,8 +1,8 @@
 /** Reads from a Hello how the peer stands to this node's cluster, and how its own cluster does. */
 import type { Hello, PeerCredential } from '../../transport/types.ts';
 import { isAgent, isClient } from '../peers/peer-kinds.ts';
-import { parseClusterMap, type ClusterMap } from '../platform/cluster-map.ts';
-import { MAX_TOLERATED } from '../platform/stop-mark.ts';
+import { parseClusterMap, type ClusterMap } from '../records/cluster-map.ts';
+import { MAX_TOLERATED } from '../records/stop-mark.ts';
 
 /**
  * A successor was restored or recovered from the state of its predecessor. Siblings have a common

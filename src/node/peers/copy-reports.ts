@@ -9,7 +9,7 @@ import { isAgent } from './peer-kinds.ts';
 import { FRAME, malformedFrame, packFrame, unpackBody } from './frame-kinds.ts';
 import type { PeerHistory } from './peer-history.ts';
 import { isClient } from './peer-kinds.ts';
-import { isStartId } from '../platform/starts.ts';
+import { isStartId } from '../identity/starts.ts';
 import { isFirstRelease } from '../types/versions.ts';
 
 export interface CopyReportsOptions {

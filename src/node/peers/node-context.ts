@@ -1,7 +1,7 @@
 import type { Store } from '../../storage/types.ts';
 import type { Transport } from '../../transport/types.ts';
 import type { Environment } from '../platform/env.ts';
-import type { Identity } from '../platform/identity.ts';
+import type { Identity } from '../identity/identity.ts';
 import type { Logger } from '../../api/kvorum-node.ts';
 import type { LinkPool } from './links.ts';
 

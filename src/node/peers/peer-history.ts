@@ -8,7 +8,7 @@
  */
 import type { GroupId, NodeId } from '../../raft/types.ts';
 import type { NodeRecords } from '../../storage/types.ts';
-import { isStart, type Start } from '../platform/starts.ts';
+import { isStart, type Start } from '../identity/starts.ts';
 
 export interface PeerRecord {
   readonly bootEpoch: number;

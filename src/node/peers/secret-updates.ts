@@ -8,8 +8,8 @@
 import { agentKeyOf } from '../../transport/handshake/proof.ts';
 import { ADMISSION_TIMEOUT_MS } from '../../transport/limits.ts';
 import type { Hello, Transport } from '../../transport/types.ts';
-import { MAX_SECRETS } from '../platform/secrets.ts';
-import type { Credentials } from '../platform/credentials.ts';
+import { MAX_SECRETS } from '../options/secrets.ts';
+import type { Credentials } from '../identity/credentials.ts';
 import { FRAME, malformedFrame, packFrame, unpackBody } from './frame-kinds.ts';
 import { isAgent } from './peer-kinds.ts';
 

@@ -4,7 +4,7 @@
  */
 import type { Registry } from 'prom-client';
 import type { Transport } from '../../transport/types.ts';
-import { secretFingerprint } from '../platform/secrets.ts';
+import { secretFingerprint } from '../options/secrets.ts';
 import { LiveMetrics } from '../../base/live-metrics.ts';
 import { isAgent, isClient } from './peer-kinds.ts';
 import { wantsSecret } from './secret-updates.ts';

@@ -15,7 +15,7 @@ import { PROTOCOL_VERSION } from '../../transport/limits.ts';
 import { memberId } from '../../transport/libp2p/peer-id.ts';
 import type { Channel, Credential, Hello, PeerEvent, Transport, AdmissionResult } from '../../transport/types.ts';
 import { checkProtocol } from '../peers/protocol-check.ts';
-import { secretCredential } from '../platform/secrets.ts';
+import { secretCredential } from '../options/secrets.ts';
 import { ownVersions } from '../types/versions.ts';
 import { malformed } from './protocol.ts';
 import { RenewedSecret } from './renewed-secret.ts';

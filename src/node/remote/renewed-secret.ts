@@ -2,7 +2,7 @@
  * RenewedSecret tells a client of the peer port when its first secret is another one. The client
  * then connects again, so that `kvorum doctor` no longer names it as a user of the old secret.
  */
-import { secretCredential } from '../platform/secrets.ts';
+import { secretCredential } from '../options/secrets.ts';
 
 export class RenewedSecret {
   readonly #read: () => string;

@@ -2,8 +2,8 @@
 import { afterEach, beforeEach, expect, test } from 'vitest';
 
 import { KvorumError } from '../../../src/errors.ts';
-import { CircuitBreaker } from '../../../src/kit/calls/circuit-breaker.ts';
-import { HttpClient } from '../../../src/kit/calls/http-client.ts';
+import { CircuitBreaker } from '../../../src/kit/http/circuit-breaker.ts';
+import { HttpClient } from '../../../src/kit/http/http-client.ts';
 import { NonRetryableError } from '../../../src/kit/index.ts';
 import type { Flows } from '../../../src/kit/flow/flows.ts';
 import type { Run, StepOptions } from '../../../src/kit/flow/types.ts';

@@ -11,7 +11,7 @@ import { BucketClient } from '../../../src/node/backup/repository/bucket-client.
 import { BucketRepository, PART_BYTES } from '../../../src/node/backup/repository/bucket-repository.ts';
 import { listBackups } from '../../../src/node/backup/repository/catalog.ts';
 import { storeBackup } from '../../../src/node/backup/store-backup.ts';
-import { resolveOptions } from '../../../src/node/platform/options.ts';
+import { resolveOptions } from '../../../src/node/options/options.ts';
 import { until } from '../../integration/until.ts';
 import { KEYS, NO_AWS } from '../../support/s3/aws-variables.ts';
 import { FakeBucket, refuse, type Received } from '../../support/s3/fake-bucket.ts';

@@ -14,7 +14,7 @@ import { MovedPeers } from '../../../src/node/dht/moved-peers.ts';
 import { keyOf } from '../../../src/node/dht/names.ts';
 import { DhtApi } from '../../../src/node/dht/dht-api.ts';
 import { LinkPool } from '../../../src/node/peers/links.ts';
-import { Signatures } from '../../../src/node/platform/signatures.ts';
+import { Signatures } from '../../../src/node/identity/signatures.ts';
 import { Random } from '../../../src/testing/random.ts';
 import { seededKey } from '../../../src/testing/seeded-key.ts';
 import { VirtualTime, type VirtualProcess } from '../../../src/testing/virtual-time.ts';

@@ -2,7 +2,7 @@ import { afterEach, describe, expect, test } from 'vitest';
 import { signedBytes, type AliveUpdate, type GossipMessage } from '../../../src/gossip/index.ts';
 import { encodeGossip } from '../../../src/node/gossip/frames.ts';
 import { MAX_REMEMBERED } from '../../../src/node/gossip/remembered.ts';
-import { Signatures } from '../../../src/node/platform/signatures.ts';
+import { Signatures } from '../../../src/node/identity/signatures.ts';
 import { Random } from '../../../src/testing/random.ts';
 import { Peers, type TestPeer } from './peers.ts';
 import { TEST_SEED } from '../../support/seed.ts';

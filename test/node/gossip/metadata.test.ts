@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { decodeMetadata, encodeMetadata } from '../../../src/node/platform/metadata.ts';
+import { decodeMetadata, encodeMetadata } from '../../../src/node/options/metadata.ts';
 
 test('a few short strings, there and back', () => {
   for (const metadata of [{ zone: 'b' }, { 'kvorum.io/zone': 'b', rack: '', v_1: 'ü' }, { constructor: 'x' }]) {

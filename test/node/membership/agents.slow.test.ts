@@ -1,7 +1,7 @@
 /** Agents: peers without a replica, in whole clusters on virtual time. */
 import { afterEach, describe, expect, test } from 'vitest';
 import type { KvorumError } from '../../../src/errors.ts';
-import { stageSecret } from '../../../src/node/platform/join-records.ts';
+import { stageSecret } from '../../../src/node/records/join-records.ts';
 import { collect } from '../../../src/storage/engine.ts';
 import { kindKey } from '../../../src/storage/keys.ts';
 import { openEngines, openMemoryStore } from '../../../src/storage/memory/memory-store.ts';

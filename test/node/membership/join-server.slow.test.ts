@@ -4,7 +4,7 @@
 import { expect, test } from 'vitest';
 import { KvorumError } from '../../../src/errors.ts';
 import { FEATURE_LEVEL, FIRST_FEATURE_LEVEL } from '../../../src/machine/feature-level.ts';
-import { makeClusterMap } from '../../../src/node/platform/cluster-map.ts';
+import { makeClusterMap } from '../../../src/node/records/cluster-map.ts';
 import { JoinServer } from '../../../src/node/membership/join-server.ts';
 import { decodeJoined, encodeJoin, type JoinedFrame, type JoinRole } from '../../../src/node/membership/join-frames.ts';
 import type { MemberOperation } from '../../../src/node/membership/member-frames.ts';

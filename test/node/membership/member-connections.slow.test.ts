@@ -1,7 +1,7 @@
 /** Tests which members a node dials, and when it disconnects removed ones. */
 import { expect, test } from 'vitest';
 import type { MemberMap } from '../../../src/machine/members.ts';
-import { loadContacts } from '../../../src/node/platform/join-records.ts';
+import { loadContacts } from '../../../src/node/records/join-records.ts';
 import type { LinkPool } from '../../../src/node/peers/links.ts';
 import { MemberConnections } from '../../../src/node/membership/member-connections.ts';
 import { openMemoryStore } from '../../../src/storage/memory/memory-store.ts';

@@ -1,7 +1,7 @@
 /** Nodes that all have the same options: `initialCluster` and `join`. */
 import { isDeepStrictEqual } from 'node:util';
 import { describe, expect, test } from 'vitest';
-import { resolveOptions } from '../../../src/node/platform/options.ts';
+import { resolveOptions } from '../../../src/node/options/options.ts';
 import { SimCluster, type SimNode } from '../../../src/testing/index.ts';
 
 const FIRST = { n1: 'n1:1', n2: 'n2:1', n3: 'n3:1' };

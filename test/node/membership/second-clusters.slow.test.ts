@@ -2,8 +2,8 @@
 import { peerIdFromPrivateKey } from '@libp2p/peer-id';
 import { afterEach, describe, expect, test } from 'vitest';
 import type { FindingSource } from '../../../src/api/findings.ts';
-import { commit } from '../../../src/node/platform/identity.ts';
-import { stageResumption } from '../../../src/node/platform/stop-mark.ts';
+import { commit } from '../../../src/node/identity/identity.ts';
+import { stageResumption } from '../../../src/node/records/stop-mark.ts';
 import { openMemoryStore } from '../../../src/storage/memory/memory-store.ts';
 import { seededKey } from '../../../src/testing/seeded-key.ts';
 import { simCluster, SimCluster } from '../../../src/testing/sim-cluster.ts';

@@ -1,7 +1,7 @@
 /** Events in the life of a cluster: the work of its operator, and machines that boot unasked. */
 import type { Origin } from '../../../src/node/backup/new-cluster.ts';
 import { withOriginOf } from '../../../src/node/backup/recover.ts';
-import { loadClusterMap } from '../../../src/node/platform/cluster-map.ts';
+import { loadClusterMap } from '../../../src/node/records/cluster-map.ts';
 import { openMemoryStore } from '../../../src/storage/memory/memory-store.ts';
 import type { SimNode } from '../../../src/testing/sim-node.ts';
 import { originOf, restoreDisk, save } from '../../node/backup/simulated-backup.ts';

@@ -4,7 +4,7 @@ import { MAX_PAGE, MAX_TXN_OPERATIONS } from '../../../src/api/limits.ts';
 import { MAX_WORK } from '../../../src/kv/nested/draft.ts';
 import { DEFAULT_QUOTA_BYTES } from '../../../src/kv/settings.ts';
 import { MAX_TXN_ANSWER_BYTES } from '../../../src/kv/txn.ts';
-import { DEFAULT_LIMITS } from '../../../src/node/platform/options.ts';
+import { DEFAULT_LIMITS } from '../../../src/node/options/options.ts';
 import { TEST_SEED } from '../../support/seed.ts';
 import { generateLoad, writtenBytes, type LoadOptions } from './generator.ts';
 import { ALL_KINDS, APIS, batchesOf, bytesOf, namesOf, partOf, STOPPED_MEMBER } from './steps.ts';

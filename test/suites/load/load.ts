@@ -4,7 +4,7 @@
  */
 import { parseArgs } from 'node:util';
 
-import { bytes } from '../../../cmd/parse.ts';
+import { bytes } from '../../../cmd/parsing/parse.ts';
 import { runMixedLoad } from './mixed-load.ts';
 import { PAUSE_CASES, runPauseCases } from './pause-cases.ts';
 import { ALL_KINDS, KINDS } from './steps.ts';

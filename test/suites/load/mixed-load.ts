@@ -1,5 +1,5 @@
 /** Runs the generated load on three members, and judges what they did under it. */
-import { DEFAULT_LIMITS } from '../../../src/node/platform/options.ts';
+import { DEFAULT_LIMITS } from '../../../src/node/options/options.ts';
 import { DONE } from './connection.ts';
 import { Driver } from './driver.ts';
 import { generateLoad } from './generator.ts';

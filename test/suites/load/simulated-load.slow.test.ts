@@ -8,7 +8,7 @@ import type { NestedStep, RangeCompare } from '../../../src/api/etcd-calls.ts';
 import type { KvorumError } from '../../../src/errors.ts';
 import { STEP_WORK } from '../../../src/kv/slices.ts';
 import type { KeyRange } from '../../../src/kv/types.ts';
-import { DEFAULT_LIMITS } from '../../../src/node/platform/options.ts';
+import { DEFAULT_LIMITS } from '../../../src/node/options/options.ts';
 import type { SimNode } from '../../../src/testing/sim-node.ts';
 import { only, put, range, txn } from '../../kv/nested/steps.ts';
 import { callsOf, watchedCluster, type WatchedCluster } from '../../node/watched-cluster.ts';

@@ -8,7 +8,7 @@ import path from 'node:path';
 import { promisify } from 'node:util';
 import { expect, onTestFinished, test, vi } from 'vitest';
 
-import { claimCluster, prepareCluster } from '../../../cmd/process/local-dir.ts';
+import { claimCluster, prepareCluster } from '../../../cmd/local/local-dir.ts';
 import type { SignalMessage } from '../../../examples/shop/signal-messages.ts';
 
 // Starts processes, which takes seconds on a busy machine, and longer under Wine.

@@ -16,7 +16,7 @@ import type { Shard } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
 import { runInContext } from '../../calls/call-context.ts';
 import type { Trace } from '../../calls/call-context.ts';
-import { retryAfterMs } from '../../calls/http-exchange.ts';
+import { retryAfterMs } from '../../http/http-exchange.ts';
 import { ObservedAttempt } from './observed-attempt.ts';
 import { OpenRequests } from '../../calls/open-requests.ts';
 import { isRefusal } from '../../calls/refusals.ts';

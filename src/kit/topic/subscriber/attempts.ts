@@ -2,7 +2,7 @@
 import { Backoff } from '../../../base/backoff.ts';
 import type { Shard } from '../../../client/index.ts';
 import { KvorumError, messageOf } from '../../../errors.ts';
-import { MAX_RETRY_AFTER_MS } from '../../calls/http-exchange.ts';
+import { MAX_RETRY_AFTER_MS } from '../../http/http-exchange.ts';
 import { isRefusal } from '../../calls/refusals.ts';
 import type { KitContext, KitEnvironment } from '../../types.ts';
 import type { RetryPolicy } from '../handler-options.ts';

@@ -1,7 +1,7 @@
 /** One attempt of a parked event, by the owner of its shard or by a delegate. */
 import type { Shard } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
-import { retryAfterMs } from '../../calls/http-exchange.ts';
+import { retryAfterMs } from '../../http/http-exchange.ts';
 import { refuserOf } from '../../calls/refusals.ts';
 import type { KitContext } from '../../types.ts';
 import type { TopicHandlers } from '../handler.ts';

@@ -16,7 +16,7 @@ import type { SubscriberOptions } from './subscriber-options.ts';
 import { ParkedRetrier } from './parked-retrier.ts';
 import type { ParkedAction, ParkedRequest } from './parked-retrier.ts';
 import type { ParkedEvent, PlacedEvent, Step } from './progress.ts';
-import { retryAfterMs } from '../../calls/http-exchange.ts';
+import { retryAfterMs } from '../../http/http-exchange.ts';
 import { refuserOf } from '../../calls/refusals.ts';
 import {
   afterAskedWait,

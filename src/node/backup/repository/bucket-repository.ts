@@ -1,7 +1,7 @@
 /** Backups under a prefix in a bucket of S3. Memory holds one part of an upload. */
 import { createHash } from 'node:crypto';
 import { KvorumError, messageOf } from '../../../errors.ts';
-import type { BucketAddress } from '../../platform/backup-options.ts';
+import type { BucketAddress } from '../../options/backup-options.ts';
 import type { Variables } from './aws-credentials.ts';
 import { BucketClient, payloadOf, type Payload } from './bucket-client.ts';
 import { elementsOf, fieldOf } from './http-exchange.ts';

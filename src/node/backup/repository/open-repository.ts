@@ -1,5 +1,5 @@
 /** Opens a repository. The code for S3 is loaded only for a bucket. */
-import type { BucketAddress } from '../../platform/backup-options.ts';
+import type { BucketAddress } from '../../options/backup-options.ts';
 import type { Repository } from './repository.ts';
 
 /** `signal` ends the requests to a bucket. Rejects with ERR_CONFIG for an invalid variable. */

@@ -115,7 +115,7 @@ export const members = inArea('members', [
   },
   {
     name: 'restarted-copy-forgets-where-it-differs',
-    file: 'src/node/platform/starts.ts',
+    file: 'src/node/identity/starts.ts',
     about: 'A copy that is refused and restarted for ever is refused for ever (ADR 0017).',
     find: 'const keepsId = store.node.get(REFUSED) === true && before.length > 0;',
     replace: 'const keepsId = store.node.get(REFUSED) === null;',

@@ -211,7 +211,7 @@ export const replica = inArea('replica', [
   },
   {
     name: 'boot-epoch-not-on-disk',
-    file: 'src/node/platform/identity.ts',
+    file: 'src/node/identity/identity.ts',
     about: 'Nothing is sent before the new boot epoch is on disk, or a restart could use the same one twice.',
     find: '  await commit(store);\n',
     replace: '',

@@ -1,0 +1,43 @@
+/** Errors of commands that did not reach the HTTP API of a node. */
+import { KvorumError, messageOf } from '../../src/errors.ts';
+import { EXIT, exitCodeOf } from '../exit.ts';
+
+/** `reasons`: the error of each node. */
+export function noNode(reasons: readonly string[]): KvorumError {
+  const hint = reasons.length === 0 ? 'no endpoint was given:' : 'is a cluster running?';
+  return new KvorumError(
+    'ERR_UNAVAILABLE',
+    `no node of --endpoints could be reached: ${reasons.join('; ')} (${hint} see \`kvorum local --help\`)`,
+  );
+}
+
+/** Whether a node has answered, and has refused the caller. */
+export function isRefusal(error: unknown): error is KvorumError {
+  return KvorumError.is(error, 'ERR_UNAUTHENTICATED') || KvorumError.is(error, 'ERR_FORBIDDEN');
+}
+
+/** Returns the error of a command that no node has served. A node that refuses is not down. */
+export function errorOfAll(errors: readonly unknown[]): KvorumError {
+  return errors.find(isRefusal) ?? noNode(errors.map(messageOf));
+}
+
+/**
+ * Replaces the error of a node that has no resource at the URL of a request, if an endpoint has a
+ * path. Otherwise `http://HOST:7101/v1` would look like a missing key.
+ */
+export function explainNoResource(error: unknown, endpoints: readonly URL[]): unknown {
+  const wrong = endpoints.find(({ pathname }) => pathname.length > 1);
+  if (wrong === undefined || !KvorumError.is(error, 'ERR_NOT_FOUND') || !error.message.startsWith('no such resource')) {
+    return error;
+  }
+  const advice = `leave out ${wrong.pathname}, unless a proxy needs it`;
+  return new KvorumError('ERR_CONFIG', `${wrong.href} of --endpoints is not the HTTP API of a node: ${advice}`, {
+    cause: error,
+  });
+}
+
+/** Returns null for an error that says that no node could answer, and throws any other error. */
+export function nullIfUnavailable(error: unknown): null {
+  if (exitCodeOf(error) === EXIT.unavailable) return null;
+  throw error;
+}

@@ -1,0 +1,125 @@
+/**
+ * Addresses of snapshots on the command line: a file, an object in a bucket, `-`, or a repository,
+ * which is a folder or a prefix. A repository stands for its newest backup, or for its next one.
+ */
+import { createReadStream, createWriteStream, rmSync } from 'node:fs';
+import { mkdtemp, stat } from 'node:fs/promises';
+import path from 'node:path';
+import { pipeline } from 'node:stream/promises';
+
+import { KvorumError } from '../../src/errors.ts';
+import { listBackups, newestBackup, nextBackup, withFile } from '../../src/node/backup/repository/catalog.ts';
+import { openFileTarget } from '../../src/node/backup/repository/file-target.ts';
+import { openRepository } from '../../src/node/backup/repository/open-repository.ts';
+import type { Repository, SnapshotTarget } from '../../src/node/backup/repository/repository.ts';
+import { hasScheme, parseBucketAddress } from '../../src/node/options/backup-options.ts';
+import { UsageError } from '../exit.ts';
+import { write } from '../output/output.ts';
+import { filePath } from '../parsing/parse.ts';
+import { fromFile } from './snapshot-input.ts';
+import { workFolder } from '../undo/work-folder.ts';
+
+export interface SnapshotInput {
+  /** Path or URL, for messages. */
+  readonly address: string;
+  /** Null unless it is a file of this machine. */
+  readonly path: string | null;
+  /** Calls `use` with the bytes. Errors of the content name the address. */
+  read<T>(use: (file: AsyncIterable<Uint8Array>) => Promise<T>): Promise<T>;
+}
+
+export interface SnapshotOutput {
+  /** Null for standard output. */
+  readonly address: string | null;
+  open(): Promise<SnapshotTarget>;
+}
+
+/** A file, or the repository itself if `name` is null. */
+type Place = { readonly file: string } | { readonly repository: Repository; readonly name: string | null };
+
+async function placeOf(given: string): Promise<Place> {
+  if (hasScheme(given)) {
+    const { bucket, key } = parseBucketAddress(given);
+    const isObject = key.endsWith('.kvorum') && !given.trim().endsWith('/');
+    if (!isObject) return { repository: await openRepository({ bucket, key }), name: null };
+    const cut = key.lastIndexOf('/');
+    return {
+      repository: await openRepository({ bucket, key: key.slice(0, Math.max(0, cut)) }),
+      name: key.slice(cut + 1),
+    };
+  }
+  const file = filePath(given, { base: process.cwd() });
+  const isFolder = given.endsWith('/') || (await stat(file).catch(() => null))?.isDirectory() === true;
+  return isFolder ? { repository: await openRepository(file), name: null } : { file };
+}
+
+/** Rejects with ERR_NOT_FOUND for a repository without backups, or as `newestBackup`. */
+export async function findSnapshot(given: string): Promise<SnapshotInput> {
+  if (given === '-') {
+    if (process.stdin.isTTY) throw new UsageError('- reads a snapshot from standard input, which is a terminal');
+    return inputOf('standard input', null, () => process.stdin);
+  }
+  const place = await placeOf(given);
+  if ('file' in place) return inputOf(place.file, place.file, () => createReadStream(place.file));
+  const { repository } = place;
+  const backups = place.name === null ? await listBackups(repository) : [];
+  if (place.name === null && backups.length === 0) {
+    const advice = hasScheme(given) ? 'check the prefix, or name an object that ends with .kvorum' : 'name a file';
+    throw new KvorumError('ERR_NOT_FOUND', `there is no backup in ${repository.addressOf('')}: ${advice}`);
+  }
+  const newest = () => fromFile(repository.addressOf(backups.at(-1)!.name), () => newestBackup(repository, backups));
+  const name = place.name ?? (await newest()).name;
+  const address = repository.addressOf(name);
+  const before = backups.filter(({ clusterId }) => clusterId === backups.at(-1)!.clusterId).at(-2);
+  const advice = before === undefined ? '' : `. The backup before it is ${repository.addressOf(before.name)}`;
+  return inputOf(address, hasScheme(given) ? null : address, () => repository.read(name), advice);
+}
+
+function inputOf(
+  address: string,
+  file: string | null,
+  open: () => AsyncIterable<Uint8Array>,
+  advice = '',
+): SnapshotInput {
+  return { address, path: file, read: (use) => fromFile(address, () => withFile(open(), use), advice) };
+}
+
+/**
+ * Calls `use` with a file of this machine, for readers that jump in it. Any other snapshot is
+ * copied into a private folder of the user, and removed afterwards.
+ */
+export async function withLocalFile<T>(input: SnapshotInput, use: (file: string) => Promise<T>): Promise<T> {
+  if (input.path !== null) return await use(input.path);
+  const folder = await mkdtemp(path.join(workFolder(), 'download-'));
+  const remove = (): void => rmSync(folder, { recursive: true, force: true });
+  // The copy has all values, so it must not outlast a Ctrl-C.
+  const interrupted = (signal: NodeJS.Signals): void => {
+    remove();
+    process.kill(process.pid, signal);
+  };
+  process.once('SIGINT', interrupted).once('SIGTERM', interrupted).once('exit', remove);
+  try {
+    const file = path.join(folder, 'snapshot');
+    await input.read((bytes) => pipeline(bytes, createWriteStream(file, { mode: 0o600 })));
+    return await use(file);
+  } finally {
+    process.off('SIGINT', interrupted).off('SIGTERM', interrupted).off('exit', remove);
+    remove();
+  }
+}
+
+/** Checks the address. The result gives the place for a snapshot of a cluster. */
+export async function findOutput(given: string): Promise<(clusterId: string) => SnapshotOutput> {
+  if (given === '-') {
+    const target = { write, finish: () => Promise.resolve(), discard: () => Promise.resolve() };
+    return () => ({ address: null, open: () => Promise.resolve(target) });
+  }
+  const place = await placeOf(given);
+  if ('file' in place) return () => ({ address: place.file, open: () => openFileTarget(place.file) });
+  const { repository } = place;
+  const backups = place.name === null ? await listBackups(repository) : [];
+  return (clusterId) => {
+    const name = place.name ?? nextBackup(backups, { clusterId, timeMs: Date.now(), isManual: true }).name;
+    return { address: repository.addressOf(name), open: () => repository.create(name) };
+  };
+}

@@ -1,0 +1,400 @@
+/** HTTP client of a service for one other service or host. */
+import { Backoff } from '../../base/backoff.ts';
+import { durationMs } from '../../base/duration-option.ts';
+import { reasonOf, sleep } from '../../base/environment.ts';
+import { withOutcome } from '../../base/retry.ts';
+import type { Duration, Picker } from '../../client/index.ts';
+import { invalidOption, KvorumError, messageOf } from '../../errors.ts';
+import type { ErrorCode } from '../../errors.ts';
+import { NonRetryableError } from '../calls/non-retryable-error.ts';
+import { checkOptions } from '../options.ts';
+import type { OptionNames } from '../options.ts';
+import type { KitContext } from '../types.ts';
+import { Bulkhead } from '../calls/bulkhead.ts';
+import { currentContext, takeIdempotencyKey } from '../calls/call-context.ts';
+import type { Trace } from '../calls/call-context.ts';
+import type { CallResult, CircuitBreaker } from './circuit-breaker.ts';
+import { exchange, retryAfterMs, urlOf } from './http-exchange.ts';
+import type { HttpAnswer, HttpRequest } from './http-exchange.ts';
+import { InstanceWait } from './instance-wait.ts';
+import { sendTracked, statusOf } from '../calls/open-requests.ts';
+import { keepSingleTraceparent } from './single-traceparent.ts';
+
+/** Options of `service.httpClient`: time limit, retries, circuit breaker and concurrency. */
+export interface HttpClientOptions {
+  /**
+   * Base URL of a host that is not in the service registry. Default: each request goes to an
+   * instance of the service whose name the client has.
+   */
+  readonly url?: string | undefined;
+  /**
+   * Time limit of a call: waiting for its turn, all attempts, and the whole answer. Default '10s'.
+   * After half of it in the queue, a call rejects with ERR_OVERLOADED, and is not sent.
+   */
+  readonly timeout?: Duration | undefined;
+  /** Only requests with GET or an idempotency key are repeated. */
+  readonly retry?:
+    | {
+        /** Number of attempts, including the first one. Default 3. */
+        readonly attempts?: number | undefined;
+        /** Time limit of one attempt. Default: that of the call. */
+        readonly attemptTimeout?: Duration | undefined;
+      }
+    | undefined;
+  readonly breaker?:
+    | {
+        /** Failures in a row after which no more calls are sent. Default 5. */
+        readonly failures?: number | undefined;
+        /** Time after which a single call tries again. Default '10s'. */
+        readonly resetAfter?: Duration | undefined;
+      }
+    | undefined;
+  /** Requests at the same time. Further ones wait in order. Default 100. */
+  readonly concurrency?: number | undefined;
+  /** Largest answer in bytes. Default 10 MiB. */
+  readonly maxResponseBytes?: number | undefined;
+  /** Headers of all requests, for example `authorization`. */
+  readonly headers?: Readonly<Record<string, string>> | undefined;
+  /** Replaces the global `fetch`. */
+  readonly fetch?: typeof fetch | undefined;
+}
+
+/** Options of one request of an HttpClient. */
+export interface HttpRequestOptions {
+  readonly headers?: Readonly<Record<string, string>> | undefined;
+  /**
+   * Lets the receiver recognize a repetition, so that the client may repeat the request. Printable
+   * ASCII. Default: inside of a step, the key of the step.
+   */
+  readonly idempotencyKey?: string | undefined;
+  readonly signal?: AbortSignal | undefined;
+}
+
+/**
+ * Body of a request: `Uint8Array` and `URLSearchParams` as they are, any other value as JSON.
+ */
+export type HttpBody = unknown;
+
+const OPTIONS: OptionNames<HttpClientOptions> = {
+  url: true,
+  timeout: true,
+  retry: true,
+  breaker: true,
+  concurrency: true,
+  maxResponseBytes: true,
+  headers: true,
+  fetch: true,
+};
+const REQUEST_OPTIONS: OptionNames<HttpRequestOptions> = { headers: true, idempotencyKey: true, signal: true };
+
+const DEFAULT_CONCURRENCY = 100;
+const DEFAULT_RESPONSE_BYTES = 10 * 2 ** 20;
+
+/** Retryable errors that only the caller should repeat, later. */
+const FINAL: ReadonlySet<ErrorCode> = new Set<ErrorCode>(['ERR_BREAKER_OPEN', 'ERR_OVERLOADED', 'ERR_CLOSED']);
+
+/** Parts of the service that a client uses. */
+export interface HttpClientParts {
+  readonly breaker: CircuitBreaker;
+  /** Picker of the instances. Throws ERR_CLOSED before `start` and after `close`. */
+  pick(): Picker;
+}
+
+/**
+ * Calls another service. Answers other than 2xx are errors: a NonRetryableError for 3xx and 4xx
+ * (except 408, 425 and 429), otherwise ERR_HTTP_RESPONSE. Its `cause`, or the error itself, has
+ * `details.status` and `details.body`.
+ *
+ * If the service has no registered instance, calls wait for one: up to 3 s from the first such
+ * call, and at most half of their time limit. After that, they fail at once with ERR_NO_INSTANCE.
+ *
+ * If an instrumentation of `fetch` adds a `traceparent` of the same trace, its header is kept.
+ *
+ * @example
+ * const payments = orders.httpClient('payments', { timeout: '5s' });
+ * const { body } = await payments.post<{ id: string }>('/charges', { order: '42', total: 900 });
+ */
+export class HttpClient {
+  readonly name: string;
+  readonly #context: KitContext;
+  readonly #parts: HttpClientParts;
+  readonly #options: HttpClientOptions;
+  readonly #timeoutMs: number;
+  readonly #attemptMs: number;
+  readonly #attempts: number;
+  readonly #maxResponseBytes: number;
+  readonly #bulkhead: Bulkhead;
+  readonly #instanceWait: InstanceWait;
+
+  /** @internal Use `service.httpClient`. */
+  constructor(context: KitContext, name: string, options: HttpClientOptions, parts: HttpClientParts) {
+    const { timeout = '10s', retry = {}, url } = options;
+    this.name = name;
+    this.#context = context;
+    this.#parts = parts;
+    this.#options = options;
+    this.#timeoutMs = durationMs('timeout', timeout);
+    this.#attemptMs = durationMs('retry.attemptTimeout', retry.attemptTimeout ?? this.#timeoutMs);
+    this.#attempts = positive('retry.attempts', retry.attempts ?? 3);
+    this.#maxResponseBytes = positive('maxResponseBytes', options.maxResponseBytes ?? DEFAULT_RESPONSE_BYTES);
+    this.#bulkhead = new Bulkhead(name, positive('concurrency', options.concurrency ?? DEFAULT_CONCURRENCY));
+    this.#instanceWait = new InstanceWait(context.environment, Math.min(this.#timeoutMs, this.#attemptMs));
+    if (url !== undefined && !/^https?:\/\/[^?#]+$/iu.test(url))
+      throw invalidOption('url', 'must begin with http(s)://');
+  }
+
+  /** Sends a GET request, which is retried after a failure. */
+  get<Body = unknown>(path: string, options?: HttpRequestOptions): Promise<HttpAnswer<Body>> {
+    return this.#call<Body>('GET', path, undefined, options);
+  }
+
+  /** Sends a POST request, which is retried only if it has an idempotency key. */
+  post<Body = unknown>(path: string, body?: HttpBody, options?: HttpRequestOptions): Promise<HttpAnswer<Body>> {
+    return this.#call<Body>('POST', path, body, options);
+  }
+
+  /** Sends a PUT request, which is retried only if it has an idempotency key. */
+  put<Body = unknown>(path: string, body?: HttpBody, options?: HttpRequestOptions): Promise<HttpAnswer<Body>> {
+    return this.#call<Body>('PUT', path, body, options);
+  }
+
+  /** Sends a PATCH request, which is retried only if it has an idempotency key. */
+  patch<Body = unknown>(path: string, body?: HttpBody, options?: HttpRequestOptions): Promise<HttpAnswer<Body>> {
+    return this.#call<Body>('PATCH', path, body, options);
+  }
+
+  /** Sends a DELETE request, which is retried only if it has an idempotency key. */
+  delete<Body = unknown>(path: string, body?: HttpBody, options?: HttpRequestOptions): Promise<HttpAnswer<Body>> {
+    return this.#call<Body>('DELETE', path, body, options);
+  }
+
+  async #call<Body>(
+    method: string,
+    path: string,
+    body: HttpBody,
+    options: HttpRequestOptions = {},
+  ): Promise<HttpAnswer<Body>> {
+    checkOptions(method.toLowerCase(), options, REQUEST_OPTIONS);
+    const { headers, idempotencyKey, signal } = options;
+    // Taken before the first await, so that parallel calls of a step keep their order.
+    const key = idempotencyKey ?? (method === 'GET' ? undefined : takeIdempotencyKey());
+    const context = currentContext();
+    const made = headersOf({ ...this.#options.headers, ...headers }, key, context);
+    if (context.trace !== undefined) keepSingleTraceparent();
+    const request = { method, headers: made, body: encodedBody(body, made) };
+    const attempts = method === 'GET' || key !== undefined ? this.#attempts : 1;
+    const late = new KvorumError('ERR_TIMEOUT', `${method} ${path}: ${this.name} did not answer in time`, {
+      outcome: method === 'GET' ? 'none' : 'unknown',
+    });
+    const id = key === undefined ? Symbol(path) : [this.name, method, path, key].join(' ');
+    const answer = await sendTracked(method === 'GET' ? null : id, () =>
+      this.#within(this.#timeoutMs, late, [signal, context.signal], (ends) =>
+        this.#repeat({ attempts, isRead: method === 'GET' }, ends, (ended) =>
+          this.#attempt(path, late, { ...request, signal: ended }),
+        ),
+      ),
+    );
+    return answer as HttpAnswer<Body>;
+  }
+
+  /** Runs up to `attempts` attempts, with pauses between them. */
+  async #repeat(
+    { attempts, isRead }: { readonly attempts: number; readonly isRead: boolean },
+    signal: AbortSignal,
+    attempt: (signal: AbortSignal) => Promise<HttpAnswer>,
+  ): Promise<HttpAnswer> {
+    const { environment } = this.#context;
+    const backoff = new Backoff(environment);
+    const endsAt = environment.now() + this.#timeoutMs;
+    let last: KvorumError | null = null;
+    /** A request was sent that may take effect later. */
+    let isUncertain = false;
+    for (let left = attempts; ; left--) {
+      try {
+        return await attempt(signal);
+      } catch (thrown) {
+        // The request before this one may be in progress: some receivers then answer 409.
+        const error = isUncertain && statusOf(thrown) === 409 ? (thrown as NonRetryableError).cause : thrown;
+        // The queue has refused a repetition, but the request before it was sent.
+        if (last !== null && KvorumError.is(error, 'ERR_OVERLOADED')) throw last;
+        if (KvorumError.is(error) && error.outcome === 'unknown') isUncertain = !isRead;
+        last = isUncertain && KvorumError.is(error) ? withOutcome(error, 'unknown') : (error as KvorumError);
+        const isFinal = !KvorumError.is(error) || !error.retryable || FINAL.has(error.code);
+        const pauseMs = Math.max(backoff.next(), retryAfterMs(error, environment.wallNow()));
+        const isOver = signal.aborted || environment.now() + pauseMs >= endsAt;
+        if (left <= 1 || isFinal || isOver) throw last;
+        await sleep(environment, pauseMs, signal);
+        // The error of the last attempt says more than that of the breaker.
+        if (this.#parts.breaker.isOpen) throw last;
+      }
+    }
+  }
+
+  async #attempt(
+    path: string,
+    late: KvorumError,
+    request: Omit<HttpRequest, 'fetch' | 'maxResponseBytes'>,
+  ): Promise<HttpAnswer> {
+    const { breaker } = this.#parts;
+    const send = this.#options.fetch ?? this.#context.environment.fetch ?? fetch;
+    const count = (result: string): void => this.#context.metrics.calls.inc({ client: this.name, result });
+    try {
+      // Before the wait, and again after it.
+      breaker.check();
+      return await this.#inTurn(request.signal, async () => {
+        const call = breaker.enter();
+        try {
+          const answer = await this.#within(this.#attemptMs, late, [request.signal], (signal) =>
+            this.#send(path, { ...request, signal, fetch: send, maxResponseBytes: this.#maxResponseBytes }),
+          );
+          call.end('succeeded');
+          count('succeeded');
+          return answer;
+        } catch (error) {
+          const result = error === late || !request.signal.aborted ? resultOf(error) : 'ignored';
+          call.end(result);
+          count(result === 'succeeded' ? 'refused' : 'failed');
+          throw call.isTrial && result === 'failed' ? failedTrial(this.name, error) : error;
+        }
+      });
+    } catch (error) {
+      if (KvorumError.is(error, 'ERR_BREAKER_OPEN') && error.cause === undefined) count('rejected');
+      throw error;
+    }
+  }
+
+  /**
+   * Runs `call` when it is its turn. A call that has waited for half of its time is refused: it
+   * would be cut off, and take the turn of a later call that can succeed.
+   */
+  async #inTurn<T>(signal: AbortSignal, call: () => Promise<T>): Promise<T> {
+    const refused = new AbortController();
+    const cancel = this.#context.environment.after(this.#timeoutMs / 2, () => {
+      const text = `too many calls of ${JSON.stringify(this.name)} are waiting for their turn`;
+      refused.abort(new KvorumError('ERR_OVERLOADED', text, { details: { refusedBy: `calls ${this.name}` } }));
+    });
+    try {
+      return await this.#bulkhead.run(AbortSignal.any([signal, refused.signal]), () => {
+        cancel();
+        return call();
+      });
+    } finally {
+      cancel();
+    }
+  }
+
+  #send(path: string, request: HttpRequest): Promise<HttpAnswer> {
+    const { url } = this.#options;
+    if (url !== undefined) return exchange(urlOf(url, path), request);
+    const picker = this.#parts.pick();
+    return this.#sendToInstance(picker, path, request).catch(async (error: unknown) => {
+      if (!KvorumError.is(error, 'ERR_NO_INSTANCE')) throw error;
+      await this.#instanceWait.wait(picker, request.signal);
+      return await this.#sendToInstance(picker, path, request);
+    });
+  }
+
+  #sendToInstance(picker: Picker, path: string, request: HttpRequest): Promise<HttpAnswer> {
+    return picker.use(
+      ({ address }) => {
+        request.signal.throwIfAborted();
+        const base = /^https?:\/\//u.test(address) ? address : `http://${address}`;
+        return exchange(urlOf(base, path), request);
+      },
+      { isFailure: (error) => resultOf(error) === 'failed' },
+    );
+  }
+
+  /** Rejects with `late` after `ms`, and with the reason of the first signal that aborts. */
+  async #within<T>(
+    ms: number,
+    late: KvorumError,
+    signals: readonly (AbortSignal | undefined)[],
+    run: (signal: AbortSignal) => Promise<T>,
+  ): Promise<T> {
+    const ended = new AbortController();
+    const given = signals.filter((signal) => signal !== undefined);
+    const signal = AbortSignal.any([ended.signal, ...given]);
+    const { promise: aborted, reject } = Promise.withResolvers<never>();
+    const onAbort = (): void => reject(reasonOf(signal));
+    if (signal.aborted) throw reasonOf(signal);
+    signal.addEventListener('abort', onAbort, { once: true });
+    const cancel = this.#context.environment.after(ms, () => ended.abort(late));
+    try {
+      return await Promise.race([run(signal), aborted]);
+    } finally {
+      cancel();
+      signal.removeEventListener('abort', onAbort);
+    }
+  }
+}
+
+/** Throws ERR_INVALID_ARGUMENT for an unknown option. */
+export function checkClientOptions(options: HttpClientOptions): void {
+  const { retry = {}, breaker = {} } = options;
+  checkOptions('httpClient', options, OPTIONS);
+  checkOptions('httpClient', retry, { attempts: true, attemptTimeout: true }, 'retry');
+  checkOptions('httpClient', breaker, { failures: true, resetAfter: true }, 'breaker');
+}
+
+/** Meaning of an error for the health of the receiver. */
+function resultOf(error: unknown): CallResult {
+  // The receiver has answered.
+  if (NonRetryableError.is(error) || KvorumError.is(error, 'ERR_TOO_LARGE')) return 'succeeded';
+  if (!KvorumError.is(error) || error.code === 'ERR_INVALID_ARGUMENT' || error.code === 'ERR_CLOSED') return 'ignored';
+  const { status } = error.details;
+  return typeof status === 'number' && status < 500 ? 'ignored' : 'failed';
+}
+
+/** A trial of the breaker is no attempt of its caller, who would give up during a long outage. */
+function failedTrial(name: string, error: unknown): KvorumError {
+  const { message, outcome } = error as KvorumError;
+  const text = `the circuit breaker of ${JSON.stringify(name)} stays open: ${message}`;
+  return new KvorumError('ERR_BREAKER_OPEN', text, {
+    cause: error,
+    outcome,
+    details: { refusedBy: `breaker ${name}` },
+  });
+}
+
+function headersOf(
+  given: Readonly<Record<string, string>>,
+  key: string | undefined,
+  { trace, traceState }: Trace,
+): Headers {
+  let headers: Headers;
+  try {
+    headers = new Headers(given);
+  } catch (error) {
+    throw invalidOption('headers', messageOf(error));
+  }
+  if (trace !== undefined && !headers.has('traceparent')) {
+    headers.set('traceparent', trace);
+    if (traceState !== undefined && !headers.has('tracestate')) headers.set('tracestate', traceState);
+  }
+  if (key === undefined) return headers;
+  if (!/^[\x21-\x7E]{1,4096}$/u.test(key))
+    throw invalidOption('idempotencyKey', 'must be printable ASCII without spaces');
+  headers.set('idempotency-key', key);
+  return headers;
+}
+
+function encodedBody(body: unknown, headers: Headers): HttpRequest['body'] {
+  if (body === undefined) return null;
+  if (body instanceof URLSearchParams) return body;
+  if (body instanceof Uint8Array) return new Uint8Array(body);
+  let json: string | undefined;
+  try {
+    json = JSON.stringify(body);
+  } catch (error) {
+    throw invalidOption('body', `cannot be written as JSON: ${messageOf(error)}`);
+  }
+  if (json === undefined) throw invalidOption('body', 'cannot be written as JSON');
+  if (!headers.has('content-type')) headers.set('content-type', 'application/json');
+  return json;
+}
+
+function positive(option: string, value: number): number {
+  if (Number.isSafeInteger(value) && value >= 1) return value;
+  throw invalidOption(option, 'must be an integer of at least 1');
+}
