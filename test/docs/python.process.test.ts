@@ -1,5 +1,8 @@
 /** Runs the code of docs/python.md against a real node. */
+import { once } from 'node:events';
 import { mkdtempSync, writeFileSync } from 'node:fs';
+import http from 'node:http';
+import type { AddressInfo } from 'node:net';
 import path from 'node:path';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 
@@ -85,6 +88,29 @@ describe(
       expect(await node.elections.get('relay')).toMatchObject({ value: '10.0.0.7:8080', token: tokensOf(python)[0] });
       await node.locks.break('relay');
       await expect.poll(() => tokensOf(python).at(-1)).toBeGreaterThan(tokensOf(python)[0]!);
+    });
+
+    test('an answer of a proxy is an outage of its endpoint, whatever its status and body', async () => {
+      const pages = [
+        [200, '{"token":1}'],
+        [404, '<h1>Not Found</h1>'],
+        [410, '{"code":"ERR_LOCK_LOST","detail":""}'],
+        [302, ''],
+      ] as const;
+      const asked: number[] = [];
+      await using proxy = http.createServer((request, response) => {
+        const [status, body] = pages[asked.length % pages.length]!;
+        asked.push(status);
+        request.resume().on('end', () => response.writeHead(status, { location: `${node.url}/v1/cluster` }).end(body));
+      });
+      await once(proxy.listen(0, '127.0.0.1'), 'listening');
+      const proxies = pages.map(() => `http://127.0.0.1:${(proxy.address() as AddressInfo).port}`);
+      const { python, finish } = await runExample(LOCK, [...proxies, node.url].join());
+      await expect.poll(() => tokensOf(python).length).toBeGreaterThan(0);
+      expect((await node.locks.get('reports/daily')).holders).toMatchObject([{ token: tokensOf(python)[0] }]);
+      expect(asked.slice(0, pages.length)).toEqual(pages.map(([status]) => status));
+      finish();
+      await python.output();
     });
 
     test('a holder stops by itself if no node answers', async () => {
