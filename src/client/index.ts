@@ -88,6 +88,8 @@ export type { Hold } from './locks/hold.ts';
 export type { Lock, LockOptions, Locks, LockSet, SemaphoreOptions } from './locks/lock.ts';
 export { checkFence, claimFence, FENCE_SQL } from './locks/fence.ts';
 export type { PostgresDatabase, SqliteDatabase, TokenHolder } from './locks/fence.ts';
+export { withFence } from './locks/with-fence.ts';
+export type { FenceHolder } from './locks/with-fence.ts';
 export type { CampaignOptions, Election } from './locks/election.ts';
 export type { Term } from './locks/term.ts';
 export type { Barrier } from './locks/barrier.ts';

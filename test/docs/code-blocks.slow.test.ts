@@ -22,7 +22,7 @@ declare const run: import('kvorum/kit').Run;
 declare const tx: import('kvorum/kit').Transaction<any>;
 declare const startOrders: import('kvorum/testing').SimProcessMain<any>;
 declare const { startNode, KvorumError }: typeof import('kvorum');
-declare const { connect, connectCells, get, put, del, json, checkFence, claimFence }: typeof import('kvorum/client');
+declare const { connect, connectCells, get, put, del, json, checkFence, claimFence, withFence }: typeof import('kvorum/client');
 declare const { service, topic, percent, postgres, sqlite, NonRetryableError }: typeof import('kvorum/kit');
 declare const { simCluster, crashEverywhere, checkReplay }: typeof import('kvorum/testing');
 declare const lab: import('kvorum/lab').FaultLab;

@@ -63,6 +63,9 @@ const CLAIM_ATTEMPTS = 10;
 /** SQLSTATE of PostgreSQL. */
 const SERIALIZATION_FAILURE = '40001';
 
+/** The token with which a holder has claimed its fence, by database. */
+export const CLAIMS = new WeakMap<TokenHolder, WeakMap<object, number>>();
+
 /**
  * Excludes all earlier holders from the database. Call it once after each acquisition, before the
  * first read and outside of any transaction. PostgreSQL then waits for open transactions of earlier
@@ -81,6 +84,7 @@ export function claimFence(db: SqliteDatabase | PostgresDatabase, holder: TokenH
   const values = valuesOf(holder);
   if (isInTransaction(db) === true) throw claimInTransaction();
   if (db.prepare(FENCE_SQL.sqlite.claim).all(...values).length === 0) throw refusal(holder, newestInSqlite(db, holder));
+  noteClaim(db, holder);
 }
 
 /**
@@ -109,7 +113,7 @@ async function claimInPostgres(db: PostgresDatabase, holder: TokenHolder): Promi
   if (isInTransaction(db) === true) throw claimInTransaction();
   for (let attempt = 1; ; attempt++) {
     try {
-      if ((await query(db, FENCE_SQL.postgres.claim, values)).length > 0) return;
+      if ((await query(db, FENCE_SQL.postgres.claim, values)).length > 0) return noteClaim(db, holder);
       break;
     } catch (error) {
       // Another claim was committed meanwhile, and the isolation level is not `read committed`.
@@ -118,6 +122,10 @@ async function claimInPostgres(db: PostgresDatabase, holder: TokenHolder): Promi
     }
   }
   throw refusal(holder, await newestInPostgres(db, holder));
+}
+
+function noteClaim(db: object, holder: TokenHolder): void {
+  CLAIMS.set(holder, (CLAIMS.get(holder) ?? new WeakMap()).set(db, holder.token));
 }
 
 async function checkInPostgres(db: PostgresDatabase, holder: TokenHolder): Promise<void> {
@@ -152,13 +160,13 @@ function keyOf(holder: TokenHolder): [string, number] {
   return holder.space === undefined ? [scope + holder.name, LOCK] : [scope + holder.space, holder.number];
 }
 
-function isSqlite(db: SqliteDatabase | PostgresDatabase): db is SqliteDatabase {
+export function isSqlite(db: SqliteDatabase | PostgresDatabase): db is SqliteDatabase {
   // A transaction of `postgres` has a `prepare` of its own.
   return 'prepare' in db && !('unsafe' in db);
 }
 
 /** Undefined if the driver does not tell. */
-function isInTransaction(db: object): boolean | undefined {
+export function isInTransaction(db: object): boolean | undefined {
   // `pg`: a client, and a pool, which may run each statement on another connection.
   if ('getTransactionStatus' in db) {
     const status = (db as { getTransactionStatus(): string | null }).getTransactionStatus();

@@ -14,6 +14,7 @@ import { acquireSet } from './lock-set.ts';
 import type { Term } from './term.ts';
 
 export { passBarrier, whileHeld } from './acquire.ts';
+export { runFenced } from './fenced-transaction.ts';
 export { keyLeasesOf } from './key-leases.ts';
 export { openLease } from './lease.ts';
 

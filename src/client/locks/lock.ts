@@ -28,13 +28,7 @@ export type SemaphoreOptions = Omit<LockOptions, 'mode'>;
  * @example
  * const lock = await client.lock('orders/42', { wait: '5s' });
  * try {
- *   // Excludes earlier holders from the database, before the first read.
- *   await claimFence(pool, lock);
- *   await connection.query('begin');
- *   // First statement of every transaction.
- *   await checkFence(connection, lock);
- *   await connection.query("update orders set state = 'paid' where id = 42 and state = 'open'");
- *   await connection.query('commit');
+ *   await withFence(pool, lock, (db) => db.query('update orders set paid = true where id = 42'));
  * } finally {
  *   await lock.release();
  * }
@@ -49,8 +43,8 @@ export interface Lock extends Hold {
  * is lost, the set is lost: the client stops renewing the others.
  *
  * @example
- * await client.withLock(['accounts/7', 'accounts/3'], { wait: '5s' }, async ({ locks }) => {
- *   for (const lock of locks) await claimFence(pool, lock);
+ * await client.withLock(['accounts/7', 'accounts/3'], { wait: '5s' }, async (locks) => {
+ *   await withFence(pool, locks, (connection) => transfer(connection, 7, 3));
  * });
  */
 export interface LockSet extends AsyncDisposable {
