@@ -334,6 +334,6 @@ function scheduleBackups(plan: BackupPlan, options: JoinedNodeOptions, joined: (
     isAnotherAtWork: () => joined().health.isAnotherBackingUp(),
     confirm: () => joined().health.confirmBackup(),
     snapshot: () => joined().exporter.open({}),
-    open: (signal) => openRepository(plan.to, signal),
+    open: (signal) => openRepository(plan.to, signal, runtime.options.dataDir),
   });
 }

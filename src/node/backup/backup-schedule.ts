@@ -59,6 +59,9 @@ export class BackupSchedule implements MemberPart {
   #attempt: { readonly abort: AbortController; steppedMs: number } | null = null;
   #failure: BackupFailure | null = null;
   #failures = 0;
+  /** The attempt in progress has stored its backup, so only its clean-up can still fail. */
+  #isCleaningUp = false;
+  #isOnDataDisk = false;
   #isStopped = false;
 
   constructor(options: BackupScheduleOptions) {
@@ -70,6 +73,9 @@ export class BackupSchedule implements MemberPart {
     const metrics = new LiveMetrics(registry);
     metrics.gauge('kvorum_backup_running', '1 while this member works on a scheduled backup.', () =>
       Number(this.#attempt?.abort.signal.aborted === false),
+    );
+    metrics.gauge('kvorum_backup_on_data_disk', '1 if the folder for backups is on the file system of the data.', () =>
+      Number(this.#isOnDataDisk),
     );
     const help =
       '1 if the last scheduled backup of this member has failed, by reason: credentials, refused, full, ' +
@@ -124,12 +130,14 @@ export class BackupSchedule implements MemberPart {
       if (!signal.aborted) this.#failed(error);
     } finally {
       this.#attempt = null;
+      this.#isCleaningUp = false;
     }
   }
 
   async #backUp(repository: Repository, progress: Progress): Promise<void> {
     const { clusterId, confirm, env, logger, name: node, plan, snapshot, wallTime } = this.#options;
     const backups = await listBackups(repository);
+    this.#isOnDataDisk = (await repository.isOnDataDisk?.()) ?? false;
     const last = backups.findLast((backup) => backup.clusterId === clusterId && backup.isVerified);
     if (last !== undefined && this.#isRecent(last)) {
       return this.#succeeded(last, env.now() - Math.max(0, wallTime() - last.timeMs));
@@ -142,6 +150,7 @@ export class BackupSchedule implements MemberPart {
     await confirm();
     logger.info({ node, file: repository.addressOf(backup.name), revision: taken.revision, bytes }, 'backup stored');
     this.#succeeded(backup, startMs);
+    this.#isCleaningUp = true;
     await dropOlder(repository, backup, backups, plan.keep, progress);
   }
 
@@ -170,10 +179,13 @@ export class BackupSchedule implements MemberPart {
 
   #failed(error: unknown): void {
     const { env, logger, name: node, plan } = this.#options;
+    if (this.#isCleaningUp) {
+      this.#failure = 'cleanup';
+      return logger.warn({ node, reason: 'cleanup' }, `older backups not deleted: ${messageOf(error)}`);
+    }
     const reason = reasonOf(error) ?? 'snapshot';
     this.#failure = reason;
     logger.error({ node, reason }, `backup failed: ${messageOf(error)}`);
-    if (reason === 'cleanup') return;
     this.#dueMs = env.now() + Math.min(plan.everyMs, FIRST_RETRY_MS * 2 ** this.#failures++);
   }
 }

@@ -6,7 +6,6 @@
  * itself runs on these records.
  */
 import { createHash } from 'node:crypto';
-import { messageOf } from '../../errors.ts';
 import { CHECKSUM, parseName, type Backup, type ListedBackup } from './repository/catalog.ts';
 import { failure, type Repository } from './repository/repository.ts';
 
@@ -80,22 +79,18 @@ export async function dropOlder(
 ): Promise<void> {
   const isOwn = (backup: Backup | null): boolean =>
     backup?.clusterId === latest.clusterId && !backup.isManual && backup.number <= latest.number;
-  try {
-    let newer = 1;
-    for (const { name, isVerified } of earlier.filter(isOwn).toReversed()) {
-      if (newer < keep) {
-        newer += Number(isVerified);
-        continue;
-      }
-      await repository.delete(name + CHECKSUM);
-      await repository.delete(name);
-      step();
+  let newer = 1;
+  for (const { name, isVerified } of earlier.filter(isOwn).toReversed()) {
+    if (newer < keep) {
+      newer += Number(isVerified);
+      continue;
     }
-    for await (const leftover of repository.leftovers()) {
-      if (isOwn(parseName(leftover.name.replace(CHECKSUM, '')))) await leftover.discard();
-      step();
-    }
-  } catch (error) {
-    throw failure('cleanup', `the backup is stored, but older files were not deleted: ${messageOf(error)}`);
+    await repository.delete(name + CHECKSUM);
+    await repository.delete(name);
+    step();
+  }
+  for await (const leftover of repository.leftovers()) {
+    if (isOwn(parseName(leftover.name.replace(CHECKSUM, '')))) await leftover.discard();
+    step();
   }
 }

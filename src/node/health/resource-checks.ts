@@ -101,6 +101,26 @@ export const checkClocks: Check = ({ nodes }) => {
 };
 
 export const checkBackup: Check = (facts) => {
+  const age = checkBackupAge(facts);
+  const places = facts.nodes.flatMap(backupPlace);
+  return places.length === 0 ? age : [...(age === null || typeof age === 'string' ? [] : age), ...places];
+};
+
+/** Returns problems of the folder or bucket, although backups are stored in it. */
+function backupPlace({ name, metrics }: MemberVitals): Problem[] {
+  const problems: Problem[] = [];
+  if (metrics?.max('kvorum_backup_on_data_disk') === 1) {
+    const help = 'mount another disk at that folder, or give --backup-to a bucket';
+    problems.push(warn(`${name}: the backups are on the disk of the data, and would be lost with it`, help));
+  }
+  if (metrics?.max('kvorum_backup_failed', '"cleanup"') === 1) {
+    const help = `the log of ${name} has the cause: look for "not deleted"`;
+    problems.push({ ...warn(`${name}: ${BACKUP_FAILURES.cleanup}`, help), subjects: ['cleanup'] });
+  }
+  return problems;
+}
+
+const checkBackupAge: Check = (facts) => {
   const reported = facts.nodes.flatMap((node) => {
     const seconds = node.metrics?.max('kvorum_last_backup_seconds') ?? null;
     return seconds === null ? [] : [seconds === 0 ? Infinity : (secondsOf(node, facts) - seconds) / 3600];
@@ -128,7 +148,8 @@ export const checkBackup: Check = (facts) => {
 };
 
 function backupFailures({ name, metrics }: MemberVitals, isOverdue: boolean): Problem[] {
-  return (metrics?.labels('kvorum_backup_failed') ?? []).map(({ reason = '' }) => {
+  const failed = (metrics?.labels('kvorum_backup_failed') ?? []).filter(({ reason }) => reason !== 'cleanup');
+  return failed.map(({ reason = '' }) => {
     const why = Object.hasOwn(BACKUP_FAILURES, reason) ? BACKUP_FAILURES[reason as BackupFailure] : reason;
     const help = `the log of ${name} has the cause: look for "backup failed"`;
     const problem = warn(

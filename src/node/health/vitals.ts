@@ -6,6 +6,7 @@ import type { Metrics } from './metrics-text.ts';
 const VITALS = [
   'kvorum_backup_failed',
   'kvorum_backup_interval_seconds',
+  'kvorum_backup_on_data_disk',
   'kvorum_backup_running',
   'kvorum_clock_seconds',
   'kvorum_credential_idle_seconds',

@@ -2,7 +2,7 @@
 import { Registry } from 'prom-client';
 import { expect, test } from 'vitest';
 import { BackupSchedule } from '../../../src/node/backup/backup-schedule.ts';
-import { listBackups, newestBackup, parseName } from '../../../src/node/backup/repository/catalog.ts';
+import { backupAt, listBackups, newestBackup, parseName } from '../../../src/node/backup/repository/catalog.ts';
 import { failure, type Repository } from '../../../src/node/backup/repository/repository.ts';
 import { Metrics } from '../../../src/node/health/metrics-text.ts';
 import { encodeHeader } from '../../../src/storage/snapshot-file/snapshot-format.ts';
@@ -45,6 +45,7 @@ class World {
 class Member {
   fault: Fault = 'none';
   registry = new Registry();
+  readonly errors: unknown[] = [];
   #stop: () => void = () => undefined;
   readonly #world: World;
   readonly clusterId: string;
@@ -81,7 +82,7 @@ class Member {
     const schedule = new BackupSchedule({
       plan: { to: 'memory', everyMs: EVERY_MS, keep: KEEP },
       name: 'n',
-      logger: { debug() {}, info() {}, warn() {}, error() {} },
+      logger: { debug() {}, info() {}, warn() {}, error: (_, message) => void this.errors.push(message) },
       env,
       wallTime: () => world.time.now + world.clockOffsetMs,
       clusterId,
@@ -188,6 +189,7 @@ test.each([
   for (const member of world.members) member.fault = fault;
   await world.time.pass(EVERY_MS);
   expect(await leader!.reasons()).toEqual([reason]);
+  expect(leader!.errors.length === 0, 'a failed clean-up is no failed backup').toBe(reason === 'cleanup');
 });
 
 test('members retry a full store less and less often, and delete nothing meanwhile', async () => {
@@ -276,4 +278,20 @@ test.each([
   const newest = newestBackup(repository, await listBackups(repository));
   if (expected === null) await expect(newest).rejects.toThrow(/has backups of 2 clusters.*\n.+\n.+$/u);
   else expect((await newest).name.slice(0, 6)).toBe(expected);
+});
+
+/** Each digit is the hour of a backup, the oldest first. */
+test.each([
+  ['135', 4, 2],
+  ['135', 3, 2],
+  ['135', 9, 3],
+  ['135', 0, 'the oldest is 000001'],
+  ['1352', 4, 'a clock was wrong'],
+  ['1935', 4, 'a clock was wrong'],
+  ['1935', 2, 1],
+])('of the backups at %s, that of hour %i is %s', (hours, hour, expected) => {
+  const backups = hours.split('').map((each, at) => parseName(`00000${at + 1}-19700101T0${each}0000Z-7.kvorum`)!);
+  const choose = (): number => backupAt({ addressOf: String }, backups, hour * 60 * MINUTE_MS).number;
+  if (typeof expected === 'string') expect(choose).toThrow(expected);
+  else expect(choose()).toBe(expected);
 });

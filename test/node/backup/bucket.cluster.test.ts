@@ -65,6 +65,11 @@ describe('a bucket', () => {
     expect([bucket.objects.size, bucket.uploads.size]).toEqual([0, 0]);
   });
 
+  test('a server that answers the list of uploads with 404 has none', async () => {
+    bucket.intercept = (_, response) => (refuse(response, 404, 'NoSuchUpload'), true);
+    expect(await open().leftovers().next()).toMatchObject({ done: true });
+  });
+
   test('a busy server is asked again, and a broken download continues', async () => {
     const content = randomBytes(100_000);
     bucket.objects.set('p/a', content);
@@ -168,10 +173,10 @@ describe('credentials', () => {
     });
   });
 
-  test('of a profile, as Notepad saves it', async () => {
-    const lines = ['\uFEFF[default]', 'aws_access_key_id=OTHER', '[ops]', 'aws_access_key_id = ROLEKEY '];
+  test('of a profile, with comments, as Notepad saves it', async () => {
+    const lines = ['\uFEFF[default]', 'aws_access_key_id=OTHER', '[ops]', 'aws_access_key_id = ROLEKEY # of May'];
     const { base, file } = withFile(
-      [...lines, 'AWS_SECRET_ACCESS_KEY=s', 'aws_session_token="role-token"'].join('\r\n'),
+      [...lines, 'AWS_SECRET_ACCESS_KEY=s', 'aws_session_token="role-token"\t; old'].join('\r\n'),
     );
     await expectRole({ ...base, AWS_SHARED_CREDENTIALS_FILE: file, AWS_PROFILE: 'ops' }, () => false);
   });

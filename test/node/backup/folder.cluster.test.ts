@@ -5,6 +5,7 @@ import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
 import { startNode } from '../../../src/index.ts';
+import { inProcess } from '../../cmd/in-process.ts';
 import { until } from '../../integration/until.ts';
 import { testDirectory } from '../../support/temporary-directory.ts';
 
@@ -33,6 +34,8 @@ test('a folder that cannot be used is reported, and later only own backups and p
   mkdirSync(to);
   for (const file of [...others, ...own]) writeFileSync(path.join(to, file), '');
   await until(() => !readdirSync(to).some((file) => own.includes(file)), { what: 'the end of the older files' });
+  const { stdout } = await inProcess(['doctor', '--endpoints', node.url!]);
+  expect(stdout).toMatch(/^warn +backup +n1: the backups are on the disk of the data/mu);
   await node.close();
 
   const files = readdirSync(to);

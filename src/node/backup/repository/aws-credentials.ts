@@ -124,7 +124,8 @@ async function fromProfile({ variables }: CredentialSearch): Promise<AwsCredenti
   const profile = givenProfile ?? 'default';
   const fields = new Map<string, string>();
   let section = '';
-  for (const line of text.split('\n').map((each) => each.trim())) {
+  // As in the SDK for JavaScript, a comment begins with # or ; after white space.
+  for (const line of text.split('\n').map((each) => each.split(/\s[#;]/u)[0]!.trim())) {
     section = /^\[(.*)\]/u.exec(line)?.[1]?.trim() ?? section;
     const [, name, value = ''] = /^(\w+)\s*=(.*)$/u.exec(line) ?? [];
     if (section === profile && name !== undefined) fields.set(name.toLowerCase(), cleanText(value).text);

@@ -42,8 +42,8 @@ export class BucketRepository implements Repository {
         yield { name, discard: () => this.#delete(name, { uploadId: fieldOf(xml, 'UploadId') }) };
       }
     } catch (error) {
-      // Not every server can list uploads.
-      if (!hasStatus(error, 501)) throw error;
+      // Not every server can list uploads, and rclone answers 404 if there are none.
+      if (!hasStatus(error, 501) && !hasStatus(error, 404)) throw error;
     }
   }
 

@@ -86,6 +86,31 @@ export async function newestBackup(repository: Repository, backups: readonly Bac
   );
 }
 
+/**
+ * Returns the last of `backups` that began at or before a time. Throws ERR_NOT_FOUND if all are
+ * later. Throws ERR_CONFIG if a wrong clock has put a later time before it: one of the two times
+ * is wrong, so the backup may have the very mistake that its reader wants to undo.
+ */
+export function backupAt(
+  repository: Pick<Repository, 'addressOf'>,
+  backups: readonly Backup[],
+  timeMs: number,
+): Backup {
+  const time = new Date(timeMs).toISOString();
+  const found = backups.findLast((backup) => backup.timeMs <= timeMs);
+  if (found === undefined) {
+    const oldest = repository.addressOf(backups[0]!.name);
+    throw new KvorumError('ERR_NOT_FOUND', `there is no backup from before ${time}: the oldest is ${oldest}`);
+  }
+  const later = backups.find((backup) => backup.timeMs > timeMs && backup.number < found.number);
+  if (later === undefined) return found;
+  throw new KvorumError(
+    'ERR_CONFIG',
+    `cannot tell the backup of ${time}, because a clock was wrong: ${repository.addressOf(found.name)} follows ` +
+      `${later.name}. Name a file of \`kvorum snapshot list\``,
+  );
+}
+
 function headerOf(repository: Repository, name: string): Promise<SnapshotHeader> {
   return withFile(repository.read(name), async (file) => (await SnapshotReader.open(file)).header);
 }

@@ -2,6 +2,7 @@
 import { createReadStream } from 'node:fs';
 import { mkdir, readdir, rm } from 'node:fs/promises';
 import path from 'node:path';
+import { isOnSameDisk, leavingRoom } from './data-disk.ts';
 import { fileFailure, openFileTarget } from './file-target.ts';
 import type { Leftover, Repository, SnapshotTarget } from './repository.ts';
 
@@ -10,9 +11,16 @@ const PART = /^(.+?)(?:\.[0-9a-f-]{36})?\.part$/u;
 
 export class FolderRepository implements Repository {
   readonly #folder: string;
+  readonly #dataDir: string | undefined;
 
-  constructor(folder: string) {
+  /** `dataDir`: that of the member which writes the backups. */
+  constructor(folder: string, dataDir?: string) {
     this.#folder = folder;
+    this.#dataDir = dataDir;
+  }
+
+  async isOnDataDisk(): Promise<boolean> {
+    return this.#dataDir !== undefined && (await isOnSameDisk(this.#folder, this.#dataDir));
   }
 
   addressOf(name: string): string {
@@ -41,7 +49,9 @@ export class FolderRepository implements Repository {
     await mkdir(this.#folder, { recursive: true, mode: 0o700 }).catch((error: unknown) => {
       throw fileFailure('write', this.#folder, error);
     });
-    return await openFileTarget(this.addressOf(name));
+    const isShared = await this.isOnDataDisk();
+    const target = await openFileTarget(this.addressOf(name));
+    return isShared ? leavingRoom(target, this.#folder) : target;
   }
 
   async delete(name: string): Promise<void> {

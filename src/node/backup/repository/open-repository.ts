@@ -2,8 +2,15 @@
 import type { BucketAddress } from '../../options/backup-options.ts';
 import type { Repository } from './repository.ts';
 
-/** `signal` ends the requests to a bucket. Rejects with ERR_CONFIG for an invalid variable. */
-export async function openRepository(at: string | BucketAddress, signal?: AbortSignal): Promise<Repository> {
-  if (typeof at === 'string') return new (await import('./folder-repository.ts')).FolderRepository(at);
+/**
+ * `signal` ends the requests to a bucket. A folder leaves room for the member with `dataDir`.
+ * Rejects with ERR_CONFIG for an invalid variable.
+ */
+export async function openRepository(
+  at: string | BucketAddress,
+  signal?: AbortSignal,
+  dataDir?: string,
+): Promise<Repository> {
+  if (typeof at === 'string') return new (await import('./folder-repository.ts')).FolderRepository(at, dataDir);
   return new (await import('./bucket-repository.ts')).BucketRepository(at, process.env, signal);
 }

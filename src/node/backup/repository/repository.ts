@@ -25,6 +25,8 @@ export interface Repository {
   create(name: string): Promise<SnapshotTarget>;
   delete(name: string): Promise<void>;
   leftovers(): AsyncIterable<Leftover>;
+  /** Whether the files are on the file system of the member's data. Only a folder can be. */
+  isOnDataDisk?(): Promise<boolean>;
 }
 
 /** Why a backup can fail. The key is the label of the metric and of the alert. */
