@@ -6,10 +6,10 @@ import { KEY_ENCODING_OPTION } from '../requests/connection.ts';
 import { EXIT } from '../exit.ts';
 import { option, type Options } from '../parsing/options.ts';
 import { printableKey, printableValue, write, type JsonEntry } from '../output/output.ts';
-import { flag } from '../parsing/parse.ts';
-import { FILE, OUTPUT_OPTION, fromFile, refuseEtcdSnapshot } from '../snapshot/snapshot-input.ts';
+import { flag, type TimeOrAge } from '../parsing/parse.ts';
+import { BACKUP_TIME_OPTION, FILE, OUTPUT_OPTION, fromFile, refuseEtcdSnapshot } from '../snapshot/snapshot-input.ts';
 
-const GET_OPTIONS = { ...KEY_ENCODING_OPTION, ...OUTPUT_OPTION } satisfies Options;
+const GET_OPTIONS = { ...BACKUP_TIME_OPTION, ...KEY_ENCODING_OPTION, ...OUTPUT_OPTION } satisfies Options;
 
 interface Found {
   readonly address: string;
@@ -21,12 +21,13 @@ interface Found {
 /** Calls `use` with the keys of the file that `wants` accepts. */
 async function withKeys<T>(
   given: string,
+  time: TimeOrAge | undefined,
   wants: (key: ByteKey) => boolean,
   use: (found: Found) => T | Promise<T>,
 ): Promise<T> {
   const { SnapshotKeys } = await import('../../src/node/backup/snapshot-keys.ts');
   const { findSnapshot, withLocalFile } = await import('../snapshot/snapshot-address.ts');
-  const input = await findSnapshot(given);
+  const input = await findSnapshot(given, time);
   return await withLocalFile(input, async (path) => {
     await refuseEtcdSnapshot(path);
     const found = await fromFile(input.address, () => SnapshotKeys.open(path, wants));
@@ -55,6 +56,7 @@ export const get: CommandDeclaration<typeof GET_OPTIONS> = {
     const wanted = byteKeyOf(name, values.keyEncoding);
     const entry = await withKeys(
       given,
+      values.time,
       (key) => key === wanted,
       ({ address, keys: [key], read }) => {
         if (key !== undefined) return read(key);
@@ -96,6 +98,7 @@ export const ls: CommandDeclaration<typeof LS_OPTIONS> = {
     const isJson = values.output === 'json';
     await withKeys(
       given,
+      values.time,
       (key) => key.startsWith(prefix),
       async ({ revision, keys, read }) => {
         if (isJson) await write(`{"revision":${revision},"count":${keys.length},"entries":[`);

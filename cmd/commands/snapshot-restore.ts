@@ -17,7 +17,14 @@ import {
   reachableAddress,
   showHostPort,
 } from '../parsing/parse.ts';
-import { FILE, OUTPUT_OPTION, endedLeasesText, fromFile, tokensText } from '../snapshot/snapshot-input.ts';
+import {
+  BACKUP_TIME_OPTION,
+  FILE,
+  OUTPUT_OPTION,
+  endedLeasesText,
+  fromFile,
+  tokensText,
+} from '../snapshot/snapshot-input.ts';
 
 /** 2^52, which leaves as many numbers for the new cluster. */
 const MAX_ABOVE = 2 ** 52;
@@ -76,6 +83,7 @@ const OPTIONS = {
     fallback: undefined,
     shown: '--listen',
   }),
+  ...BACKUP_TIME_OPTION,
   ...NEW_CLUSTER_OPTIONS,
   ...OUTPUT_OPTION,
 } satisfies Options;
@@ -98,7 +106,7 @@ export const restore: CommandDeclaration<typeof OPTIONS> = {
   ],
   run: async ({ args: [given = ''], values }) => {
     const { name, listen, above = null, endTokens } = values;
-    const input = await (await import('../snapshot/snapshot-address.ts')).findSnapshot(given);
+    const input = await (await import('../snapshot/snapshot-address.ts')).findSnapshot(given, values.time);
     const { address: file } = input;
     const dataDir = values.dataDir ?? filePath(`.kvorum/${name}`, { base: process.cwd() });
     const { restoreSnapshot } = await import('../../src/node/backup/restore.ts');

@@ -1,4 +1,4 @@
-/** `kvorum snapshot save | confirm | verify | restore | get | ls` */
+/** `kvorum snapshot save | confirm | list | verify | restore | get | ls` */
 import { KvorumError, messageOf } from '../../src/errors.ts';
 import type { EtcdSnapshot } from '../../src/etcd/bolt/etcd-import.ts';
 import type { SnapshotTarget } from '../../src/node/backup/repository/repository.ts';
@@ -11,8 +11,9 @@ import type { Options } from '../parsing/options.ts';
 import { printAnswer } from '../output/output.ts';
 import { showMeasuredBytes } from '../parsing/parse.ts';
 import type { SnapshotOutput } from '../snapshot/snapshot-address.ts';
-import { FILE, OUTPUT_OPTION, fromFile } from '../snapshot/snapshot-input.ts';
+import { BACKUP_TIME_OPTION, FILE, OUTPUT_OPTION, fromFile } from '../snapshot/snapshot-input.ts';
 import { get, ls } from './snapshot-keys.ts';
+import { list } from './snapshot-list.ts';
 import { restore } from './snapshot-restore.ts';
 
 /** Result of a check of the whole file. */
@@ -164,20 +165,22 @@ function shown({ revision, clusterId, time, leadMs = 0, bytes }: Checked): strin
   return `revision ${revision} of cluster ${clusterId}${written}, ${showMeasuredBytes(bytes)}`;
 }
 
-const verify: CommandDeclaration<typeof OUTPUT_OPTION> = {
+const VERIFY_OPTIONS = { ...BACKUP_TIME_OPTION, ...OUTPUT_OPTION } satisfies Options;
+
+const verify: CommandDeclaration<typeof VERIFY_OPTIONS> = {
   name: 'verify',
   summary: 'check a snapshot',
   description:
     'Read the whole snapshot, and check it as a restore does. Exit code 1 if a byte or a record is damaged or missing.\nFILE may be a snapshot of etcd.',
   args: [FILE],
-  options: OUTPUT_OPTION,
+  options: VERIFY_OPTIONS,
   examples: [
     ['kvorum snapshot verify backup.kvorum', ''],
     ['kvorum snapshot verify s3://backups/kvorum', 'the newest backup'],
     ['age -d -i KEY backup.age | kvorum snapshot verify -', ''],
   ],
   run: async ({ args: [given = ''], values }) => {
-    const input = await (await import('../snapshot/snapshot-address.ts')).findSnapshot(given);
+    const input = await (await import('../snapshot/snapshot-address.ts')).findSnapshot(given, values.time);
     const { address: path } = input;
     const { withEtcdSnapshot } = await import('../snapshot/etcd-snapshot.ts');
     const etcd = input.path === null ? null : await fromFile(path, () => withEtcdSnapshot(path, checkEtcd));
@@ -197,5 +200,5 @@ export const snapshot: CommandGroup = {
   name: 'snapshot',
   summary: 'back up the cluster, and restore backups',
   description: 'Back up the state of the cluster in a file, and restore or read such files.',
-  commands: [save, confirm, verify, restore, get, ls],
+  commands: [save, confirm, list, verify, restore, get, ls],
 };

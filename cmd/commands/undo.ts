@@ -1,25 +1,13 @@
 /** `kvorum undo KEY`, `kvorum undo --prefix P` */
-import { parseDuration } from '../../src/base/duration.ts';
 import { KvorumError } from '../../src/errors.ts';
 import type { KeyRange } from '../../src/kv/types.ts';
 import type { CommandDeclaration } from '../command.ts';
 import { CLIENT_OPTIONS, connectionOf, KEY_ENCODING_OPTION } from '../requests/connection.ts';
 import { EXIT, UsageError, type ExitCode } from '../exit.ts';
 import { option, type Options, type Values } from '../parsing/options.ts';
-import { flag, integer, moment, text, type Parse } from '../parsing/parse.ts';
+import { flag, integer, text, timeOrAge } from '../parsing/parse.ts';
 import { limitYoungGeneration } from '../v8/young-generation.ts';
 import type { Past } from '../undo/undo-run.ts';
-
-/** A number without a unit is refused: it may be a revision, or seconds since 1970. */
-const timeOrAge: Parse<number | { readonly agoMs: number }> = (value, context) => {
-  const age = /^-?([\d.]+) ?([a-z]+)(?: ago)?$/u.exec(value.trim().toLowerCase());
-  const agoMs = age === null ? null : parseDuration(age[1]! + age[2]!);
-  try {
-    return agoMs === null ? moment(value, context) : { agoMs };
-  } catch (error) {
-    throw new Error(`${(error as Error).message}, or an age such as 10m`, { cause: error });
-  }
-};
 
 const OPTIONS = {
   prefix: option({
@@ -46,7 +34,8 @@ const OPTIONS = {
   }),
   snapshot: option({
     flags: '--snapshot <file>',
-    description: 'as they are in this snapshot; a folder or s3://BUCKET/PREFIX: in its newest backup',
+    description:
+      'as they are in this snapshot; a folder or s3://BUCKET/PREFIX: in its newest backup, or that of --time',
     parse: text,
     fallback: undefined,
     callOnly: true,
@@ -79,6 +68,7 @@ export const undo: CommandDeclaration<typeof OPTIONS> = {
     ['kvorum undo --prefix config/ --revision 1200', 'bring back deleted keys'],
     ['kvorum undo config/db --time 10m --overwrite', 'undo the puts of the last ten minutes'],
     ['kvorum undo --all --snapshot backup.kvorum', 'if the history is gone'],
+    ['kvorum undo --prefix config/ --snapshot s3://backups/kvorum --time 2d', 'from an earlier backup'],
   ],
   run: async ({ args: [key], values, given }) => {
     const range = await rangeOf(key, values);
@@ -144,11 +134,13 @@ async function rangeOf(key: string | undefined, values: Values<typeof OPTIONS>):
 /** Calls `use` with the past that the options name. A downloaded snapshot lasts until it ends. */
 async function withPast<T>(values: Values<typeof OPTIONS>, use: (past: Past) => Promise<T>): Promise<T> {
   const { revision, time, snapshot } = values;
-  if ([revision, time, snapshot].filter((given) => given !== undefined).length !== 1) {
-    throw new UsageError('give --revision, --time or --snapshot, and only one of them');
+  if ([revision, time ?? snapshot].filter((given) => given !== undefined).length !== 1) {
+    throw new UsageError(
+      'give --revision, --time or --snapshot, and only one of them, unless --time chooses the snapshot',
+    );
   }
   if (revision !== undefined) return await use({ revision });
-  if (time !== undefined) {
+  if (time !== undefined && snapshot === undefined) {
     const { revisionAt, timeAgo } = await import('../undo/time-revision.ts');
     const connection = connectionOf(values);
     const timeMs = typeof time === 'number' ? time : await timeAgo(connection, time.agoMs);
@@ -156,7 +148,7 @@ async function withPast<T>(values: Values<typeof OPTIONS>, use: (past: Past) => 
   }
   const { findSnapshot, withLocalFile } = await import('../snapshot/snapshot-address.ts');
   const { refuseEtcdSnapshot } = await import('../snapshot/snapshot-input.ts');
-  const input = await findSnapshot(snapshot!);
+  const input = await findSnapshot(snapshot!, time);
   return await withLocalFile(input, async (file) => {
     await refuseEtcdSnapshot(file);
     return await use({ snapshot: file, address: input.address });

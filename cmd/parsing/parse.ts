@@ -130,6 +130,20 @@ export const moment: Parse<number> = (value) => {
   throw new Error('is not a date and time such as 2026-12-20T11:39:00Z, or "2026-12-20 12:39" in the local zone');
 };
 
+/** Milliseconds since the epoch, or before now. */
+export type TimeOrAge = number | { readonly agoMs: number };
+
+/** A number without a unit is refused: it may be a revision, or seconds since 1970. */
+export const timeOrAge: Parse<TimeOrAge> = (value, context) => {
+  const age = /^-?([\d.]+) ?([a-z]+)(?: ago)?$/u.exec(value.trim().toLowerCase());
+  const agoMs = age === null ? null : parseDuration(age[1]! + age[2]!);
+  try {
+    return agoMs === null ? moment(value, context) : { agoMs };
+  } catch (error) {
+    throw new Error(`${(error as Error).message}, or an age such as 10m`, { cause: error });
+  }
+};
+
 const MAX_WAIT_MS = 365 * 24 * 3_600_000;
 
 /** Returns milliseconds, and Infinity for `forever`. */

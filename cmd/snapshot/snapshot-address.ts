@@ -8,14 +8,15 @@ import path from 'node:path';
 import { pipeline } from 'node:stream/promises';
 
 import { KvorumError } from '../../src/errors.ts';
-import { listBackups, newestBackup, nextBackup, withFile } from '../../src/node/backup/repository/catalog.ts';
+import type { ListedBackup } from '../../src/node/backup/repository/catalog.ts';
+import { backupAt, listBackups, newestBackup, nextBackup, withFile } from '../../src/node/backup/repository/catalog.ts';
 import { openFileTarget } from '../../src/node/backup/repository/file-target.ts';
 import { openRepository } from '../../src/node/backup/repository/open-repository.ts';
 import type { Repository, SnapshotTarget } from '../../src/node/backup/repository/repository.ts';
 import { hasScheme, parseBucketAddress } from '../../src/node/options/backup-options.ts';
 import { UsageError } from '../exit.ts';
 import { write } from '../output/output.ts';
-import { filePath } from '../parsing/parse.ts';
+import { filePath, type TimeOrAge } from '../parsing/parse.ts';
 import { fromFile } from './snapshot-input.ts';
 import { workFolder } from '../undo/work-folder.ts';
 
@@ -53,26 +54,54 @@ async function placeOf(given: string): Promise<Place> {
   return isFolder ? { repository: await openRepository(file), name: null } : { file };
 }
 
-/** Rejects with ERR_NOT_FOUND for a repository without backups, or as `newestBackup`. */
-export async function findSnapshot(given: string): Promise<SnapshotInput> {
-  if (given === '-') {
+/** Rejects with ERR_NOT_FOUND for a repository without backups. */
+async function backupsIn(repository: Repository): Promise<readonly ListedBackup[]> {
+  const backups = await listBackups(repository);
+  if (backups.length > 0) return backups;
+  const address = repository.addressOf('');
+  const advice = hasScheme(address) ? 'check the prefix, or name an object that ends with .kvorum' : 'name a file';
+  throw new KvorumError('ERR_NOT_FOUND', `there is no backup in ${address}: ${advice}`);
+}
+
+/** Returns the backups of a repository, the oldest first. Rejects as `backupsIn`. */
+export async function findBackups(given: string): Promise<readonly (ListedBackup & { readonly address: string })[]> {
+  const place = await placeOf(given);
+  if ('file' in place || place.name !== null) {
+    throw new UsageError(`${given} is no folder and no prefix; \`kvorum snapshot ls\` lists the keys of one snapshot`);
+  }
+  const { repository } = place;
+  return (await backupsIn(repository)).map((backup) => ({ ...backup, address: repository.addressOf(backup.name) }));
+}
+
+/** `time`: see `BACKUP_TIME_OPTION`. Rejects as `backupsIn`, `newestBackup` and `backupAt`. */
+export async function findSnapshot(given: string, time?: TimeOrAge): Promise<SnapshotInput> {
+  const place = given === '-' ? null : await placeOf(given);
+  if (time !== undefined && (place === null || 'file' in place || place.name !== null)) {
+    throw new UsageError(`--time chooses a backup in a folder or prefix, and ${given} is neither`);
+  }
+  if (place === null) {
     if (process.stdin.isTTY) throw new UsageError('- reads a snapshot from standard input, which is a terminal');
     return inputOf('standard input', null, () => process.stdin);
   }
-  const place = await placeOf(given);
   if ('file' in place) return inputOf(place.file, place.file, () => createReadStream(place.file));
   const { repository } = place;
-  const backups = place.name === null ? await listBackups(repository) : [];
-  if (place.name === null && backups.length === 0) {
-    const advice = hasScheme(given) ? 'check the prefix, or name an object that ends with .kvorum' : 'name a file';
-    throw new KvorumError('ERR_NOT_FOUND', `there is no backup in ${repository.addressOf('')}: ${advice}`);
-  }
-  const newest = () => fromFile(repository.addressOf(backups.at(-1)!.name), () => newestBackup(repository, backups));
-  const name = place.name ?? (await newest()).name;
+  const { name, advice } = place.name === null ? await choose(repository, time) : { name: place.name, advice: '' };
   const address = repository.addressOf(name);
-  const before = backups.filter(({ clusterId }) => clusterId === backups.at(-1)!.clusterId).at(-2);
-  const advice = before === undefined ? '' : `. The backup before it is ${repository.addressOf(before.name)}`;
   return inputOf(address, hasScheme(given) ? null : address, () => repository.read(name), advice);
+}
+
+/** Returns the name of a backup, and advice for the case that it is damaged. */
+async function choose(repository: Repository, time?: TimeOrAge): Promise<{ name: string; advice: string }> {
+  const backups = await backupsIn(repository);
+  // Even with a time, because this refuses the backups of unrelated clusters.
+  let chosen = await fromFile(repository.addressOf(backups.at(-1)!.name), () => newestBackup(repository, backups));
+  if (time !== undefined) {
+    chosen = backupAt(repository, backups, typeof time === 'number' ? time : Math.max(0, Date.now() - time.agoMs));
+    console.error(`kvorum: --time chose ${repository.addressOf(chosen.name)}`);
+  }
+  const before = backups.findLast(({ clusterId, number }) => clusterId === chosen.clusterId && number < chosen.number);
+  const advice = before === undefined ? '' : `. The backup before it is ${repository.addressOf(before.name)}`;
+  return { name: chosen.name, advice };
 }
 
 function inputOf(

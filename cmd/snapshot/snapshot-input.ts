@@ -3,12 +3,26 @@ import { KvorumError } from '../../src/errors.ts';
 import { CONFIG_OPTION } from '../command.ts';
 import { CLIENT_OPTIONS } from '../requests/connection.ts';
 import { UsageError } from '../exit.ts';
-import type { Options } from '../parsing/options.ts';
+import { option, type Options } from '../parsing/options.ts';
+import { timeOrAge } from '../parsing/parse.ts';
 
 export const FILE: readonly [string, string] = [
   '<FILE>',
   'the snapshot, also as s3://BUCKET/KEY or -; a folder or prefix: its newest backup',
 ];
+
+/** Its value is the second argument of `findSnapshot`. */
+export const BACKUP_TIME_OPTION = {
+  time: option({
+    flags: '--time <time>',
+    description:
+      'of a folder or prefix, the last backup up to this time, such as 2026-12-20T11:39:00Z; 3h: so long ago',
+    parse: timeOrAge,
+    fallback: undefined,
+    shown: 'the newest',
+    callOnly: true,
+  }),
+} satisfies Options;
 
 /** Describes the leases that a new cluster has ended. */
 export function endedLeasesText(count: number): string {

@@ -35,6 +35,37 @@ beforeAll(async () => {
 });
 afterAll(() => node.close());
 
+test('`list` shows the backups of a folder, and each reader takes an earlier one by --time', async () => {
+  const folder = path.join(directory, 'history');
+  const own = await startNode({ dataDir: path.join(directory, 'own'), http: { port: 0 } });
+  onTestFinished(() => own.close());
+  await mkdir(folder);
+  expect((await run('list', folder)).code).toBe(3);
+  const fileOf = (day: number): string =>
+    path.join(folder, `00000${day}-2026010${day}T000000Z-${own.clusterId}.kvorum`);
+  for (const day of [1, 2, 3]) {
+    await own.put('day', String(day));
+    await saveFrom(own.url, fileOf(day));
+  }
+  await writeFile(`${fileOf(2)}.sha256`, '');
+  expect((await run('list', folder)).stdout).toContain(`\n2026-01-02T00:00:00Z  scheduled   ${fileOf(2)}\n2026-01-03`);
+
+  const time = ['--time', '2026-01-02T23:59Z'];
+  expect((await run('get', folder, 'day', ...time)).stdout).toBe('2');
+  expect((await run('get', folder, 'day', '--time', '1h')).stdout).toBe('3');
+  expect((await run('ls', folder, ...time)).stdout).toBe('day\t2\n');
+  for (const command of [['verify'], ['restore', '--data-dir', path.join(directory, 'earlier')]]) {
+    expect(JSON.parse((await run(...command, folder, ...time, '-o', 'json')).stdout)).toMatchObject({
+      file: fileOf(2),
+    });
+  }
+  const variables = { KVORUM_ENDPOINTS: own.url!, XDG_CACHE_HOME: directory };
+  await inProcess(['undo', 'day', '--snapshot', folder, ...time, '--overwrite', '--yes'], variables);
+  expect((await inProcess(['get', 'day'], variables)).stdout).toBe('2');
+  expect((await run('verify', folder, '--time', '2025-01-01T00:00Z')).code).toBe(3);
+  expect([(await run('verify', fileOf(3), ...time)).code, (await run('list', fileOf(3))).code]).toEqual([2, 2]);
+});
+
 describe('kvorum snapshot save', () => {
   test('names the revision and the cluster; only the owner can read the file', async () => {
     const { code, stdout } = await saveFrom(node.url, file);
