@@ -7,9 +7,9 @@ import type { Connection } from '../requests/client.ts';
 import type { CommandDeclaration, CommandGroup } from '../command.ts';
 import { CLIENT_OPTIONS, connectionOf } from '../requests/connection.ts';
 import { EXIT } from '../exit.ts';
-import type { Options } from '../parsing/options.ts';
-import { printAnswer } from '../output/output.ts';
-import { showMeasuredBytes } from '../parsing/parse.ts';
+import { option, type Options } from '../parsing/options.ts';
+import { printable, printAnswer } from '../output/output.ts';
+import { flag, showMeasuredBytes } from '../parsing/parse.ts';
 import type { SnapshotOutput } from '../snapshot/snapshot-address.ts';
 import { BACKUP_TIME_OPTION, FILE, OUTPUT_OPTION, fromFile } from '../snapshot/snapshot-input.ts';
 import { get, ls } from './snapshot-keys.ts';
@@ -24,7 +24,17 @@ interface Checked extends SnapshotHeader {
 
 const NO_CONFIRMATION = 'no endpoint takes a confirmation: name a member, and upgrade it if it runs an earlier release';
 
-const SAVE_OPTIONS = { ...CLIENT_OPTIONS } satisfies Options;
+const SAVE_OPTIONS = {
+  stale: option({
+    flags: '--stale',
+    description:
+      'after the loss of the majority: save the newest state among the running members, which may lack acknowledged writes, and counts as no backup',
+    parse: flag,
+    fallback: false,
+    callOnly: true,
+  }),
+  ...CLIENT_OPTIONS,
+} satisfies Options;
 
 const save: CommandDeclaration<typeof SAVE_OPTIONS> = {
   name: 'save',
@@ -40,24 +50,18 @@ const save: CommandDeclaration<typeof SAVE_OPTIONS> = {
     ['kvorum snapshot save backup.kvorum', ''],
     ['kvorum snapshot save s3://backups/kvorum', 'credentials from the AWS_* variables'],
     ['kvorum snapshot save - | age -r KEY > backup.age', 'encrypted; see `kvorum snapshot confirm`'],
+    ['kvorum snapshot save --stale survivor.kvorum', 'needs no leader'],
   ],
   run: async ({ args: [given = ''], values }) => {
     const connection = connectionOf(values);
     const { findOutput } = await import('../snapshot/snapshot-address.ts');
-    const checked = await saveFromAny(connection, await findOutput(given));
+    const checked = await saveFromAny(connection, await findOutput(given, values.stale), values.stale);
     if (checked.file === null) {
       console.error(`kvorum: saved ${shown(checked)}`);
-      console.error('kvorum: it counts as a backup after `kvorum snapshot confirm`');
+      if (!values.stale) console.error('kvorum: it counts as a backup after `kvorum snapshot confirm`');
       return EXIT.ok;
     }
-    await confirmAtAny(connection).catch((error: unknown) => {
-      // An earlier release has counted the snapshot when it sent it.
-      if (KvorumError.is(error, 'ERR_NOT_FOUND')) return;
-      const advice = 'run `kvorum snapshot confirm`';
-      console.error(
-        `kvorum: warning: the file is complete, but not confirmed as a backup: ${messageOf(error)}; ${advice}`,
-      );
-    });
+    if (!values.stale) await confirmOrWarn(connection);
     await printAnswer(values, checked, `saved ${shown(checked)} in ${checked.file}\n`);
     return EXIT.ok;
   },
@@ -79,6 +83,18 @@ const confirm: CommandDeclaration<typeof CLIENT_OPTIONS> = {
   },
 };
 
+function warn(message: string): void {
+  console.error(`kvorum: warning: ${printable(message)}`);
+}
+
+async function confirmOrWarn(connection: Connection): Promise<void> {
+  await confirmAtAny(connection).catch((error: unknown) => {
+    // An earlier release has counted the snapshot when it sent it.
+    if (KvorumError.is(error, 'ERR_NOT_FOUND')) return;
+    warn(`the file is complete, but not confirmed as a backup: ${messageOf(error)}; run \`kvorum snapshot confirm\``);
+  });
+}
+
 /** Rejects ERR_NOT_FOUND only if all endpoints are agents, or of an earlier release. */
 async function confirmAtAny(connection: Connection): Promise<void> {
   const { callJson } = await import('../requests/client.ts');
@@ -96,27 +112,26 @@ async function confirmAtAny(connection: Connection): Promise<void> {
   throw new KvorumError('ERR_NOT_FOUND', NO_CONFIRMATION, { cause: failures[0] });
 }
 
-/**
- * Tries the endpoints, followers first, because the leader has more to do. Goes on to the next one
- * as long as nothing was written.
- */
+/** Tries one member after the other, as long as nothing was written. */
 async function saveFromAny(
   connection: Connection,
   outputOf: (clusterId: string) => SnapshotOutput,
+  isStale: boolean,
 ): Promise<Checked & { readonly file: string | null }> {
-  const { allViews } = await import('../output/cluster-view.ts');
+  const { followersFirst, newestFirst } = await import('../snapshot/snapshot-sources.ts');
   const { download } = await import('../requests/download.ts');
-  const views = await allViews(connection);
-  const isLeader = ({ cluster }: (typeof views)[number]): number => Number(cluster.leader === cluster.name);
+  const views = await (isStale ? newestFirst : followersFirst)(connection);
   const failures: unknown[] = [];
-  for (const { endpoint, cluster } of views.toSorted((a, b) => isLeader(a) - isLeader(b))) {
+  for (const { endpoint, cluster } of views) {
     let file: AsyncIterable<Uint8Array>;
     try {
-      file = await download(connection, endpoint, '/v1/snapshot');
+      file = await download(connection, endpoint, `/v1/snapshot${isStale ? '?consistency=stale' : ''}`);
     } catch (error) {
+      if (isStale) warn(`${cluster.name} sends no snapshot: ${messageOf(error)}`);
       failures.push(error);
       continue;
     }
+    if (isStale) warn(`this is the state of ${cluster.name}: it may lack acknowledged writes, and counts as no backup`);
     const output = outputOf(cluster.clusterId);
     return { file: output.address, ...(await saveIn(await output.open(), file)) };
   }
@@ -136,7 +151,7 @@ async function saveIn(target: SnapshotTarget, file: AsyncIterable<Uint8Array>): 
     return checked;
   } catch (error) {
     await target.discard().catch((cause: unknown) => {
-      console.error(`kvorum: warning: the incomplete part was not removed: ${messageOf(cause)}`);
+      warn(`the incomplete part was not removed: ${messageOf(cause)}`);
     });
     throw error;
   }

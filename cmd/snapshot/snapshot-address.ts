@@ -138,13 +138,18 @@ export async function withLocalFile<T>(input: SnapshotInput, use: (file: string)
 }
 
 /** Checks the address. The result gives the place for a snapshot of a cluster. */
-export async function findOutput(given: string): Promise<(clusterId: string) => SnapshotOutput> {
+export async function findOutput(given: string, isStale = false): Promise<(clusterId: string) => SnapshotOutput> {
   if (given === '-') {
     const target = { write, finish: () => Promise.resolve(), discard: () => Promise.resolve() };
     return () => ({ address: null, open: () => Promise.resolve(target) });
   }
   const place = await placeOf(given);
   if ('file' in place) return () => ({ address: place.file, open: () => openFileTarget(place.file) });
+  if (isStale && place.name === null) {
+    throw new UsageError(
+      `--stale needs the name of a file: in ${given}, an old state would count as the newest backup`,
+    );
+  }
   const { repository } = place;
   const backups = place.name === null ? await listBackups(repository) : [];
   return (clusterId) => {

@@ -3,7 +3,7 @@
  */
 import type { ByteKey } from '../kv/types.ts';
 import type { AccessPolicy } from '../machine/access/policy.ts';
-import type { CallOptions } from './calls.ts';
+import type { StateOptions } from './calls.ts';
 
 /** Version of a key. A deletion has version 0, createRevision = revision and an empty value. */
 export interface StoredVersion {
@@ -48,9 +48,9 @@ export interface Snapshot {
 export interface SnapshotSource {
   /**
    * Resolves when the snapshot can be read. It has every write that was acknowledged before the
-   * call.
+   * call. With `consistency: 'stale'`, it has what this member has applied, and needs no leader.
    */
-  snapshot(options?: CallOptions): Promise<Snapshot>;
+  snapshot(options?: StateOptions): Promise<Snapshot>;
   /** Records that a backup is stored now. Only its writer knows: a sent snapshot may be lost. */
   confirmBackup(): Promise<void>;
 }

@@ -313,7 +313,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     return this.#serving(({ services }) => services.compact(revision, options));
   }
 
-  snapshot(options: CallOptions = {}): Promise<Snapshot> {
+  snapshot(options: StateOptions = {}): Promise<Snapshot> {
     return this.#serving(({ exporter }) => exporter.open(options));
   }
 

@@ -12,7 +12,7 @@ import { processMetrics } from '../process-metrics.ts';
 import { bodyParser } from '../request/body.ts';
 import { callOptions } from '../request/call.ts';
 import type { RequestContext } from '../request/request-context.ts';
-import { flag, texts } from '../request/query.ts';
+import { CONSISTENCY, flag, texts } from '../request/query.ts';
 import { JSON_BODY_ERRORS, jsonAnswer, READS, TIMEOUT_QUERY } from '../request/route.ts';
 import type { Route } from '../request/route.ts';
 
@@ -107,14 +107,15 @@ function docs(context: RequestContext): void {
 }
 
 const SNAPSHOT_TYPE = 'application/vnd.kvorum.snapshot';
+const SNAPSHOT_QUERY = { consistency: CONSISTENCY, ...TIMEOUT_QUERY };
 
 function getSnapshot(context: RequestContext): void {
-  const { timeout } = context.query(TIMEOUT_QUERY);
+  const { consistency, timeout } = context.query(SNAPSHOT_QUERY);
   const { node } = context.server;
   if (!takesSnapshots(node)) {
     throw new KvorumError('ERR_NOT_FOUND', `${node.name} is an agent and has no data: ask a member for the snapshot`);
   }
-  context.settle(node.snapshot(callOptions(context, timeout)), (self, snapshot) =>
+  context.settle(node.snapshot({ ...callOptions(context, timeout), consistency }), (self, snapshot) =>
     self.download(SNAPSHOT_TYPE, 'admin', snapshot),
   );
 }
@@ -193,8 +194,8 @@ export const OPERATION_ROUTES: readonly Route[] = [
     description:
       'The whole state of the cluster as one file, for `kvorum snapshot restore`. Any member can send it, and goes on working meanwhile. ' +
       'The file ends with a checksum: check it with `kvorum snapshot verify`. It has all values in clear text. ' +
-      'It has every write that was acknowledged before the request. timeout limits only the time until the file begins.',
-    query: TIMEOUT_QUERY,
+      'It has every write that was acknowledged before the request, unless it is stale. timeout limits only the time until the file begins.',
+    query: SNAPSHOT_QUERY,
     answers: { 200: { description: 'The snapshot file', content: [{ type: SNAPSHOT_TYPE }] } },
     errors: ['ERR_NOT_FOUND'],
     open: false,

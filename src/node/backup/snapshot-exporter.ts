@@ -11,7 +11,7 @@ import type { StateSnapshot, StateStore } from '../../storage/types.ts';
 import type { Environment } from '../platform/env.ts';
 import { readSteps, verified } from '../replica/repair/verified-snapshot.ts';
 import type { Replica } from '../replica/replica.ts';
-import type { CallOptions } from '../../api/calls.ts';
+import type { StateOptions } from '../../api/calls.ts';
 import type { Snapshot } from '../../api/snapshot.ts';
 import type { MemberPart } from '../types/member-part.ts';
 import { atBackupLevel } from './backup-level.ts';
@@ -29,8 +29,8 @@ export interface SnapshotExporterOptions {
     readonly damage: Pick<Replica['damage'], 'snapshotDamaged'>;
   };
   readonly state: StateStore;
-  /** Resolves when the state machine has everything that was acknowledged before. */
-  readonly confirm: (options: CallOptions) => Promise<void>;
+  /** Resolves when the state machine may be read with this consistency. */
+  readonly confirm: (options: StateOptions) => Promise<void>;
 }
 
 export class SnapshotExporter implements MemberPart {
@@ -49,10 +49,10 @@ export class SnapshotExporter implements MemberPart {
   }
 
   /**
-   * Rejects as a linearizable read, with ERR_OVERLOADED if too many exports are running, or with
-   * the signal's reason.
+   * Rejects as a read, with ERR_OVERLOADED if too many exports are running, or with the signal's
+   * reason.
    */
-  async open(options: CallOptions): Promise<Snapshot> {
+  async open(options: StateOptions): Promise<Snapshot> {
     if (this.#open.size + this.#waiting >= MAX_EXPORTS) {
       throw new KvorumError('ERR_OVERLOADED', `this node is sending ${MAX_EXPORTS} snapshots already; retry later`);
     }
