@@ -5,8 +5,8 @@ import { configDefaults, defineConfig } from 'vitest/config';
 
 import { SkipReporter } from './test/support/skip-reporter.ts';
 
-/** Files that `npm test` runs beside the plain unit tests. */
-const QUICK = new Set([
+/** Files that count as basic beside the plain unit tests. */
+const BASIC = new Set([
   'test/cmd/commands.process.test.ts',
   'test/compatibility/released-data.process.test.ts',
   'test/http/contract.cluster.test.ts',
@@ -38,6 +38,9 @@ const NOT_UNDER_WINE = /^ *(?:await )?using \w+ =|execFileSync\('tar'/m;
 
 const sourceOf = (file: string): string => readFileSync(join(import.meta.dirname, file), 'utf8');
 
+const COSTLY_LIST = 'test/costly-files.txt';
+const COSTLY = new Set(sourceOf(COSTLY_LIST).match(/^test\S+/gm));
+
 function projectOf(file: string): string {
   if (/^test\/(?:sim|suites\/fuzz)\//.test(file)) return 'sim';
   if (file.startsWith('test/integration/')) return 'integration';
@@ -46,17 +49,18 @@ function projectOf(file: string): string {
   return OBSERVES_PROCESS.test(source) ? 'isolated' : 'unit';
 }
 
-function isQuick(file: string): boolean {
+/** `npm test` runs the basic files that are not costly. The run for Windows has all of them. */
+function isBasic(file: string): boolean {
   return (
-    QUICK.has(file) || !/^test\/(?:sim|suites\/fuzz|integration)\/|\.(?:slow|cluster|process)\.test\.ts$/.test(file)
+    BASIC.has(file) || !/^test\/(?:sim|suites\/fuzz|integration)\/|\.(?:slow|cluster|process)\.test\.ts$/.test(file)
   );
 }
 
 function isSelected(file: string, mode: string): boolean {
   if (mode === 'dht' || DHT_STEP.has(file)) return mode === 'dht' && DHT_STEP.has(file);
   if (mode === 'wine')
-    return file.startsWith('test/suites/platforms/') || (isQuick(file) && !NOT_UNDER_WINE.test(sourceOf(file)));
-  return mode !== (isQuick(file) ? 'rest' : 'quick');
+    return file.startsWith('test/suites/platforms/') || (isBasic(file) && !NOT_UNDER_WINE.test(sourceOf(file)));
+  return mode !== (isBasic(file) && !COSTLY.has(file) ? 'rest' : 'quick');
 }
 
 /**
@@ -73,8 +77,8 @@ export default defineConfig(({ mode }) => {
   const found = globSync('test/**/*.test.ts', { cwd: import.meta.dirname, exclude: ['test/suites/orm'] });
   const all = found.map((file) => file.replaceAll('\\', '/'));
   const files = all.filter((file) => isSelected(file, mode));
-  const gone = [...QUICK].filter((file) => !all.includes(file));
-  if (gone.length > 0) throw new Error(`QUICK in vitest.config.ts names missing files: ${gone.join(', ')}`);
+  const gone = [...BASIC, ...COSTLY].filter((file) => !all.includes(file));
+  if (gone.length > 0) throw new Error(`vitest.config.ts or ${COSTLY_LIST} names missing files: ${gone.join(', ')}`);
   const project = (name: string, options: object) => ({
     extends: true as const,
     test: { name, include: files.filter((file) => projectOf(file) === name), ...options },
