@@ -97,6 +97,8 @@ spec:
             # The root of the volume belongs to root, so the node cannot make it private. Keep /data
             # for volumes that have their data there.
             - { name: KVORUM_DATA_DIR, value: /data/node }
+            # The image is read-only. With compiled code on the volume, a restart takes half the CPU.
+            - { name: NODE_COMPILE_CACHE, value: /data/.compile-cache }
             - { name: KVORUM_LISTEN, value: '0.0.0.0:7201' }
             - { name: KVORUM_ADVERTISE, value: '$(KVORUM_NAME).kvorum:7201' }
             - { name: KVORUM_HTTP, value: '0.0.0.0:7101' }

@@ -22,8 +22,8 @@ export const MARKER = 'kvorum.json';
 export const DATABASE = 'db';
 export const LOG = 'log';
 
-/** Files that a file system or an editor may leave in an empty directory. */
-const HARMLESS = new Set(['lost+found', '.DS_Store', '.gitkeep', '.keep', 'Thumbs.db']);
+/** Files that a file system, an editor or the Node.js of a pod may leave in an empty directory. */
+const HARMLESS = new Set(['lost+found', '.DS_Store', '.gitkeep', '.keep', 'Thumbs.db', '.compile-cache']);
 
 /**
  * Mode of the directory. It contains the node's private key and all values, so only its owner has
