@@ -7,8 +7,9 @@ import { existsSync, globSync, readFileSync, rmSync, writeFileSync } from 'node:
 import { join } from 'node:path';
 
 import { bundleClient, copyClientTypes } from './client-bundle.ts';
-import { publishedDeclarations } from './declarations.ts';
+import { publishedDeclarations, reachableDeclarations } from './declarations.ts';
 import { bundleLab } from './lab-bundle.ts';
+import { bundleLibrary, PUBLIC_ENTRIES } from './library-bundle.ts';
 
 const root = join(import.meta.dirname, '..');
 const dist = join(root, 'dist');
@@ -16,9 +17,11 @@ const dist = join(root, 'dist');
 rmSync(dist, { recursive: true, force: true });
 const compiler = join(root, 'node_modules', 'typescript', 'bin', 'tsc');
 execFileSync(process.execPath, [compiler, '--project', join(root, 'tsconfig.build.json')], { stdio: 'inherit' });
-for (const file of globSync('**/*.d.ts', { cwd: dist }).map((name) => join(dist, name))) {
-  writeFileSync(file, publishedDeclarations(readFileSync(file, 'utf8')));
-}
+const declarations = globSync('**/*.d.ts', { cwd: dist }).map((name) => join(dist, name));
+for (const file of declarations) writeFileSync(file, publishedDeclarations(readFileSync(file, 'utf8')));
+const reachable = reachableDeclarations(PUBLIC_ENTRIES.map((name) => join(dist, 'src', `${name}.d.ts`)));
+for (const file of declarations) if (!reachable.has(file)) rmSync(file);
+await bundleLibrary(join(dist, 'src'));
 await bundleLab();
 await bundleClient(join(dist, 'client'), 'cjs', true);
 copyClientTypes(join(dist, 'client'));

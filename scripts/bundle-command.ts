@@ -4,15 +4,16 @@
  *
  *   node scripts/bundle-command.ts [FOLDER]    writes kvorum.js, parts/, node/; default: dist/cmd
  */
-import { chmodSync, existsSync, globSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { join, sep } from 'node:path';
+import { chmodSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
 
 import { build, type InputOptions, type RolldownOutput } from 'rolldown';
 
+import { finishBundle } from './bundle-files.ts';
+import { lazyBuiltins } from './lazy-builtins.ts';
 import { ENTRY, nodeScript } from './node-script.ts';
 
 const root = join(import.meta.dirname, '..');
-const MODULES = `${sep}node_modules${sep}`;
 
 /**
  * Packages that stay outside: they load native code from their own folder. Only direct
@@ -40,10 +41,7 @@ const common = {
 } satisfies InputOptions;
 
 rmSync(folder, { recursive: true, force: true });
-const output = [...(await bundleCommands()), ...(await bundleNode())];
-for (const { fileName } of output) escapeFile(join(folder, fileName));
-const modules = output.flatMap((file) => (file.type === 'chunk' ? Object.keys(file.modules) : []));
-writeFileSync(join(folder, 'LICENSES.txt'), licenses(modules));
+finishBundle(folder, [...(await bundleCommands()), ...(await bundleNode())]);
 chmodSync(join(folder, 'kvorum.js'), 0o755);
 
 /** Bundles all commands, in parts that are loaded when they are needed. */
@@ -52,6 +50,8 @@ async function bundleCommands(): Promise<RolldownOutput['output']> {
     ...common,
     input: { kvorum: join(root, 'cmd', 'kvorum.ts') },
     plugins: [
+      // The helpers of the bundler call `createRequire` before the check of the version.
+      lazyBuiltins(/^node:(?!module$)/u),
       {
         // Only `kvorum -- start` gets here. It uses the library, which saves a copy of the node.
         name: 'node-from-library',
@@ -107,40 +107,4 @@ async function bundleNode(): Promise<RolldownOutput['output']> {
     preserveEntrySignatures: 'allow-extension',
   });
   return output;
-}
-
-/** Escapes characters beyond ASCII. V8 stores a source with one of them in twice the memory. */
-function escapeFile(file: string): void {
-  const code = readFileSync(file, 'utf8');
-  const escaped = code.replaceAll(
-    /[^\0-\x7F]/g, // oxlint-disable-line no-control-regex
-    (unit) => String.raw`\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`,
-  );
-  if (escaped !== code) writeFileSync(file, escaped);
-}
-
-/** Returns the licenses of all packages that have a module in the bundle. */
-function licenses(ids: readonly string[]): string {
-  const folders = new Set<string>();
-  for (const id of ids) {
-    const at = id.lastIndexOf(MODULES);
-    if (at === -1) continue;
-    const [first = '', second = ''] = id.slice(at + MODULES.length).split(sep);
-    folders.add(join(id.slice(0, at), 'node_modules', first.startsWith('@') ? join(first, second) : first));
-  }
-  return [...folders]
-    .toSorted()
-    .map((folder) => {
-      const { name, version, license } = JSON.parse(readFileSync(join(folder, 'package.json'), 'utf8')) as {
-        readonly name: string;
-        readonly version: string;
-        readonly license?: string;
-      };
-      const texts = globSync('{LICEN[CS]E,licen[cs]e}*', { cwd: folder }).filter((file) =>
-        existsSync(join(folder, file)),
-      );
-      const text = texts.map((file) => readFileSync(join(folder, file), 'utf8').trim());
-      return [`${name} ${version} (${license ?? 'see below'})`, ...text].join('\n\n');
-    })
-    .join(`\n\n${'-'.repeat(80)}\n\n`);
 }

@@ -1,17 +1,19 @@
 /**
- * Bundles the built client for two uses: as CommonJS for `require('kvorum/client')` in loaders
+ * Bundles the client for two uses: as CommonJS for `require('kvorum/client')` in loaders
  * without ES modules, such as Jest's, and as the package `kvorum-client` (ADR 0061).
  */
-import { cpSync, readFileSync, writeFileSync } from 'node:fs';
-import { dirname, join, relative } from 'node:path';
+import { cpSync, writeFileSync } from 'node:fs';
+import { join, relative } from 'node:path';
 
 import { build } from 'rolldown';
 
-const SOURCES = join(import.meta.dirname, '..', 'dist', 'src');
+import { reachableDeclarations } from './declarations.ts';
+
+const SOURCES = join(import.meta.dirname, '..', 'src');
+const BUILT = join(import.meta.dirname, '..', 'dist', 'src');
 const CLIENT = join(SOURCES, 'client');
 /** The only import of the client that leads to other packages: the code for `kvorum://`. */
-const STREAMS = '../stream/open.js';
-const IMPORT = /(?:from|import\(?)\s*['"](\.{1,2}\/[^'"]+)\.js['"]/g;
+const STREAMS = '../stream/open.ts';
 
 /**
  * Writes `index.cjs`, or `index.js` with its parts, into `folder`. With `hasStreams`, the bundle
@@ -19,10 +21,10 @@ const IMPORT = /(?:from|import\(?)\s*['"](\.{1,2}\/[^'"]+)\.js['"]/g;
  */
 export async function bundleClient(folder: string, format: 'cjs' | 'esm', hasStreams: boolean): Promise<void> {
   const streams = hasStreams
-    ? { id: relative(folder, join(CLIENT, 'stream', 'open.js')).replaceAll('\\', '/'), external: true }
-    : join(CLIENT, 'stream', 'browser.js');
+    ? { id: relative(folder, join(BUILT, 'client', 'stream', 'open.js')).replaceAll('\\', '/'), external: true }
+    : join(CLIENT, 'stream', 'browser.ts');
   const { output } = await build({
-    input: join(CLIENT, 'index.js'),
+    input: join(CLIENT, 'index.ts'),
     platform: 'neutral',
     tsconfig: false,
     makeAbsoluteExternalsRelative: false,
@@ -47,10 +49,8 @@ export async function bundleClient(folder: string, format: 'cjs' | 'esm', hasStr
  * kinds of module import those.
  */
 export function copyClientTypes(folder: string): void {
-  const files = new Set([join(CLIENT, 'index.d.ts')]);
-  for (const file of files) {
-    cpSync(file, join(folder, 'types', relative(SOURCES, file)));
-    for (const [, path] of readFileSync(file, 'utf8').matchAll(IMPORT)) files.add(join(dirname(file), `${path}.d.ts`));
+  for (const file of reachableDeclarations([join(BUILT, 'client', 'index.d.ts')])) {
+    cpSync(file, join(folder, 'types', relative(BUILT, file)));
   }
   writeFileSync(join(folder, 'types', 'package.json'), '{ "type": "commonjs" }\n');
   writeFileSync(join(folder, 'index.d.cts'), "export * from './types/client/index.js';\n");

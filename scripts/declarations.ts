@@ -2,7 +2,11 @@
  * Adapts the declaration files of tsc to the projects of users. Such a project may have an older
  * compiler, lack `@types/node`, or leave it out of the option `types`.
  */
+import { readFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 
+const DOC_COMMENT = /^ *\/\*\*[^]*?\*\//gm;
+const PUBLISHED_IMPORT = /(?:from|import\(?)\s*['"](\.{1,2}\/[^'"]+)\.js['"]/g;
 const RELATIVE_IMPORT = /((?:from|import\(?)\s*['"]\.{1,2}\/[^'"]+)\.ts(['"])/g;
 /** A line of code, not of a comment, that imports a module of Node.js. */
 const NODE_IMPORT = /^(?!\s*\/?\*).*(?:from |import\()['"]node:.*$/gm;
@@ -26,4 +30,14 @@ export function publishedDeclarations(emitted: string): string {
     body === resolvable ? '' : `${OPTIONAL}/// <reference types="node" />\n`,
     body,
   ].join('');
+}
+
+/** Returns the published declaration files `entries`, and all that they import. */
+export function reachableDeclarations(entries: readonly string[]): Set<string> {
+  const files = new Set(entries);
+  for (const file of files) {
+    const code = readFileSync(file, 'utf8').replaceAll(DOC_COMMENT, '');
+    for (const [, path] of code.matchAll(PUBLISHED_IMPORT)) files.add(join(dirname(file), `${path}.d.ts`));
+  }
+  return files;
 }

@@ -1,6 +1,6 @@
 /**
  * Bundles the built lab as CommonJS, for `require('kvorum/lab')` in loaders without ES modules,
- * such as Jest's. The bundle lies beside package-files.js, whose paths are relative.
+ * such as Jest's. The bundle lies in lab/, because the paths of package-files.ts are relative.
  */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,5 +1,5 @@
 /**
- * First half of `npm test`: runs the checks of format, lint, types and architecture side by side,
+ * `npm run check`: runs the checks of format, lint, types and architecture side by side,
  * and prints the output of each check when it has ended.
  */
 import { spawn } from 'node:child_process';

@@ -220,6 +220,8 @@ HTTP API: ${first}/docs    Logs: ${relative(cluster.home)}/*.log    Ctrl-C stops
 
 /** Command by which the user can run this program: through npm in a checkout, else by its name. */
 function invocation(): string {
+  if (process.env['npm_package_name'] === 'kvorum' && process.env['npm_lifecycle_event'] === 'start')
+    return 'npm run -s kvorum --';
   if (!import.meta.filename.endsWith('.ts')) return process.env['npm_command'] === 'exec' ? 'npx kvorum' : 'kvorum';
   const entry = entryPoint();
   return process.cwd() === path.dirname(path.dirname(entry)) ? 'npm run -s kvorum --' : `node ${entry}`;

@@ -6,6 +6,7 @@ import { posix } from 'node:path';
 import { isBuiltin } from 'node:module';
 import { parseSync } from 'oxc-parser';
 import {
+  BUNDLED_PACKAGES,
   ENTRIES,
   FOLDERS,
   IMPURE_GLOBALS,
@@ -232,7 +233,9 @@ function checkPackage(
   }
   const name = packageOf(specifier);
   const shipped = module.path.startsWith('src/') || module.path === 'cmd/';
-  if (name !== manifest.name && !manifest.dependencies.has(name) && (shipped || !manifest.devDependencies.has(name))) {
+  const mayBeDevDependency = !shipped || BUNDLED_PACKAGES.includes(name);
+  const isDeclared = manifest.dependencies.has(name) || (mayBeDevDependency && manifest.devDependencies.has(name));
+  if (name !== manifest.name && !isDeclared) {
     report('package-undeclared', `${name} is not among the ${shipped ? 'dependencies' : 'packages'} of package.json`);
   }
   if (module.pure) {

@@ -2,15 +2,15 @@
  * Runs `kvorum/client` as in a browser: bundled from the published package, without the globals of
  * Node.
  */
-import { globSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { stripTypeScriptTypes } from 'node:module';
-import { dirname, join } from 'node:path';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { compileFunction } from 'node:vm';
 
 import { rolldown } from 'rolldown';
 import { beforeAll, expect, test } from 'vitest';
 
 import { MemoryTracer } from '../support/memory-tracer.ts';
+import { bundleLibrary } from '../../scripts/library-bundle.ts';
 import type * as Client from '../../src/client/index.ts';
 import { KvorumError } from '../../src/errors.ts';
 import { eventually, serve } from '../http/wire.ts';
@@ -28,18 +28,13 @@ let code = '';
 const warnings: string[] = [];
 
 /** Writes the package as `npm run build` does, without its types. */
-function writePackage(target: string): void {
-  for (const file of globSync('src/**/*.ts', { cwd: root })) {
-    const built = join(target, 'dist', file.replace(/\.ts$/u, '.js'));
-    const source = stripTypeScriptTypes(readFileSync(join(root, file), 'utf8'));
-    mkdirSync(dirname(built), { recursive: true });
-    writeFileSync(built, source.replaceAll(/((?:from|import|import\()\s*'\.{1,2}\/[^']+)\.ts'/gu, "$1.js'"));
-  }
+async function writePackage(target: string): Promise<void> {
+  await bundleLibrary(join(target, 'dist', 'src'));
   writeFileSync(join(target, 'package.json'), readFileSync(join(root, 'package.json')));
 }
 
 beforeAll(async () => {
-  writePackage(join(folder, 'node_modules', 'kvorum'));
+  await writePackage(join(folder, 'node_modules', 'kvorum'));
   const input = join(folder, 'page.js');
   writeFileSync(input, "export * from 'kvorum/client';\n");
   const bundle = await rolldown({

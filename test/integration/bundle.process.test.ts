@@ -68,6 +68,14 @@ test('`kvorum put` loads few modules', () => {
   expect(takeLoaded().length).toBeLessThan(30);
 });
 
+test('a command over plain HTTP loads neither undici nor HTTP/2', () => {
+  const probe = 'data:text/javascript,process.on("exit", () => console.log(process.moduleLoadList.join()))';
+  const args = ['--import', probe, command, 'get', 'a', '--endpoints', 'http://127.0.0.1:1'];
+  const { stdout } = spawnSync(process.execPath, args, { env, encoding: 'utf8' });
+  expect(stdout).toContain('_http_client');
+  expect(stdout).not.toMatch(/undici|http2/u);
+});
+
 test('the library loads no part of the HTTP API before a node needs it', () => {
   const library = pathToFileURL(join(root, 'src', 'index.ts')).href;
   execFileSync(process.execPath, ['--import', pathToFileURL(hook).href, '--import', library, '--eval', '']);

@@ -5,7 +5,7 @@
  * was tested.
  */
 import { Command, InvalidArgumentError } from 'commander';
-import { spawn } from 'node:child_process';
+import { execFileSync, spawn } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -13,7 +13,10 @@ import { scoreOf, scoreTable, survivors, type MutationReport } from './score.ts'
 
 const ROOT = fileURLToPath(new URL('../../../', import.meta.url));
 const RESULTS = join(ROOT, 'coverage/mutation/results.json');
-const STRYKER = join(ROOT, 'node_modules/@stryker-mutator/core/bin/stryker.js');
+/** Stryker is installed on demand, because it would add half as many packages again to `npm ci`. */
+const PACKAGES = ['@stryker-mutator/core@10.1.1', '@stryker-mutator/vitest-runner@10.1.1'];
+const INSTALLATION = join(ROOT, 'node_modules/.cache/stryker');
+const STRYKER = join(INSTALLATION, 'node_modules/@stryker-mutator/core/bin/stryker.js');
 /** Time for writing the results after the time limit. */
 const GRACE_SECONDS = 30;
 
@@ -43,6 +46,12 @@ const flags = new Command('node test/suites/mutants/mutation.ts')
   .showHelpAfterError('(--help says more)')
   .parse()
   .opts<Flags>();
+
+function install(): void {
+  // Without its peer dependencies, Stryker finds the vitest of the checkout.
+  const options = ['--legacy-peer-deps', '--ignore-scripts', '--no-audit', '--no-fund', '--prefer-offline'];
+  execFileSync('npm', ['install', '--prefix', INSTALLATION, ...options, ...PACKAGES], { stdio: 'inherit' });
+}
 
 /** Resolves with whether Stryker has finished. */
 function stryker(): Promise<boolean> {
@@ -82,6 +91,7 @@ function stryker(): Promise<boolean> {
 
 if (flags.fresh && !flags.reportOnly) rmSync(RESULTS, { force: true });
 mkdirSync(dirname(RESULTS), { recursive: true });
+if (!flags.reportOnly) install();
 const complete = flags.reportOnly || (await stryker());
 if (!existsSync(RESULTS)) throw new Error('nothing was found yet: the time was too short for the first test run');
 const report = JSON.parse(readFileSync(RESULTS, 'utf8')) as MutationReport;

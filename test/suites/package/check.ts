@@ -20,6 +20,7 @@ import { parseArgs } from 'node:util';
 import { BUN, DENO } from '../../integration/runtimes/runtimes.ts';
 import { canRun } from '../../support/needs.ts';
 import { checkGeneratedClient } from './generated-client.ts';
+import { checkLibraryBundle } from './library-bundle.ts';
 import { checkNewestLibp2p } from './newest-libp2p.ts';
 import { checkSamples } from './samples.ts';
 import { checkSmallClient, packClient } from './small-client.ts';
@@ -82,6 +83,7 @@ async function check(isQuick: boolean, only: string | undefined): Promise<void> 
 
   writePrograms(project);
   tryOn(process.execPath, project);
+  checkLibraryBundle(project);
   checkSmallClient(clientTarball, project);
 
   step('publint and attw');
@@ -172,6 +174,7 @@ function installFromGit(): void {
   step('install the last commit from a git URL');
   const project = makeProject('git-project');
   run('npm', ['install', '--no-audit', '--no-fund', `git+file://${root}`], project);
+  checkLibraryBundle(project);
   writePrograms(project);
   tryOn(process.execPath, project);
 }
