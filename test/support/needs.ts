@@ -20,7 +20,6 @@ const IS_WINDOWS = process.platform === 'win32';
 const PERMITTED_SKIPS: Readonly<Record<string, string>> = {
   windows: 'CI runs on Linux, and .ci/release runs this test under Wine',
   kernel: 'the sandbox of a CI machine decides on mounts, loop devices, namespaces and IPv6',
-  history: 'the CI service decides on the depth of its clone',
   corpora: 'these histories are not part of the repository',
   'version of etcd': 'Debian unstable keeps only its newest version of etcd',
   ...(IS_WINDOWS &&

@@ -35,10 +35,12 @@ export function hasCommit(commit: string): boolean {
   }
 }
 
-/** Need of the tests that run a release. A clone with the first release must have all others. */
+/** Need of the tests that run a release. So they fail in CI if the clone is shallow. */
 export function history(commit: string): Probed {
-  const obstacle = hasCommit(commit) ? null : `the history has no commit ${commit}`;
-  return { name: hasCommit(FIRST_RELEASE) ? 'commit' : 'history', obstacle };
+  const obstacle = hasCommit(commit)
+    ? null
+    : `the history has no commit ${commit}: get it with \`git fetch --unshallow\``;
+  return { name: 'history', obstacle };
 }
 
 /** Throws if the history does not have the commit. */
