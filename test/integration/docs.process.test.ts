@@ -65,8 +65,16 @@ test('the tutorial of the kit runs, each part with several processes in mind', {
   expect(events).toContain('{ total: 1290 }');
 });
 
-/** Expected output of each command of the README's quick start. */
+/** Expected output of each command of the README: its table of parts, then its blocks. */
 const PRINTS: readonly (readonly [RegExp, RegExp])[] = [
+  [/ member lead /, /n2/],
+  [/ member list$/, /HEALTH[^]*alive/],
+  [/ dht put /, /^stored on \d nodes?$/m],
+  [/ put /, /^revision \d+ \(created\)$/m],
+  [/ lock /, /^mine$/m],
+  [/ shards create /, /^created$/m],
+  [/ status$/, /n1[^]*n2[^]*n3/],
+  [/ usage keys$/, /BYTES/],
   [/^curl -X PUT /, /^\{"revision":\d+,"created":true\}$/m],
   [/^curl http/, /^world$/m],
   [/ lock /, /^\d{14,}$/m],
@@ -76,10 +84,12 @@ const PRINTS: readonly (readonly [RegExp, RegExp])[] = [
 test('the commands of the README have the documented output', async () => {
   const cluster = await Cluster.start();
   const text = readFileSync(path.join(ROOT, 'README.md'), 'utf8');
-  const lines = [...text.matchAll(/^```sh\n([^]*?)^```/gm)]
+  const ofParts = [...text.matchAll(/`src\/\w+` .* `(.+)` \|$/gm)].map(([, words]) => `npm run -s kvorum -- ${words}`);
+  const ofBlocks = [...text.matchAll(/^```sh\n([^]*?)^```/gm)]
     .flatMap(([, block = '']) => block.split('\n'))
     .map((line) => line.replace(/\s+#.*$/, '').trim())
     .filter((line) => /^(curl|npm run -s kvorum)/.test(line));
+  const lines = [...ofParts, ...ofBlocks];
   expect(lines).toHaveLength(PRINTS.length);
   const env = { ...process.env, KVORUM_ENDPOINTS: cluster.nodes.map(({ url }) => url).join(',') };
   const curl = canRun(program('curl'));
