@@ -11,6 +11,7 @@ import { del } from './commands/del.ts';
 import { dht } from './commands/dht.ts';
 import { doctor } from './commands/doctor.ts';
 import { elect } from './commands/elect.ts';
+import { found } from './commands/found.ts';
 import { get } from './commands/get.ts';
 import { init } from './commands/init.ts';
 import { kit } from './commands/kit.ts';
@@ -35,7 +36,7 @@ import { usage } from './commands/usage.ts';
 import { watch } from './commands/watch.ts';
 
 export const COMMANDS: readonly CommandSection[] = [
-  { heading: 'Nodes:', commands: [local, init, start] },
+  { heading: 'Nodes:', commands: [local, init, start, found] },
   { heading: 'Data:', commands: [put, get, del, undo, ls, watch, txn, compact] },
   { heading: 'Coordination:', commands: [lock, sem, elect, barrier, counter, lease] },
   { heading: 'Services:', commands: [service, shards, kit] },

@@ -132,7 +132,7 @@ export interface NodeOptions extends Options {
    * receive it. `registry` cannot be set; the node's own registry has `metrics()` and
    * `contentType`.
    *
-   * `head()` is never older than the last answer. `name`, `id`, `clusterId`, `address`, `url` and
+   * `head()` is never older than the last answer. `clusterId`, `address`, `url` and
    * `limits` stay as they were at the start. `tracer` cannot be set, and `secret` and `http.token`
    * cannot be functions. `failed` also resolves if the thread dies, and calls then reject with
    * ERR_CLOSED. Default false.
@@ -171,8 +171,9 @@ export interface EmbeddedNode extends KvorumNode {
  * cluster when all its initial members are there. A new cluster of one that other nodes could dial
  * first listens for them for 6 s, and none forms while `backup.to` has backups.
  *
- * With `http`, the API is served from the
- * beginning, so `/livez` and `/readyz` answer during that time.
+ * With `voters`, a node that joins resolves only when it is ready: it has the data, and any vote
+ * that is due. With `http`, the API is served from the beginning, so `/livez` and `/readyz` answer
+ * during that time.
  *
  * As a library, it handles no signals, never exits the process, and writes nothing unless given a
  * `logger`.

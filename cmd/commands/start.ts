@@ -55,8 +55,8 @@ const OPTIONS = {
     flags: '--name <name>',
     description: 'name of the node, unique in its cluster: up to 63 letters, digits, "-", "_" or "."',
     parse: nodeName,
-    fallback: 'n1',
-    shown: 'n1',
+    fallback: undefined,
+    shown: 'n1; with --voters and --join, it follows from the key',
   }),
   dataDir: option({
     flags: '--data-dir <dir>',
@@ -331,7 +331,7 @@ async function runNode({ values, given, overridden, saveCodeCache }: Invocation<
   const { askWhenStdinEnds, listenForStop } = await import('../process/shutdown.ts');
   const format = values.logFormat ?? (process.stderr.isTTY ? 'text' : 'json');
   const nodeLogger = createLogger({ level: values.logLevel, format });
-  const logger = nodeLogger.child({ node: values.name });
+  const logger = nodeLogger.child({ node: options.name });
   for (const { key, shown } of overridden) logger.warn({}, `option ignored: ${given.get(key)} overrides ${shown}`);
   for (const [key, variable] of Object.entries({ secretFile: 'KVORUM_SECRET', httpTokenFile: 'KVORUM_HTTP_TOKEN' })) {
     if (!given.has(key) || readVariable(process.env, variable) === undefined) continue;
@@ -411,8 +411,8 @@ function explainTiming(error: unknown, given: ReadonlyMap<string, string>): unkn
 
 /** @throws KvorumError ERR_CONFIG */
 function nodeOptions(values: StartValues): NodeOptions {
-  const { initialCluster, name } = values;
-  const isFirst = initialCluster !== undefined && Object.hasOwn(initialCluster, name);
+  const { initialCluster, name = values.voters === undefined || values.join === undefined ? 'n1' : undefined } = values;
+  const isFirst = initialCluster !== undefined && name !== undefined && Object.hasOwn(initialCluster, name);
   if (initialCluster !== undefined && !isFirst && values.join === undefined) {
     throw new UsageError(
       `--initial-cluster does not name this node, ${name} (see --name); to join it, give --join too`,

@@ -2,7 +2,7 @@
 import type { NodeOptions } from '../../src/api/kvorum-node.ts';
 import { UsageError } from '../exit.ts';
 import { option, type Options, type Values } from '../parsing/options.ts';
-import { addresses, filePath, nodeName, oneOf, reachableAddress, text } from '../parsing/parse.ts';
+import { addresses, filePath, integer, nodeName, oneOf, reachableAddress, text } from '../parsing/parse.ts';
 import { readJoinToken } from '../commands/secret.ts';
 
 const JOINING = 'Joining a running cluster:';
@@ -22,6 +22,15 @@ export const JOIN_OPTIONS = {
     parse: oneOf('voter', 'learner', 'agent'),
     fallback: undefined,
     shown: 'voter',
+    group: JOINING,
+  }),
+  voters: option({
+    flags: '--voters <n>',
+    description:
+      'number of voters that the cluster keeps by itself: 3, 5, 7 or 9; the other members are spares, and take the vote of a member that stops or is lost',
+    parse: integer(3, 9),
+    fallback: undefined,
+    shown: 'each member keeps its vote',
     group: JOINING,
   }),
   replace: option({
@@ -56,7 +65,7 @@ export const JOIN_OPTIONS = {
   }),
 } satisfies Options;
 
-type JoinNodeOptions = Pick<NodeOptions, 'join' | 'role' | 'replaces' | 'joinToken' | 'advertise'>;
+type JoinNodeOptions = Pick<NodeOptions, 'join' | 'role' | 'voters' | 'replaces' | 'joinToken' | 'advertise'>;
 
 /**
  * Checks and converts the options. Only the node knows whether it needs a secret or a token: it
@@ -67,7 +76,7 @@ export function joinOptions(
   values: Values<typeof JOIN_OPTIONS>,
   environment: Readonly<Record<string, string | undefined>>,
 ): JoinNodeOptions {
-  const { join, role, replace, advertise, joinTokenFile } = values;
+  const { join, role, voters, replace, advertise, joinTokenFile } = values;
   if (values.joinToken !== undefined && joinTokenFile !== undefined) {
     throw new UsageError('give --join-token or --join-token-file, not both');
   }
@@ -83,6 +92,7 @@ export function joinOptions(
   return {
     ...(join !== undefined && { join }),
     ...(role !== undefined && { role }),
+    ...(voters !== undefined && { voters }),
     ...(replace !== undefined && { replaces: replace }),
     ...(joinToken !== undefined && { joinToken }),
     ...(advertise !== undefined && { advertise }),

@@ -150,10 +150,10 @@ export interface BackupOptions {
 export interface NodeOptions {
   /**
    * Name of the node, unique in its cluster: at most 63 letters, digits, `-`, `_` or `.`. Default
-   * `n1`.
+   * `n1`; with `voters` and `join`, a name that follows from the node's key.
    */
   readonly name?: string | undefined;
-  /** Data directory. Default `.kvorum/<name>`. */
+  /** Data directory. Default `.kvorum/<name>`, or `.kvorum/n1` if no name is given. */
   readonly dataDir?: string | undefined;
   /**
    * Address of the peer port, HOST:PORT. Default: this node's own address in `initialCluster`, else
@@ -180,6 +180,14 @@ export interface NodeOptions {
    * voter once it has caught up.
    */
   readonly role?: 'voter' | 'learner' | 'agent' | undefined;
+  /**
+   * Number of voters that the cluster keeps by itself: 3, 5, 7 or 9, the same on all members. The
+   * other members are spares. A voter that closes, or is silent for 30 s, gives its vote to a
+   * spare, and `close()` waits up to 20 s for that. The votes are spread over `metadata.zone`.
+   * Without `initialCluster`, the first nodes wait for `kvorum found`. A node that the cluster has
+   * given up joins again, with another `id`. Default: each member keeps its vote until its removal.
+   */
+  readonly voters?: number | undefined;
   /** With `join`: id or name of the member that this node replaces. */
   readonly replaces?: string | undefined;
   /**
@@ -428,6 +436,8 @@ export interface ClusterInfo {
   readonly featureLevel?: number;
   /** Begin of the leadership, milliseconds since the epoch; null without a leader. */
   readonly leaderSinceMs?: number | null;
+  /** Number of voters that the leader keeps. Absent until all members have the option `voters`. */
+  readonly wantedVoters?: number;
 }
 
 /** Whether a node can serve calls, with the checks of `/readyz`. */

@@ -55,6 +55,10 @@ export interface MemberInfo {
    * voters know it of each other.
    */
   readonly sickness?: 'disk' | 'processor' | 'network';
+  /** With the option `voters`: a learner that gets a vote when a voter is lost. */
+  readonly isSpare?: true;
+  /** With the option `voters`: a learner that has left or is silent, and will be removed. */
+  readonly isGone?: true;
 }
 
 /** Causes of a member that works, but much worse than the other voters. */

@@ -103,6 +103,8 @@ export class Budget {
   readonly #queues = [this.#forTurn, this.#forSharedTurn, this.#forRoom, this.#forReservation];
   #nextQueue = 0;
   readonly #gauges: (() => number)[] = [];
+  /** Part of the node → position of its gauge. */
+  readonly #positions = new Map<string, number>();
   #storedBytes: () => number = () => 0;
   #heldBytes = 0;
   /** Bytes of the reservations that started in their order, and of those that passed another. */
@@ -170,9 +172,14 @@ export class Budget {
     return this.#forRoom.size + this.#forReservation.size;
   }
 
-  /** Counts memory that its owner measures itself, such as unflushed writes or send queues. */
-  count(gauge: () => number): void {
-    this.#gauges.push(gauge);
+  /**
+   * Counts memory that its owner measures itself, such as unflushed writes or send queues. The
+   * gauge replaces an earlier one of the same `part`: a node that joins again has new parts.
+   */
+  count(gauge: () => number, part?: string): void {
+    const position = this.#positions.get(part ?? '') ?? this.#gauges.length;
+    if (part !== undefined) this.#positions.set(part, position);
+    this.#gauges[position] = gauge;
   }
 
   /** Sets the measure of the memory that stored data takes. No wait frees that memory. */

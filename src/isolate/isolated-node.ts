@@ -15,6 +15,7 @@ import type { AnswerHead, ClusterInfo, KvorumNode, Limits, NodeOptions, Readines
 import { errorOf, joined, type FromWorker, type State, type ToWorker, type WorkerData } from './messages.ts';
 
 type Started = Extract<FromWorker, { type: 'started' }>;
+import { GOODBYE_MS } from '../node/shutdown.ts';
 
 /** Time after the drain timeout of `close` until the worker thread is terminated. */
 const END_GRACE_MS = 5000;
@@ -117,8 +118,8 @@ export async function startIsolated({
 interface IsolatedNode extends DirectCalls, CallGroups {}
 
 class IsolatedNode implements KvorumNode {
-  readonly name: string;
-  readonly id: string;
+  name: string;
+  id: string;
   readonly clusterId: string;
   readonly address: string;
   readonly url: string | null;
@@ -204,6 +205,9 @@ class IsolatedNode implements KvorumNode {
   }
 
   setState(state: State): void {
+    // Both change if the node joins its cluster again.
+    this.id = state.id;
+    this.name = state.name;
     this.#state = state;
   }
 
@@ -226,7 +230,8 @@ class IsolatedNode implements KvorumNode {
       if (this.#worker.threadId === -1) resolve();
       else this.#worker.once('exit', () => resolve());
     });
-    const timer = setTimeout(() => void this.#worker.terminate(), drainTimeoutMs + END_GRACE_MS);
+    const goodbyeMs = this.#state.readiness.checks.some(({ name }) => name === 'votes') ? GOODBYE_MS : 0;
+    const timer = setTimeout(() => void this.#worker.terminate(), goodbyeMs + drainTimeoutMs + END_GRACE_MS);
     try {
       await this.#requester.call([0, METHOD.close, drainTimeoutMs], () => null);
     } catch (error) {

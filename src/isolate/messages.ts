@@ -14,6 +14,8 @@ export interface WorkerData {
 
 /** State of the node, sent at the start and after each change. */
 export interface State {
+  readonly id: string;
+  readonly name: string;
   readonly cluster: ClusterInfo;
   readonly readiness: Readiness;
 }

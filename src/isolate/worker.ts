@@ -122,7 +122,7 @@ function serve(port: MessagePort, node: KvorumNode): Session {
 }
 
 function stateOf(node: KvorumNode): State {
-  return { cluster: node.cluster(), readiness: node.readiness() };
+  return { id: node.id, name: node.name, cluster: node.cluster(), readiness: node.readiness() };
 }
 
 function loggerTo(post: (message: FromWorker) => void): Logger {

@@ -5,8 +5,10 @@
  * ```
  * {
  *   clusterId,
- *   members: [{id, name, peerId, address, wants?, replaces?}],
- *   removed?: [{id, name, by?}]
+ *   members: [{id, name, peerId, address, wants?, replaces?, removeAtMs?, lapses?}],
+ *   removed?: [{id, name, by?}],
+ *   wantedVoters?,
+ *   reason?
  * }
  * ```
  */
@@ -19,6 +21,10 @@ export interface MemberMap {
   readonly members: readonly MemberRecord[];
   /** Ids that must not return, oldest first. */
   readonly removed: readonly RemovedMember[];
+  /** The option `voters`, as all members have last agreed on it. */
+  readonly wantedVoters?: number;
+  /** Why the leader has made this configuration by itself. */
+  readonly reason?: string;
 }
 
 /** Member map of the applied configuration. */
@@ -31,16 +37,22 @@ export interface AppliedMemberMap extends MemberMap {
 export function parseMembers(context: unknown): MemberMap {
   if (context === undefined || context === null) return { clusterId: null, members: [], removed: [] };
   if (!isObject(context)) throw malformed('it is not an object');
-  const { clusterId, members, removed = [] } = context;
+  const { clusterId, members, removed = [], wantedVoters, reason } = context;
   if (typeof clusterId !== 'string') throw malformed('it has no cluster id');
   if (!Array.isArray(members)) throw malformed('it has no members');
   if (!Array.isArray(removed)) throw malformed('its removed members are not a list');
-  return { clusterId, members: members.map(parseMember), removed: removed.map(parseRemoved) };
+  return {
+    clusterId,
+    members: members.map(parseMember),
+    removed: removed.map(parseRemoved),
+    ...(typeof wantedVoters === 'number' && { wantedVoters }),
+    ...(typeof reason === 'string' && { reason }),
+  };
 }
 
 function parseMember(value: unknown): MemberRecord {
   if (!isObject(value)) throw malformed('a member is not an object');
-  const { id, name, peerId, address, wants, replaces } = value;
+  const { id, name, peerId, address, wants, replaces, removeAtMs, lapses } = value;
   if (typeof id !== 'string' || typeof name !== 'string') throw malformed('a member has no id or no name');
   if (typeof peerId !== 'string' || typeof address !== 'string')
     throw malformed('a member has no peer id or no address');
@@ -51,6 +63,8 @@ function parseMember(value: unknown): MemberRecord {
     address,
     ...(wants === 'voter' ? { wants } : {}),
     ...(typeof replaces === 'string' ? { replaces } : {}),
+    ...(typeof removeAtMs === 'number' ? { removeAtMs } : {}),
+    ...(typeof lapses === 'number' ? { lapses } : {}),
   };
 }
 

@@ -76,10 +76,14 @@ export interface MemberRecord {
   readonly peerId: string;
   /** HOST:PORT of the peer port, as last reported by the member. */
   readonly address: string;
-  /** Set for a learner that the leader promotes once it has caught up. */
+  /** Set for a learner that the leader promotes once it has caught up, or when it is needed. */
   readonly wants?: 'voter';
   /** Id of the member that it replaces once it has caught up. */
   readonly replaces?: string;
+  /** With `wantedVoters`: the learner is gone, and is removed at this time of the cluster. */
+  readonly removeAtMs?: number;
+  /** With `wantedVoters`: how often it has lost its vote without a goodbye. */
+  readonly lapses?: number;
 }
 
 /**

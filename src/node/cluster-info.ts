@@ -55,6 +55,7 @@ const UNKNOWN = { version: null, featureLevel: null, protocols: null } as const;
 /** `agents`: ids of the only agents to list. */
 export function describeCluster(sources: MemberSources, agents?: readonly string[]): ClusterInfo {
   const { clusterId, name, replica } = sources;
+  const { wantedVoters } = replica.machine.memberMap;
   return {
     clusterId,
     name,
@@ -64,6 +65,7 @@ export function describeCluster(sources: MemberSources, agents?: readonly string
     members: describeMembers(sources, agents),
     featureLevel: replica.machine.featureLevel,
     leaderSinceMs: sources.inspector.inspect.leaderSinceMs,
+    ...(wantedVoters !== undefined && { wantedVoters }),
   };
 }
 
@@ -85,9 +87,13 @@ export function describeReplica(replica: Replica, { maxValueBytes }: Limits): Re
 function describeMembers(sources: MemberSources, agents?: readonly string[]): MemberInfo[] {
   const { gossip } = sources.discovery;
   const { members: records } = sources.replica.machine;
-  const members = records.map((record) =>
-    record.id === sources.id ? own(sources, gossip.member(record.id)) : peer(sources, record, gossip.member(record.id)),
-  );
+  const members = records.map((record): MemberInfo => {
+    const gossiped = gossip.member(record.id);
+    const member = record.id === sources.id ? own(sources, gossiped) : peer(sources, record, gossiped);
+    if (member.role === 'voter' || sources.replica.machine.memberMap.wantedVoters === undefined) return member;
+    if (record.removeAtMs !== undefined) return { ...member, isGone: true };
+    return record.wants === 'voter' ? { ...member, isSpare: true } : member;
+  });
   for (const member of agents?.flatMap((id) => gossip.member(id) ?? []) ?? gossip.activeMembers()) {
     if (isShown(member, sources) && !records.some(({ id }) => id === member.id)) members.push(agent(member, sources));
   }

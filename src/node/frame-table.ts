@@ -15,7 +15,7 @@ type Handler = (node: JoinedNode, from: NodeId, bytes: Uint8Array) => void;
 type FrameRow = readonly [leastProtocol: number, handler: Handler];
 
 /** Kinds that peer-dispatcher.ts routes itself, since they also arrive before a node has joined. */
-type EarlyKind = 'requests' | 'answers' | 'joined' | 'clock';
+type EarlyKind = 'requests' | 'answers' | 'joined' | 'clock' | 'pledge';
 
 const TABLE: Readonly<Record<Exclude<keyof typeof FRAME, EarlyKind>, FrameRow>> = {
   propose: [1, ({ replica }, from, bytes) => replica.proposeFrame(from, decodePropose(bytes))],
@@ -35,6 +35,8 @@ const TABLE: Readonly<Record<Exclude<keyof typeof FRAME, EarlyKind>, FrameRow>> 
   trust: [4, ({ repairer }, from, bytes) => repairer.frame(from, bytes)],
   hosts: [4, ({ hosts }, from, bytes) => hosts.frame(from, bytes)],
   vitals: [4, ({ health }, from, bytes) => health.frame(from, bytes)],
+  // Its senders look at the Hello, too.
+  votes: [4, ({ members }, from, bytes) => members.voteFrame(from, bytes)],
 };
 
 const ROWS: ReadonlyMap<number | undefined, FrameRow> = new Map(

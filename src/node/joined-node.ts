@@ -23,6 +23,8 @@ import { Inspector } from './inspect/inspector.ts';
 import { MemberManager } from './membership/member-manager.ts';
 import type { OtherClusters } from './membership/other-clusters.ts';
 import { SplitGuard } from './membership/split-guard.ts';
+import { voteFields, voteOptionsOf } from './membership/votes/vote-frames.ts';
+import { zoneIn } from './options/metadata.ts';
 import type { CopyReports } from './peers/copy-reports.ts';
 import { Messenger } from './peers/messenger.ts';
 import type { PeerHistory } from './peers/peer-history.ts';
@@ -96,6 +98,8 @@ export interface JoinedNodeOptions {
   readonly staged: () => void;
   /** Called when an identity was removed for good. */
   readonly forget: (id: NodeId) => void;
+  /** The node has joined a running cluster since it started. */
+  readonly isNew: boolean;
   /** This node was removed from its cluster, or must leave its place to another cluster. */
   readonly removed: (error: KvorumError) => void;
   /** The state of this node cannot be used, and there is no other member to repair it from. */
@@ -187,7 +191,7 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
     voters,
     changed: () => joined.discovery.changed(),
   });
-  const members = new MemberManager({
+  const members: MemberManager = new MemberManager({
     ...context,
     map,
     replica,
@@ -200,6 +204,10 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
     given: runtime.addresses.contacts,
     join: runtime.options.join ?? [],
     forget: options.forget,
+    remembered: () => history.ids(),
+    isNew: options.isNew,
+    own: voteOptionsOf(runtime.hello(null, voteFields(runtime.options, runtime.platform.isFounder === true))),
+    zoneOf: (id) => zoneIn(joined.discovery.gossip.member(id)?.metadata),
     removed: options.removed,
   });
   const joined: JoinedNode = {

@@ -4,13 +4,13 @@
  */
 import type { Registry } from 'prom-client';
 import type { Budget } from '../base/budget.ts';
-import { KvorumError } from '../errors.ts';
+import { KvorumError, messageOf } from '../errors.ts';
 import type { ByteKey } from '../kv/types.ts';
 import { parseMembers } from '../machine/members.ts';
-import type { NodeId, SoftState } from '../raft/types.ts';
+import type { NodeId } from '../raft/types.ts';
 import { KEEPER_EVERY_MS } from './api/lease-expirer.ts';
 import { AgentGate } from './peers/agent-gate.ts';
-import { flushApplied, handOver, until, withDisk } from './shutdown.ts';
+import { flushApplied, handOver, sayGoodbye, until, withDisk } from './shutdown.ts';
 import { registerGossipMetrics } from './gossip/metrics.ts';
 import { PeerRuntime } from './peers/peer-runtime.ts';
 import { checkTimeout } from './api/request-handler.ts';
@@ -33,6 +33,8 @@ import type { ReplicaStatus } from '../api/replica-status.ts';
 import type { OwnDht } from '../api/dht.ts';
 import { DhtApi } from './dht/dht-api.ts';
 import { ClusterStartup } from './membership/cluster-startup.ts';
+import { readmit } from './membership/readmission.ts';
+import { namesAddedBy } from './types/registry.ts';
 import { stoppedBy } from './membership/other-clusters.ts';
 import { loadStopMark } from './records/stop-mark.ts';
 import { createJoinedNode, type JoinedNode, type NodePlatform } from './joined-node.ts';
@@ -48,13 +50,11 @@ import { describeCluster, describeReplica, type MemberSources } from './cluster-
 import { registerMetrics } from './metrics.ts';
 import { registerSecretUsers } from './peers/secret-users.ts';
 import { resolveOptions, type ResolvedOptions } from './options/options.ts';
-import { raftOptions } from './replica/raft-options.ts';
 import { readinessOf } from './readiness.ts';
 import { RemoteServer } from './remote/server.ts';
 import type { NodeServer } from './types/server.ts';
 import { isAlone, lostAlone } from './replica/repair/repairer.ts';
-import { StateTrust } from './replica/repair/state-trust.ts';
-import { Replica } from './replica/replica.ts';
+import { openReplica } from './open-replica.ts';
 import { stageRefusal } from './identity/starts.ts';
 import type { Shards } from '../api/shards.ts';
 import type { DiskCheck, DiskCheckSource } from '../api/disk-check.ts';
@@ -119,15 +119,15 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
   readonly access: NodeAccess;
   readonly audit: AuditTrail | null;
   readonly budget: Budget;
-  readonly #options: ResolvedOptions;
   readonly #platform: NodePlatform;
-  readonly #runtime: PeerRuntime;
-  readonly #loop: Loop;
+  // These four belong to one key of the node: see `#useRuntime`.
+  #runtime: PeerRuntime;
+  #loop!: Loop;
+  #startup!: ClusterStartup;
+  #secrets!: SecretUpdates;
   /** Last Hello of each member. */
   readonly #lastHellos = new Map<NodeId, LastHello>();
-  readonly #startup: ClusterStartup;
   readonly #agents = new AgentGate((id) => this.#runtime.transport.peer(id));
-  readonly #secrets: SecretUpdates;
   /** Serves callers that are not members. */
   readonly #remote: RemoteServer;
   #joined: JoinedNode | null = null;
@@ -138,6 +138,10 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
   readonly #leaving = new AbortController();
   #fail!: (error: Error) => void;
   #closing: Promise<void> | null = null;
+  /** Set while the node joins again under a new key. It never rejects. */
+  #rejoining: Promise<void> | null = null;
+  /** Names of the metrics that read the parts of `#joined`. */
+  #metricNames: readonly string[] = [];
 
   /**
    * Opens the disk. Rejects with ERR_CONFIG, ERR_DATA_DIR_IN_USE, ERR_DATA_DIR_FOREIGN,
@@ -157,8 +161,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
   }
 
   private constructor(runtime: PeerRuntime, platform: NodePlatform) {
-    const { options, store } = runtime;
-    this.#options = options;
+    const { options } = runtime;
     this.#platform = platform;
     this.#runtime = runtime;
     this.registry = options.registry;
@@ -206,11 +209,17 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       maxClients: Math.min(options.limits.maxClients, platform.maxClients ?? Infinity),
       maxRequests: options.limits.maxPending,
       tracer: options.tracer,
-      briefing: () => this.#serving((joined) => Promise.resolve(briefingSourceOf(joined, runtime))),
+      briefing: () => this.#serving((joined) => Promise.resolve(briefingSourceOf(joined, this.#runtime))),
       send: (to, parts) => this.#runtime.transport.send(to, 'client', parts),
       queuedBytes: (to) => this.#runtime.transport.queuedBytes(to, 'client'),
       drop: (id, code, message) => this.#runtime.transport.drop(id, code, message),
     });
+    this.#useRuntime(runtime);
+  }
+
+  #useRuntime(runtime: PeerRuntime): void {
+    const { options, store } = runtime;
+    this.#runtime = runtime;
     this.#secrets = new SecretUpdates({
       credentials: runtime.credentials,
       transport: () => runtime.transport,
@@ -232,7 +241,12 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       credentials: runtime.credentials,
       address: () => runtime.addresses.advertised,
       featureLevel: runtime.supportedLevel,
+      isFounder: this.#platform.isFounder === true,
     });
+  }
+
+  get #options(): ResolvedOptions {
+    return this.#runtime.options;
   }
 
   get name(): string {
@@ -396,11 +410,12 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       failure: this.#failure,
       closing: this.#closing !== null,
       listening: this.address !== '',
-      joining: this.#startup.joining !== null,
+      joining: this.#startup.joining !== null || this.#rejoining !== null,
       clusterId: this.clusterId,
       replica: this.#joined?.replica ?? null,
       stall: this.#joined?.stalls.reason ?? null,
       awaitsPolicy: this.#awaitsPolicy,
+      votes: this.#joined?.members.movesVotes === true ? this.#joined.members.ownVote : null,
     });
   }
 
@@ -429,6 +444,24 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
    * the signal; close the node then.
    */
   async join(): Promise<void> {
+    const { signal, voters } = this.#options;
+    await this.#enter();
+    if (voters === null) return;
+    // A service listens after its start, so a deploy waits for the votes without a further probe.
+    const isOver = (): boolean => {
+      if (this.#closing !== null || this.#failure !== null || signal?.aborted === true) return true;
+      if (this.#joined === null || this.#rejoining !== null) return false;
+      const { members, replica } = this.#joined;
+      if (members.ownVote.reason === null && replica.caughtUp) return true;
+      // The program may start the other members after this one.
+      return this.#startup.joining === null && members.ownVote.isStranded;
+    };
+    await until(this.#runtime.env, isOver, Infinity);
+    signal?.throwIfAborted();
+    if (this.#failure !== null) throw this.#failure;
+  }
+
+  async #enter(): Promise<void> {
     const { failure } = this.#runtime.store.group(GROUP).state;
     const isRestart = this.#startup.bootstrap.map !== null;
     if (failure !== null && !isRestart) throw failure;
@@ -436,7 +469,15 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     if (stopMark !== null) throw stoppedBy(stopMark, this.#options);
     const { admission, copies, history } = await this.#openPeerPort();
     const map = await this.#startup.enter(this.#runtime.transport);
-    const replica = await this.#openReplica(map.clusterId);
+    const replica = await openReplica({
+      group: GROUP,
+      clusterId: map.clusterId,
+      runtime: this.#runtime,
+      loop: this.#loop,
+      joined: () => this.#joined,
+      parts: () => this.#parts,
+      staged: () => this.#commitLater(true),
+    });
     const { mark, isUsable } = replica.trust;
     if (!isUsable && isAlone(replica)) throw lostAlone(mark!.reason);
     tickClock(this.#runtime, replica);
@@ -449,6 +490,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       copies,
       secrets: this.#secrets,
       leastProtocolOf,
+      isNew: this.#startup.joining !== null || this.#rejoining !== null,
       replica,
       runtime: this.#runtime,
       cluster: () => this.cluster(),
@@ -468,69 +510,24 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     joined.members.configurationChanged();
     joined.inspector.recorder.configurationChanged();
     this.#platform.joined?.(joined);
-    this.#registerMetrics(joined);
+    if (this.#options.voters === null) this.#registerMetrics(joined);
+    else this.#metricNames = namesAddedBy(this.registry, () => this.#registerMetrics(joined));
     // The first members are linked before their cluster exists.
     replica.peersLinked(idsOf(this.#runtime.transport));
     const known = parseMembers(replica.core.status().configuration.context).members;
     joined.discovery.start(known.map(({ peerId, name, address }) => ({ peerId, name, addresses: [address] })));
     const { logger, name, signal } = this.#options;
-    const hasEnded = (): boolean => this.#closing !== null || this.#failure !== null || signal?.aborted === true;
-    if (isRestart) await joined.splitGuard.look(hasEnded);
-    if (joined.splitGuard.isLooking) return signal?.throwIfAborted();
+    const hasEnded = (): boolean =>
+      this.#closing !== null || this.#failure !== null || signal?.aborted === true || this.#joined !== joined;
+    // The founder has looked for other clusters already.
+    if (isRestart && this.#platform.isFounder !== true) await joined.splitGuard.look(hasEnded);
+    if (joined.splitGuard.isLooking || this.#joined !== joined) return signal?.throwIfAborted();
     this.#loop.start();
     this.#startTicks(joined);
     logger.info({ node: name, id: this.id, cluster: map.clusterId, address: this.address }, 'joined the cluster');
     // The first calls of a program follow its start at once, and a withdrawn member refuses them.
     if (mark !== null)
       await until(this.#runtime.env, () => replica.trust.refusal === null || hasEnded(), REPAIR_WAIT_MS);
-  }
-
-  #openReplica(clusterId: string): Promise<Replica> {
-    const { clock, env, identity, store, transport } = this.#runtime;
-    const { limits, logger, name, timing, tracer } = this.#options;
-    // A mark can be set in the middle of a turn, whose writes belong together.
-    const staged = (): void => env.soon(() => this.#commitLater(true));
-    return Replica.open({
-      trust: new StateTrust({ name, logger, records: store.node, wallTime: () => env.wallTime(), staged }),
-      tracer,
-      env,
-      wallTime: () => clock.now(),
-      group: GROUP,
-      id: identity.id,
-      clusterId,
-      bootEpoch: identity.bootEpoch,
-      store: store.group(GROUP),
-      raft: raftOptions(timing, limits),
-      limits,
-      budget: this.budget,
-      slicing: this.#platform.slicing,
-      send: (to, channel, parts) => transport.send(to, channel, parts),
-      wake: () => this.#loop.wake(),
-      beforeInput: () => this.#loop.catchUp(),
-      softStateChanged: (state) => this.#softStateChanged(state),
-      syncMs: () => this.#joined?.hosts.meter.syncMs ?? 0,
-      heartbeatSent: (to, round) => this.#joined?.hosts.meter.heartbeatSent(to, round),
-      heartbeatAnswered: (from, round) => this.#joined?.hosts.meter.heartbeatAnswered(from, round),
-      applied: (effects, now) => {
-        this.#joined?.services.applied(effects, now);
-        this.#joined?.inspector.recorder.applied(effects);
-      },
-      entryApplied: (machine) => {
-        this.#joined?.comparison.entryApplied(machine);
-        this.#joined?.stateLead.entryApplied();
-      },
-      isDisputed: () =>
-        this.#joined?.comparison.isDisputed((id) => this.#joined?.repairer.trustLevelOf(id) === 'trusted') === true,
-      repairFailed: (error) => this.#joined?.repairer.failed(error),
-      stateReplaced: () => {
-        for (const part of this.#parts) part.stateReplaced?.();
-      },
-      configurationChanged: () => {
-        for (const part of this.#parts) part.configurationChanged?.();
-      },
-      failed: (error) => this.#loop.fail(error),
-      createCore: this.#platform.createCore,
-    });
   }
 
   #registerMetrics(joined: JoinedNode): void {
@@ -581,17 +578,6 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     });
   }
 
-  #softStateChanged({ role, leader }: SoftState): void {
-    const { logger, name } = this.#options;
-    const members = this.#joined?.replica.machine.members ?? [];
-    logger.info(
-      { node: name, role, leader: members.find(({ id }) => id === leader)?.name ?? leader },
-      leader === null ? 'no leader is known' : 'a leader is known',
-    );
-    this.#joined?.inspector.recorder.leaderChanged(leader);
-    this.#joined?.discovery.changed();
-  }
-
   // Going down.
 
   /** The other members refuse this node: it is not the member that it claims to be. */
@@ -599,8 +585,42 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     if (error.code === 'ERR_MEMBER_REPLACED' && this.#failure === null) {
       stageRefusal(this.#runtime.store);
       this.#commitLater(true);
+      const mayRejoin = this.#options.voters !== null && this.#platform.replaceStore !== undefined;
+      if (mayRejoin && this.#closing === null && this.#rejoining === null) {
+        this.#rejoining = this.#rejoin(error).finally(() => (this.#rejoining = null));
+        return;
+      }
     }
     this.#loop.fail(error);
+  }
+
+  /** Ends the member that this node was, and joins as a new one. Its callers retry meanwhile. */
+  async #rejoin(refusal: KvorumError): Promise<void> {
+    const [former, joined, parts] = [this.#runtime, this.#joined!, this.#parts];
+    const { logger, name } = this.#options;
+    logger.warn({ node: name, reason: refusal.message }, 'member refused: this node joins again under a new key');
+    const away = new KvorumError('ERR_UNAVAILABLE', 'the node joins its cluster again');
+    try {
+      for (const part of parts) part.stop?.();
+      joined.members.abort(away);
+      for (const part of parts) part.close?.();
+      this.#loop.stop(away);
+      [this.#joined, this.#parts] = [null, []];
+      for (const metric of this.#metricNames) this.registry.removeSingleMetric(metric);
+      // The transport is still reporting the refusal.
+      await new Promise<void>((resolve) => former.env.soon(resolve));
+      for (const id of idsOf(former.transport)) former.transport.hangUp(id);
+      await former.closePort();
+      this.#useRuntime(await readmit(former, { ...former.options, signal: this.#leaving.signal }));
+      await this.#enter();
+    } catch (error) {
+      if (this.#closing !== null) return;
+      const failure = KvorumError.is(error)
+        ? error
+        : new KvorumError('ERR_INTERNAL', messageOf(error), { cause: error });
+      this.#loop.stop(failure);
+      this.#stopped(failure);
+    }
   }
 
   /** The loop has stopped after an error. Nothing is acknowledged any more. */
@@ -630,6 +650,12 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
   }
 
   async #close(drainTimeoutMs: number): Promise<void> {
+    if (this.#rejoining !== null) {
+      this.#leaving.abort();
+      await this.#rejoining;
+    }
+    if (this.#joined?.members.movesVotes === true && this.#failure === null && !this.#joined.splitGuard.isLooking)
+      await sayGoodbye(this.#runtime, this.#joined.members.ownVote, () => this.#failure !== null);
     const deadline = this.#runtime.env.now() + drainTimeoutMs;
     const left = (): number => Math.max(0, deadline - this.#runtime.env.now());
     const server = this.#runtime.server;

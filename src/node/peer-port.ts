@@ -7,6 +7,7 @@ import type { JoinedNode } from './joined-node.ts';
 import type { ClusterStartup } from './membership/cluster-startup.ts';
 import { PeerAdmission } from './membership/peer-admission.ts';
 import { isProvenMember } from './membership/peer-standing.ts';
+import { voteFields } from './membership/votes/vote-frames.ts';
 import { PeerDispatcher, type LastHello } from './peer-dispatcher.ts';
 import type { AgentGate } from './peers/agent-gate.ts';
 import { CopyReports } from './peers/copy-reports.ts';
@@ -78,6 +79,7 @@ export async function openPeerPort(options: PeerPortOptions): Promise<PeerPort> 
     bootstrap: startup.bootstrap,
     standing: () => ({
       ...startup.firstStart.hello,
+      ...voteFields(runtime.options, runtime.platform.isFounder === true),
       ...joined()?.splitGuard.hello,
       hasLeader: !options.hasFailed() && hasLeader(joined()),
     }),

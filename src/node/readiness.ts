@@ -16,6 +16,8 @@ export interface NodeState {
   readonly stall: StallReason | null;
   /** The node has an initial policy, and its state has no policy yet. */
   readonly awaitsPolicy: boolean;
+  /** Null without the option `voters`. `reason`: why the node waits for a vote to move. */
+  readonly votes: { readonly reason: string | null } | null;
 }
 
 /** The mark itself may name a key, and readiness needs no credentials. */
@@ -49,6 +51,7 @@ export function readinessOf(state: NodeState): Readiness {
     const isStuck = stall !== null && level !== 'withdrawn';
     check('applying', !isStuck, isStuck ? `stalled: ${STALL_REASONS[stall]}` : 'committed entries can be applied');
     check('same-state', level !== 'withdrawn', STATES[level === 'withdrawn' ? mark!.kind : level]);
+    if (state.votes !== null) check('votes', state.votes.reason === null, state.votes.reason ?? 'no vote is due');
     if (state.awaitsPolicy) check('policy', false, 'waiting for the first access policy');
   }
   return { ready: checks.every(({ ok }) => ok), checks };

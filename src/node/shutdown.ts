@@ -1,6 +1,8 @@
 /** Steps of a graceful shutdown, each with a time limit. */
 import { KvorumError } from '../errors.ts';
 import type { Store } from '../storage/types.ts';
+import type { OwnVote } from './membership/votes/own-vote.ts';
+import type { PeerRuntime } from './peers/peer-runtime.ts';
 import type { Environment } from './platform/env.ts';
 import type { Replica } from './replica/replica.ts';
 import type { Transfer } from './replica/transfer.ts';
@@ -13,7 +15,22 @@ const FLUSH_BYTES = 4 * 1024 * 1024;
 const WRITE_TIMEOUT_MS = 20_000;
 const LOOK_AT_DISK_MS = 200;
 
+/** Longest wait of a closing member for its vote to move. The drain must fit into 30 s, too. */
+export const GOODBYE_MS = 20_000;
+
 export type Warn = (error: unknown, message: string) => void;
+
+/** Waits until the vote of this member has moved, or until the leader lets it keep the vote. */
+export async function sayGoodbye(
+  { env, options }: PeerRuntime,
+  vote: OwnVote,
+  hasFailed: () => boolean,
+): Promise<void> {
+  vote.sayGoodbye();
+  await until(env, () => vote.reason === null || vote.isStranded || hasFailed(), GOODBYE_MS);
+  if (vote.reason !== null)
+    options.logger.warn({ node: options.name }, `stopping without the leader's consent: ${vote.reason}`);
+}
 
 /** Transfers the leadership of a closing leader to another member. */
 export async function handOver(replica: Replica, transfer: Transfer, timeoutMs: number, warn: Warn): Promise<void> {

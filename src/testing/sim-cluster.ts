@@ -41,6 +41,8 @@ export interface SimClusterOptions {
    * services of `startProcess` run on all cells; `client` and `leader` belong to cell 0. Default 1.
    */
   readonly cells?: number | undefined;
+  /** The option `voters` of all nodes, also of those that are added. Default: none. */
+  readonly voters?: number | undefined;
   readonly timing?: PartialOptions<Timing> | undefined;
   readonly limits?: PartialOptions<Limits> | undefined;
   /** Settings of gossip between the nodes. */
@@ -62,7 +64,7 @@ export interface SimClusterOptions {
 export type { SimClientOptions };
 
 /** Options of a node that joins: its role, the member that it replaces, and others. */
-export type SimJoinOptions = Pick<NodeOptions, 'role' | 'replaces' | 'joinToken' | 'metadata'> & {
+export type SimJoinOptions = Pick<NodeOptions, 'role' | 'voters' | 'replaces' | 'joinToken' | 'metadata'> & {
   readonly cell?: number | undefined;
 };
 
@@ -117,7 +119,7 @@ export class SimCluster {
   }
 
   #make(name: string, cell: number, given: Partial<NodeOptions>): SimNode {
-    const { timing, gossip, limits, store, writeMs, clockRate, platform, ended } = this.#options;
+    const { timing, gossip, limits, store, voters, writeMs, clockRate, platform, ended } = this.#options;
     const rate = clockRate?.(name);
     return new SimNode({
       name,
@@ -133,6 +135,7 @@ export class SimCluster {
         ...(gossip === undefined ? {} : { gossip }),
         ...(limits === undefined ? {} : { limits }),
         ...(store === undefined ? {} : { store }),
+        ...(voters === undefined || given.role === 'agent' ? {} : { voters }),
         ...given,
       },
       writeMs: () => writeMs?.(name) ?? 0.3,

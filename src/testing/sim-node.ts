@@ -136,7 +136,8 @@ export class SimNode {
         if (this.#process === process && this.#closing !== null) this.failure = error;
         else failed(error);
       });
-      await node.join();
+      // A node with `voters` may fail while it waits, and its timers end with its process.
+      await (this.options.voters === undefined ? node.join() : Promise.race([node.join(), node.failed]));
       if (!process.stopped && this.state === 'starting') this.state = 'running';
     } catch (error) {
       failed(error);
@@ -260,6 +261,13 @@ export class SimNode {
       env: process,
       pid: this.starts,
       openStore: ({ outlivesState }) => openMemoryStore({ disk: this.disk, outlivesState }),
+      replaceStore: async (former, _, build) => {
+        const store = await openMemoryStore({ disk: this.#newDisk() });
+        await build(store);
+        await store.close();
+        await former.close();
+        if (!process.stopped) this.disk = store.disk;
+      },
       createTransport: async ({ listen, credential, wallTime, handlers }) =>
         network.createTransport({ address: listen, credential, wallTime, handlers, process }),
       createKey: () => Promise.resolve(seededKey(random.bytes(32))),

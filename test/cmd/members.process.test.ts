@@ -300,6 +300,7 @@ test('options that kvorum start passes to the node', () => {
   const nothing = {
     join: undefined,
     role: undefined,
+    voters: undefined,
     replace: undefined,
     joinToken: undefined,
     joinTokenFile: undefined,

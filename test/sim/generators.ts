@@ -55,6 +55,11 @@ export const GENERATORS = {
     return [...(await playLife(seed, log)), ...(await playDeploys(seed, log))];
   },
 
+  async fleet(seed, log) {
+    const { playFleet } = await import('./life/fleet-history.ts');
+    return await playFleet(seed, log);
+  },
+
   async fuzz(seed, log) {
     const { playEpisode } = await import('../suites/fuzz/episode.ts');
     const { playHandshakes } = await import('../suites/fuzz/handshakes.ts');

@@ -72,7 +72,8 @@ export class ServerState {
   #isClosing = false;
   readonly #supervised = new TransientMap<Supervised, Supervised>();
   readonly #maxRequestBytes: number;
-  readonly #memberId: bigint;
+  /** The id changes if the node joins its cluster again. */
+  #member = { id: '', number: 0n };
   readonly #head: ApiGate['node']['head'];
   #clusterId = 0n;
   #hasStarted = false;
@@ -89,7 +90,6 @@ export class ServerState {
     this.handlers = Object.assign({}, ...options.services.map((service) => service(gate))) as Handlers;
     const { maxKeyBytes, maxValueBytes } = gate.node.limits;
     this.#maxRequestBytes = Math.max(MAX_REQUEST_BYTES, maxKeyBytes + maxValueBytes + REQUEST_OVERHEAD_BYTES);
-    this.#memberId = BigInt(gate.node.id);
     this.#head = gate.node.head.bind(gate.node);
   }
 
@@ -106,11 +106,13 @@ export class ServerState {
   header(revision: number | undefined): Message<'ResponseHeader'> {
     const head = this.#head();
     // A node has no cluster id until it has joined.
+    const { id } = this.gate.node;
+    if (id !== this.#member.id) this.#member = { id, number: BigInt(id) };
     if (this.#clusterId === 0n) this.#clusterId = BigInt(this.gate.node.clusterId);
     this.#answeredRevision = Math.max(this.#answeredRevision, revision ?? head.revision);
     return {
       clusterId: this.#clusterId,
-      memberId: this.#memberId,
+      memberId: this.#member.number,
       revision: Math.max(1, revision ?? this.#answeredRevision),
       raftTerm: head.term,
     };

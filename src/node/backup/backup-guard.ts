@@ -18,6 +18,8 @@ export interface BackupGuardOptions {
   readonly warn: (message: string) => void;
   /** Called when `reason` may have changed. */
   readonly changed: () => void;
+  /** Returns the reason for a place that has backups. Default: advice to restore a member. */
+  readonly advice?: (place: string) => string;
 }
 
 export class BackupGuard {
@@ -26,6 +28,7 @@ export class BackupGuard {
   readonly #cancelTimeout: () => void;
   #cancelList: (() => void) | null = null;
   #reason: string | null = 'waiting for the list of backups, to see that there is no cluster to restore';
+  #place: string | null = null;
   #failure = 'no answer';
 
   constructor(options: BackupGuardOptions) {
@@ -43,6 +46,11 @@ export class BackupGuard {
     return this.#reason;
   }
 
+  /** Address of the repository, if it has backups. */
+  get place(): string | null {
+    return this.#place;
+  }
+
   stop(): void {
     this.#abort.abort();
     this.#cancelTimeout();
@@ -50,11 +58,12 @@ export class BackupGuard {
   }
 
   async #list(): Promise<void> {
-    const { changed, env, open, warn } = this.#options;
+    const { advice = waitForRestore, changed, env, open, warn } = this.#options;
     const { signal } = this.#abort;
     try {
       const repository = await open(signal);
-      const reason = (await listBackups(repository)).length === 0 ? null : waitForRestore(repository.addressOf(''));
+      this.#place = (await listBackups(repository)).length === 0 ? null : repository.addressOf('');
+      const reason = this.#place === null ? null : advice(this.#place);
       this.#cancelTimeout();
       if (reason !== null && reason !== this.#reason && !signal.aborted) warn(reason);
       this.#reason = reason;

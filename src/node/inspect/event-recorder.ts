@@ -100,8 +100,12 @@ export class EventRecorder {
     this.#roles = roles;
     // The first configuration is that of the last start.
     if (before === null) return;
+    const { reason } = machine.memberMap;
     const add = (id: NodeId, name: string, detail: { readonly change: string; readonly role?: string }): void =>
-      this.#add('member', `${detail.change}-${id}-${configurationIndex}`, name, detail);
+      this.#add('member', `${detail.change}-${id}-${configurationIndex}`, name, {
+        ...detail,
+        ...(reason !== undefined && { reason }),
+      });
     for (const [id, { name, role }] of roles) {
       const old = before.get(id)?.role;
       if (old === undefined) add(id, name, { change: 'joined', role });

@@ -277,7 +277,8 @@ function exchanged(map: MemberMap, before: MemberRecord, after: MemberRecord): M
   );
 }
 
-function contextOf(
+/** Returns the next member map. `goes`: members whose keys must never return. */
+export function contextOf(
   map: MemberMap,
   members: readonly MemberRecord[],
   goes: readonly MemberRecord[],
@@ -288,7 +289,13 @@ function contextOf(
     ...map.removed,
     ...goes.map(({ id, name }) => ({ id, name, ...(by === null ? {} : { by }) })),
   ];
-  return { clusterId: map.clusterId, members, removed: removed.slice(-MAX_REMOVED) };
+  const { clusterId, wantedVoters } = map;
+  return {
+    clusterId,
+    members,
+    removed: removed.slice(-MAX_REMOVED),
+    ...(wantedVoters !== undefined && { wantedVoters }),
+  };
 }
 
 function assertVotersLeft({ voters }: Configuration, goes: readonly MemberRecord[]): void {

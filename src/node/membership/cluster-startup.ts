@@ -16,6 +16,9 @@ import { stageFirstEntries } from '../replica/first-entry.ts';
 import type { Identity } from '../identity/identity.ts';
 import { FirstStartCheck } from './first-start-check.ts';
 import { FormationGuard } from './formation-guard.ts';
+import { Canvass } from './founding/canvass.ts';
+import { Pledge } from './founding/pledge.ts';
+import { FRAME } from '../peers/frame-kinds.ts';
 import { JoinClient } from './join-client.ts';
 import { OtherClusters } from './other-clusters.ts';
 import { isProvenMember } from './peer-standing.ts';
@@ -32,6 +35,8 @@ export interface ClusterStartupOptions {
   readonly address: () => string;
   /** Highest feature level that this node supports. */
   readonly featureLevel: number;
+  /** The node founds a cluster for the instances at `join`. */
+  readonly isFounder: boolean;
 }
 
 const POLL_INTERVAL_MS = 20;
@@ -44,15 +49,22 @@ export class ClusterStartup {
   joining: JoinClient | null = null;
   readonly #options: ClusterStartupOptions;
   readonly #guard: FormationGuard;
+  readonly #canvass: Canvass | null;
   readonly #log: (message: string) => void;
 
   /** Throws ERR_CONFIG. */
   constructor(options: ClusterStartupOptions) {
     this.#options = options;
     const { store, group, identity, env, credentials, featureLevel } = options;
-    const { advertise, initialCluster, join, joins, listen, logger, name } = options.options;
+    const { advertise, initialCluster, join, joins, listen, logger, name, signal } = options.options;
     this.#log = (message) => logger.info({ node: name }, message);
-    this.firstStart = new FirstStartCheck(options);
+    this.#canvass = options.isFounder
+      ? new Canvass({ env, id: identity.id, addresses: join ?? [], signal, log: this.#log })
+      : null;
+    // The canvass has tried all addresses before this check.
+    this.firstStart = new FirstStartCheck(
+      options.isFounder ? { ...options, options: { ...options.options, join: null, signal: undefined } } : options,
+    );
     this.others = new OtherClusters(store, () => env.now());
     this.#guard = new FormationGuard(options.options, env, () => this.bootstrap.guardChanged());
     this.bootstrap = new Bootstrap({
@@ -71,7 +83,7 @@ export class ClusterStartup {
     });
     // The data directory decides: a node that belongs to a cluster restarts as a member, whatever
     // its options say.
-    if (join === null || !joins || this.bootstrap.map !== null) return;
+    if (join === null || !joins || options.isFounder || this.bootstrap.map !== null) return;
     credentials.assertAny();
     this.joining = this.#joinClient(join, false);
   }
@@ -79,15 +91,28 @@ export class ClusterStartup {
   /** Takes the Hello of each handshake, before the peer is admitted or refused. */
   met(hello: Hello, credential: PeerCredential): void {
     const { map } = this.bootstrap;
+    if (isProvenMember(hello, credential)) this.#canvass?.metCluster(hello);
     if (map === null) this.#guard.met(hello, credential);
     else if (isProvenMember(hello, credential)) this.others.met(hello, map);
   }
 
   #joinClient(addresses: readonly string[], isWiped: boolean): JoinClient {
     const { store, identity, env, options } = this.#options;
-    const { name, replaces, role } = options;
+    const { name, replaces, role, voters } = options;
     const { bootEpoch } = identity;
-    return new JoinClient({ store, env, name, bootEpoch, addresses, role, replaces, isWiped, log: this.#log });
+    const votes = voters === null ? {} : { hasVoters: true, ...(!isWiped && { pledge: new Pledge(options, env) }) };
+    return new JoinClient({
+      store,
+      env,
+      name,
+      bootEpoch,
+      addresses,
+      role,
+      replaces,
+      isWiped,
+      ...votes,
+      log: this.#log,
+    });
   }
 
   /**
@@ -96,6 +121,10 @@ export class ClusterStartup {
    */
   async enter(transport: Transport): Promise<ClusterMap> {
     const { bootstrap, joining } = this;
+    if (this.#canvass !== null) {
+      if (bootstrap.map === null) await this.#alone();
+      await this.#canvass.run(transport);
+    }
     if (bootstrap.map !== null) {
       await this.firstStart.run(transport, bootstrap.map.clusterId);
       return bootstrap.map;
@@ -119,7 +148,8 @@ export class ClusterStartup {
    * and a cluster is formed only if every first member is without data.
    */
   async #form(transport: Transport): Promise<ClusterMap> {
-    const { initialCluster, join, name: ownName, signal } = this.#options.options;
+    const { initialCluster, name: ownName, signal, voters } = this.#options.options;
+    const join = this.#options.options.join ?? (voters === null ? null : []);
     const { bootstrap } = this;
     const others = Object.entries(initialCluster).flatMap(([name, address]) => (name === ownName ? [] : address));
     // The address of a sole first member is unknown before it listens, if its port is 0.
@@ -160,18 +190,25 @@ export class ClusterStartup {
 
   /** Handles frames of bootstrap and join. Returns false for all other frames. */
   frame(from: NodeId, channel: Channel, frame: Uint8Array): boolean {
+    if (channel === 'client' && frame[0] === FRAME.pledge) {
+      this.#canvass?.frame(from, frame);
+      this.joining?.pledgeFrame(from, frame);
+      return true;
+    }
     return this.bootstrap.frame(from, channel, frame) || this.joining?.frame(from, channel, frame) === true;
   }
 
   /** `failure`: why a dial has reached no node. */
   dialled(address: string, id: NodeId | null, failure: DialFailure | null): void {
     this.bootstrap.dialled(address, id, failure);
+    this.#canvass?.dialled(address, id, failure);
     this.firstStart.dialled(address, id, failure);
     this.joining?.dialled(address, id, failure);
   }
 
   peer(event: PeerEvent): void {
     this.bootstrap.peer(event);
+    this.#canvass?.peer(event);
     this.firstStart.peer(event);
     this.joining?.peer(event);
   }

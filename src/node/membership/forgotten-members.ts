@@ -4,6 +4,9 @@
  * A peer of this cluster that the configuration does not list is either new or long removed. A node
  * names its cluster only after its addition was committed. So if it is still missing after a
  * linearizable read that began after its handshake, it was removed.
+ *
+ * With the option `voters`, the leader's own removals are never listed. Such a node gets the code
+ * of an old disk, at which it joins again (readmission.ts).
  */
 import type { KvorumError } from '../../errors.ts';
 import type { MemberMap } from '../../machine/members.ts';
@@ -57,11 +60,19 @@ export class ForgottenMembers {
   }
 
   #dismiss(peer: Peer): void {
-    const { group, replica, transport } = this.#options;
+    const { group, inForce, replica, transport } = this.#options;
     // This node may be one of several old disks that have elected a leader. These must not stop a
     // working member. A removed node that was frozen knows no leader at its next handshake.
     const isAhead = lastIndexOf(peer.hello, group) > replica.core.status().commit;
     if (isAhead || peer.hello.extra['hasLeader'] === true) transport.hangUp(peer.id);
+    else if (inForce().wantedVoters !== undefined) transport.drop(peer.id, 'ERR_MEMBER_REPLACED', wasGivenUp(peer));
     else transport.drop(peer.id, 'ERR_MEMBER_REMOVED', wasRemoved(peer).message);
   }
+}
+
+function wasGivenUp({ name }: Peer): string {
+  return (
+    `${name} was away for so long that the cluster has removed it. With the option voters it joins again by ` +
+    'itself; otherwise start it with an empty data directory and --join'
+  );
 }

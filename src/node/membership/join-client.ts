@@ -17,6 +17,9 @@ import { stageClusterMap } from '../records/cluster-map.ts';
 import type { Environment } from '../platform/env.ts';
 import { FRAME } from '../peers/frame-kinds.ts';
 import { commit } from '../identity/identity.ts';
+import { decodePledgeRequest, encodePledgeAnswer } from './founding/founding-frames.ts';
+import type { Pledge } from './founding/pledge.ts';
+import { isProvenMember } from './peer-standing.ts';
 import { decodeJoined, encodeJoin } from './join-frames.ts';
 import type { Invitation, JoinRole } from './join-frames.ts';
 import { stageAgentKey, stageContacts, stageSecret } from '../records/join-records.ts';
@@ -36,6 +39,12 @@ export interface JoinClientOptions {
    * `hasFoundNoCluster`.
    */
   readonly isWiped?: boolean;
+  /** The node has the option `voters`, so it gets the name of a member that stays silent. */
+  readonly hasVoters?: boolean;
+  /** Lets `kvorum found` take this node into a new cluster. */
+  readonly pledge?: Pledge;
+  /** The only cluster that the node may join. Default: any. */
+  readonly clusterId?: string;
   readonly log: (message: string) => void;
 }
 
@@ -146,8 +155,11 @@ export class JoinClient {
   judge(hello: Hello): AdmissionResult {
     const protocol = checkProtocol(hello);
     if (protocol !== null) return protocol;
+    const { clusterId = hello.clusterId, name } = this.#options;
+    if (hello.clusterId !== null && hello.clusterId !== clusterId)
+      return { ok: false, code: 'ERR_WRONG_CLUSTER', message: `${name} has the data of cluster ${clusterId}` };
     if (hello.clusterId !== null) return { ok: true };
-    const message = `${this.#options.name} is waiting to join a cluster itself, and ${hello.name} belongs to none yet`;
+    const message = `${name} is waiting to join a cluster itself, and ${hello.name} belongs to none yet`;
     return { ok: false, code: 'ERR_UNAVAILABLE', message };
   }
 
@@ -186,6 +198,7 @@ export class JoinClient {
       signal?.removeEventListener('abort', aborted);
       stop();
       this.#given?.stop();
+      this.#options.pledge?.stop();
       for (const address of this.#dialled) transport.disconnect(address);
     }
   }
@@ -276,13 +289,33 @@ export class JoinClient {
       }
       // Ask the other members first: this one will hardly be able to do it a moment later.
       this.#tried.add(from);
-      const { name } = this.#options;
-      const isTaken = error.code === 'ERR_MEMBER_EXISTS';
-      this.#report(isTaken ? `waiting until the old member is removed: kvorum member remove ${name}` : error.message);
+      const { hasVoters = false, name } = this.#options;
+      const untilFree = hasVoters
+        ? `waiting until the member ${name} has been silent for 30 s: if it runs, give this node another name, or none`
+        : `waiting until the old member is removed: kvorum member remove ${name}`;
+      this.#report(error.code === 'ERR_MEMBER_EXISTS' ? untilFree : error.message);
       if (isOldConnection) this.#transport?.hangUp(from);
     }
     if (contacts.length > 0) this.#dial(contacts);
     return true;
+  }
+
+  /** Answers `kvorum found`. Throws for a malformed frame. */
+  pledgeFrame(from: string, frame: Uint8Array): void {
+    const [{ pledge }, peer] = [this.#options, this.#transport?.peer(from)];
+    if (pledge === undefined || this.#settle === null || this.#done) return;
+    if (peer === undefined || !isProvenMember(peer.hello, peer.credential)) return;
+    // The founder may lack this address, or a link to it.
+    const taken = [...this.#dialled].find(
+      (address) => (this.#clusterAt(address) ?? peer.hello.clusterId) !== peer.hello.clusterId,
+    );
+    const obstacle = taken === undefined ? null : `a cluster answers at ${taken}`;
+    this.#transport!.send(
+      from,
+      'client',
+      encodePledgeAnswer(pledge.answer(peer, decodePledgeRequest(frame), obstacle)),
+    );
+    if (this.#pending?.id === from && pledge.founder !== from) this.#pending = null;
   }
 
   #askNext(): void {
@@ -296,7 +329,7 @@ export class JoinClient {
     }
     if (this.#pending !== null) this.#tried.add(this.#pending.id);
     this.#pending = null;
-    const reached = new Set(this.#reached.values());
+    const reached = new Set([...this.#reached.values(), this.#options.pledge?.founder]);
     const members = transport.peers().filter(({ id, hello }) => hello.clusterId !== null && reached.has(id));
     if (members.length > 0 && members.every(({ id }) => this.#tried.has(id))) this.#tried.clear();
     const next = members.find(({ id }) => !this.#tried.has(id));
@@ -319,7 +352,7 @@ export class JoinClient {
   #isOneCluster(): boolean {
     const { env, role } = this.#options;
     const { addresses, isComplete } = this.#given!;
-    if (role === 'agent') return true;
+    if (role === 'agent' || this.#options.clusterId !== undefined) return true;
     const answers = addresses.map((address) => ({ address, clusterId: this.#clusterAt(address) }));
     const clusters = new Map<string, string>();
     for (const { address, clusterId } of answers) {
@@ -369,7 +402,8 @@ export class JoinClient {
       this.#giveUp(error instanceof Error ? error : new Error(String(error)));
       return;
     }
-    log(`joined cluster ${map.clusterId} as ${role === 'voter' ? 'a learner, to become a voter' : `a ${role}`}`);
+    const candidate = this.#options.hasVoters === true ? 'a spare' : 'a learner, to become a voter';
+    log(`joined cluster ${map.clusterId} as ${role === 'voter' ? candidate : `a ${role}`}`);
     this.#settle?.resolve(map);
   }
 
@@ -377,7 +411,7 @@ export class JoinClient {
     // A handshake from before the node decided to join may still be refused.
     if (this.#options.isWiped === true && (code === 'ERR_MEMBER_EXISTS' || code === 'ERR_MEMBER_REPLACED'))
       return false;
-    return FATAL.has(code);
+    return FATAL.has(code) && !(this.#options.hasVoters === true && code === 'ERR_MEMBER_EXISTS');
   }
 
   #isOwn(address: string): boolean {
@@ -446,7 +480,10 @@ export class JoinClient {
       const reason = failure === null ? refused : describeDialFailure(failure);
       return reason === undefined ? address : `${address}: ${reason}`;
     });
-    return `waiting for a member to join by: ${reasons.join(', ')}`;
+    const { addresses, env, pledge } = this.#options;
+    const isAdvised = pledge !== undefined && env.now() - this.#lastClusterMs >= REPEAT_MS;
+    const advice = `. If there is no cluster yet, or it is lost, run \`kvorum found [BACKUP] --join ${addresses.join()}\` once`;
+    return `waiting for a member to join by: ${reasons.join(', ')}${isAdvised ? advice : ''}`;
   }
 
   #report(text: string): void {

@@ -15,11 +15,13 @@ import type { Environment } from '../platform/env.ts';
 import { decodeMemberCall, decodeMemberResult, encodeMemberCall, encodeMemberResult } from './member-frames.ts';
 import type { MemberChanged, MemberOperation } from './member-frames.ts';
 import type { MembershipState, Plan } from './change-plan.ts';
-import { planAdd, planDemote, planPromote, planRemove, planReplace, roleOf } from './change-plan.ts';
+import { planDemote, planPromote, planRemove, planReplace, roleOf } from './change-plan.ts';
 import type { Replica } from '../replica/replica.ts';
 import type { VoterView } from '../replica/voter-view.ts';
 import { RollCall } from './roll-call.ts';
 import { planUpgrade, type MemberSupport } from './upgrade-plan.ts';
+import { planAddOver } from './votes/learner-plan.ts';
+import type { MemberFacts } from './votes/vote-plan.ts';
 
 /**
  * Polling interval: short enough to add no noticeable delay, and long enough to cost next to
@@ -46,6 +48,8 @@ export interface MemberChangeHandlerOptions {
   readonly calls: Pick<RequestHandler, 'propose'>;
   /** Highest feature level that a member supports; null while it is not connected. */
   readonly supportedLevel: (id: NodeId) => number | null;
+  /** Returns the members as the leader sees them; none without the option `voters`. */
+  readonly memberFacts: () => readonly MemberFacts[];
 }
 
 export class MemberChangeHandler {
@@ -220,7 +224,11 @@ export class MemberChangeHandler {
 
   get #support(): MemberSupport[] {
     const { members } = this.state.map;
-    return members.map(({ id, name }) => ({ name, featureLevel: this.#options.supportedLevel(id) }));
+    return members.flatMap(({ id, name, removeAtMs }) => {
+      const featureLevel = this.#options.supportedLevel(id);
+      // If a learner that is gone returns with older software, its handshake is refused.
+      return featureLevel === null && removeAtMs !== undefined ? [] : { name, featureLevel };
+    });
   }
 
   /**
@@ -322,7 +330,7 @@ export class MemberChangeHandler {
     const { state } = this;
     switch (operation.type) {
       case 'add':
-        return planAdd(state, operation.member);
+        return planAddOver(state, operation.member, this.#options.memberFacts());
       case 'promote':
         return planPromote(state, operation.member, caughtUp);
       case 'demote':

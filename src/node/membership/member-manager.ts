@@ -22,8 +22,12 @@ import { MemberConnections } from './member-connections.ts';
 import type { AuditTrail } from '../../api/audit.ts';
 import type { Limits } from '../../api/kvorum-node.ts';
 import { versionsOf } from '../types/versions.ts';
+import { OwnVote, type OwnVoteOptions } from './votes/own-vote.ts';
+import { decodeVote, encodeVote, knowsVotes, type VoteMessage } from './votes/vote-frames.ts';
+import { VoteKeeper, type VoteKeeperOptions } from './votes/vote-keeper.ts';
 
-export interface MemberManagerOptions extends NodeContext {
+export interface MemberManagerOptions
+  extends NodeContext, Pick<VoteKeeperOptions, 'own' | 'zoneOf'>, Pick<OwnVoteOptions, 'isNew'> {
   readonly map: ClusterMap;
   readonly replica: Replica;
   readonly electionTimeoutMs: number;
@@ -39,6 +43,8 @@ export interface MemberManagerOptions extends NodeContext {
   readonly join: readonly string[];
   /** Called when an identity was removed for good. */
   forget(id: NodeId): void;
+  /** Returns the identities of which this node has a history. */
+  remembered(): readonly NodeId[];
   /** Called when this node was removed, and has sent its last answers. */
   removed(error: KvorumError): void;
 }
@@ -52,11 +58,15 @@ const POLL_INTERVAL_MS = 50;
 
 export class MemberManager implements MemberPart {
   readonly connections: MemberConnections;
+  readonly ownVote: OwnVote;
   readonly #options: MemberManagerOptions;
   readonly #membership: MemberChangeHandler;
   readonly #joinServer: JoinServer;
   readonly #forgotten: ForgottenMembers;
   readonly #keeper: MemberReconciler;
+  readonly #votes: VoteKeeper;
+  /** Members of the last applied configuration. */
+  #applied: readonly NodeId[] = [];
   /** Ends the wait of a removed member; null while this node is a member. */
   #cancelStop: (() => void) | null = null;
 
@@ -72,6 +82,7 @@ export class MemberManager implements MemberPart {
       electionTimeoutMs: options.electionTimeoutMs,
       send: (to, channel, parts) => transport.send(to, channel, parts),
       calls: new RequestHandler(replica, env, options.limits),
+      memberFacts: () => this.#votes.members(),
       supportedLevel: (id) => {
         if (id === ownId) return options.supportedLevel;
         const peer = transport.peer(id);
@@ -94,7 +105,15 @@ export class MemberManager implements MemberPart {
       first: map.members.filter(({ id }) => id !== ownId).map(({ address }) => address),
     });
     this.#forgotten = new ForgottenMembers({ ...options, inForce: () => this.#membership.state.map });
+    const send = (to: NodeId, message: VoteMessage): void => {
+      const peer = transport.peer(to);
+      if (to === ownId) this.#takeVote(to, message);
+      else if (peer !== undefined && knowsVotes(peer.hello)) transport.send(to, 'client', encodeVote(message));
+    };
+    this.#votes = new VoteKeeper({ ...options, membership: this.#membership, send });
+    this.ownVote = new OwnVote({ ...options, membership: this.#membership, keeper: this.#votes, send });
     this.#keeper = new MemberReconciler({
+      votes: this.#votes,
       membership: this.#membership,
       ownId,
       ownAddress: options.address,
@@ -103,6 +122,11 @@ export class MemberManager implements MemberPart {
       postponed: ({ code, message }) =>
         options.logger.warn({ node: options.name, code }, `change of the members postponed: ${message}`),
     });
+  }
+
+  /** True if the option `voters` applies to this member. */
+  get movesVotes(): boolean {
+    return this.#votes.isOn && !this.#options.own.isFounder;
   }
 
   call(operation: MemberOperation, timeoutMs: number, signal?: AbortSignal): Promise<MemberChanged> {
@@ -114,7 +138,8 @@ export class MemberManager implements MemberPart {
     return this.connections.has(id);
   }
 
-  tick(): void {
+  tick(nowMs: number): void {
+    this.ownVote.tick(nowMs);
     this.#forgotten.tick();
   }
 
@@ -132,8 +157,36 @@ export class MemberManager implements MemberPart {
     const { memberMap } = replica.machine;
     this.connections.update(this.#membership.state.map, memberMap);
     for (const { id } of memberMap.removed) this.#options.forget(id);
+    this.#forgetUnlisted();
     const removed = memberMap.removed.find(({ id }) => id === identity.id);
     if (removed !== undefined) this.#stopRemoved(removed);
+  }
+
+  /** Forgets the members that the leader has removed by itself. */
+  #forgetUnlisted(): void {
+    const { replica, transport } = this.#options;
+    const { leaving, members, removed, wantedVoters } = replica.machine.memberMap;
+    const before = this.#applied;
+    this.#applied = members.map(({ id }) => id);
+    for (const id of before) if (!this.#applied.includes(id)) this.#votes.forget(id);
+    if (wantedVoters === undefined) return;
+    const listed = new Set(
+      [...members, ...leaving, ...removed, ...this.#membership.state.map.members].map(({ id }) => id),
+    );
+    // A member that has returned just now learns of its removal at its next handshake.
+    for (const id of before) if (!listed.has(id)) transport.hangUp(id);
+    for (const id of [...before, ...this.#options.remembered()])
+      if (!listed.has(id) && transport.peer(id) === undefined) this.#options.forget(id);
+  }
+
+  voteFrame(from: NodeId, bytes: Uint8Array): void {
+    const message = decodeVote(bytes);
+    if (this.connections.has(from)) this.#takeVote(from, message);
+  }
+
+  #takeVote(from: NodeId, message: VoteMessage): void {
+    if (message.verdict === null) this.#votes.asked(from, message);
+    else if (from === this.#options.replica.softState.leader) this.ownVote.answered(message);
   }
 
   callFrame(from: NodeId, bytes: Uint8Array): void {
@@ -150,6 +203,7 @@ export class MemberManager implements MemberPart {
 
   peerUp(peer: Peer): void {
     this.connections.peerUp();
+    this.#votes.linked(peer.id);
     this.#forgotten.peerUp(peer);
   }
 

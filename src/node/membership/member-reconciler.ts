@@ -1,16 +1,18 @@
 /**
  * Changes that the leader makes by itself: it gives a learner that has caught up its requested
  * role, and records a member's new address. A change is proposed until it is made. Raft permits one
- * change at a time.
+ * change at a time. With the option `voters`, the folder votes/ decides who gets a vote.
  */
 import { KvorumError } from '../../errors.ts';
 import type { ConfigurationChange, NodeId } from '../../raft/types.ts';
-import { awaitsPromotion, planAddress, planKept } from './change-plan.ts';
+import { awaitsPromotion, findMember, planAddress, planKept } from './change-plan.ts';
 import type { MemberChangeHandler } from './member-change-handler.ts';
 import type { RollCall, Shortfall } from './roll-call.ts';
+import type { VoteKeeper } from './votes/vote-keeper.ts';
 
 export interface MemberReconcilerOptions {
   readonly membership: MemberChangeHandler;
+  readonly votes: VoteKeeper;
   readonly ownId: NodeId;
   /** Address at which others reach this node. */
   readonly ownAddress: () => string;
@@ -46,16 +48,19 @@ export class MemberReconciler {
    * null otherwise.
    */
   tick(leaderTerm: number | null): void {
+    const { membership, votes } = this.#options;
+    votes.observe(leaderTerm);
     if (leaderTerm === null) return;
-    const { membership } = this.#options;
     const { state } = membership;
     if (state.configuration.votersOutgoing.length > 0 || state.map.clusterId === null) return;
     const shortfalls: Shortfall[] = [];
-    const change = planKept(
-      state,
-      (id) => membership.caughtUp(id),
-      (planned) => this.#isSafe(planned, shortfalls),
-    );
+    const isSafe = (planned: ConfigurationChange): boolean => this.#isSafe(planned, shortfalls);
+    // With `voters`, a learner that replaces no certain member is a spare.
+    const isDue = (id: NodeId): boolean =>
+      (!votes.isOn || findMember(state, id)?.replaces !== undefined) && membership.caughtUp(id);
+    const change = planKept(state, isDue, isSafe);
+    if (change === null) votes.reconcile(isSafe);
+    if (membership.state !== state) return this.#reported.clear();
     // Answers to a roll call that has failed are too old for the next attempt.
     if (shortfalls.some(({ isFinal }) => isFinal)) this.#rollCall = membership.rollCall();
     for (const { error, isFinal, waitedMs } of shortfalls) {

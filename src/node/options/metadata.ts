@@ -39,7 +39,7 @@ export function decodeMetadata(bytes: Uint8Array): Metadata | null {
   try {
     value = JSON.parse(decoder.decode(bytes));
   } catch {
-    // The metadata of another node are for people only, so an error in them is ignored.
+    // The metadata of another node are only a hint, so an error in them is ignored.
     return null;
   }
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return null;
@@ -47,6 +47,16 @@ export function decodeMetadata(bytes: Uint8Array): Metadata | null {
   const isText = (entry: [string, unknown]): entry is [string, string] =>
     NAME.test(entry[0]) && typeof entry[1] === 'string' && entry[1].length <= MAX_VALUE_CHARACTERS;
   return entries.every(isText) ? Object.fromEntries(entries) : null;
+}
+
+/** The leader asks for the zone of each member at each tick. */
+const zones = new WeakMap<Uint8Array, string | null>();
+
+/** Returns the entry `zone`, or null. */
+export function zoneIn(bytes: Uint8Array | undefined): string | null {
+  if (bytes === undefined) return null;
+  if (!zones.has(bytes)) zones.set(bytes, decodeMetadata(bytes)?.['zone']?.trim().toLowerCase() || null);
+  return zones.get(bytes) ?? null;
 }
 
 function bad(message: string): KvorumError {

@@ -83,6 +83,8 @@ const silent: Logger = { debug() {}, info() {}, warn() {}, error() {} };
 
 export interface ResolvedOptions {
   readonly name: string;
+  /** `name` stands in until the node has its key, from which the name follows. */
+  readonly derivesName: boolean;
   readonly dataDir: string;
   /** Null: see addresses.ts. */
   readonly listen: string | null;
@@ -92,6 +94,8 @@ export interface ResolvedOptions {
   /** Whether the node joins a running cluster if it has no data, instead of forming one. */
   readonly joins: boolean;
   readonly role: 'voter' | 'learner' | 'agent';
+  /** Null: each member keeps its vote. */
+  readonly voters: number | null;
   readonly replaces: string | null;
   readonly joinToken: string | null;
   readonly advertise: string | null;
@@ -114,6 +118,9 @@ export interface ResolvedOptions {
   readonly metadata: Uint8Array;
   readonly gossip: Partial<GossipTiming>;
 }
+
+/** An even number survives no more losses than the number below it. */
+export const VOTER_COUNTS = [3, 5, 7, 9] as const;
 
 const NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/;
 const MAX_JOIN_ADDRESSES = 100;
@@ -161,6 +168,7 @@ const KNOWN: readonly (keyof NodeOptions)[] = [
   'initialCluster',
   'join',
   'role',
+  'voters',
   'replaces',
   'joinToken',
   'advertise',
@@ -188,7 +196,9 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
     if (!(KNOWN as readonly string[]).includes(key)) throw bad(`${key} is not an option of startNode()`);
   }
   checkTypes(options);
-  const name = options.name ?? 'n1';
+  const voters = resolveVoters(options);
+  const derivesName = voters !== null && options.join !== undefined && options.name === undefined;
+  const name = options.name ?? (derivesName ? 'unnamed' : 'n1');
   if (typeof name !== 'string' || !NAME.test(name)) {
     throw bad(`name must be 1 to 63 letters, digits, '-', '_' or '.', not ${JSON.stringify(name)}`);
   }
@@ -229,9 +239,11 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
   numbers<{ watchProgressMs?: number }>('http', {}, { watchProgressMs: http?.watchProgressMs }, PROGRESS_BOUNDS);
   if (http?.tls?.clientCaFile !== undefined) checkClientCertificates(http, options);
   const httpAdvertise = http?.advertise === undefined ? {} : { advertise: resolveUrl(http.advertise) };
-  const dataDir = options.dataDir ?? join('.kvorum', name);
+  const dataDir = options.dataDir ?? join('.kvorum', options.name ?? 'n1');
   return {
     name,
+    derivesName,
+    voters,
     dataDir,
     listen,
     initialCluster,
@@ -257,6 +269,23 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
     metadata: encodeMetadata(options.metadata ?? {}),
     gossip: resolveGossip(options.gossip),
   };
+}
+
+function resolveVoters({ voters, role, join, initialCluster }: NodeOptions): number | null {
+  if (voters === undefined) return null;
+  if (!VOTER_COUNTS.some((count) => count === voters))
+    throw bad(
+      `voters must be 3, 5, 7 or 9, not ${typeof voters === 'string' ? `the text "${String(voters)}"` : String(voters)}`,
+    );
+  if (role === 'agent') throw bad('an agent has no vote: give voters to the members');
+  if (join === undefined && initialCluster === undefined)
+    throw bad('voters needs join or initialCluster, or each instance would be a cluster of its own');
+  return voters;
+}
+
+/** Returns the options under the name that the node has derived. */
+export function withName(options: ResolvedOptions, name: string): ResolvedOptions {
+  return { ...options, name, initialCluster: { [name]: options.initialCluster[options.name]! } };
 }
 
 /** Refuses settings under which another caller would get the permissions of a certificate. */

@@ -28,6 +28,8 @@ export const FRAME = {
   trust: 18,
   hosts: 19,
   vitals: 20,
+  votes: 21,
+  pledge: 22,
 } as const;
 
 export function packFrame(kind: number, body: readonly unknown[]): Uint8Array[] {

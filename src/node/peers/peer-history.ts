@@ -57,6 +57,10 @@ export class PeerHistory {
     }
   }
 
+  ids(): readonly NodeId[] {
+    return [...this.#peers.keys()];
+  }
+
   get(id: NodeId): PeerRecord | undefined {
     const entry = this.#peers.get(id);
     if (entry === undefined) return undefined;

@@ -13,7 +13,8 @@ import { Credentials } from '../identity/credentials.ts';
 import type { Environment } from '../platform/env.ts';
 import { openIdentity, type Identity } from '../identity/identity.ts';
 import { budgetWarning } from '../platform/machine/default-budget.ts';
-import type { ResolvedOptions } from '../options/options.ts';
+import { ownName } from '../identity/own-name.ts';
+import { withName, type ResolvedOptions } from '../options/options.ts';
 import { processId, type Platform } from '../platform/platform.ts';
 import type { AuditTrail } from '../../api/audit.ts';
 import type { NodeServer } from '../types/server.ts';
@@ -40,12 +41,12 @@ export class PeerRuntime {
   server: NodeServer | null = null;
   #transport: Transport | null = null;
   #links: LinkPool | null = null;
-  #closed = false;
+  #closed: Promise<void> | null = null;
 
   /**
    * Opens the store with `openStore`, and reads or creates the identity. Rejects with ERR_CONFIG,
    * ERR_DATA_DIR_IN_USE, ERR_DATA_DIR_FOREIGN, ERR_DATA_VERSION or ERR_CORRUPT, and the store is
-   * closed then.
+   * closed then. `former`: the runtime before a readmission, whose parts for callers stay.
    */
   static async open(
     options: ResolvedOptions,
@@ -56,33 +57,47 @@ export class PeerRuntime {
         outlivesState: true,
         log: (message) => options.logger.warn({ node: options.name }, message),
       }),
+    former?: PeerRuntime,
   ): Promise<PeerRuntime> {
     const store = await openStore();
     try {
       const process = processId(platform);
       const identity = await openIdentity(store, () => platform.createKey(), process);
-      return new PeerRuntime(options, platform, store, identity, process);
+      const named = options.derivesName ? withName(options, ownName(store, identity)) : options;
+      return new PeerRuntime(named, platform, store, identity, process, former);
     } catch (error) {
       await store.close();
       throw error;
     }
   }
 
-  private constructor(options: ResolvedOptions, platform: Platform, store: Store, identity: Identity, process: string) {
+  private constructor(
+    options: ResolvedOptions,
+    platform: Platform,
+    store: Store,
+    identity: Identity,
+    process: string,
+    former: PeerRuntime | undefined,
+  ) {
     this.options = options;
     this.platform = platform;
     this.store = store;
     this.identity = identity;
     this.process = process;
     this.clock = new ClusterClock(platform.env, () => this.transport);
-    this.budget = new Budget(options.limits.memoryBudgetBytes, platform.env);
+    this.budget = former?.budget ?? new Budget(options.limits.memoryBudgetBytes, platform.env);
     this.credentials = new Credentials(store, options);
     this.addresses = new NodeAddresses(options, store);
+    this.credentials.onRead(() => this.audit?.record({ call: 'reloadSecret' }));
+    if (former !== undefined) {
+      this.audit = former.audit;
+      this.server = former.server;
+      return;
+    }
     const { auditLog, logger, name } = options;
     const warning = budgetWarning(this.budget.bytes, platform.memoryLimitBytes ?? Infinity);
     if (warning !== null) logger.warn({ node: name }, warning);
     this.audit = auditLog === null ? null : (platform.openAuditLog?.({ ...auditLog, node: name, logger }) ?? null);
-    this.credentials.onRead(() => this.audit?.record({ call: 'reloadSecret' }));
     platform.registerMetrics?.(options.registry, options.dataDir);
   }
 
@@ -147,7 +162,7 @@ export class PeerRuntime {
           },
         },
       });
-      if (!this.#closed) return opened;
+      if (this.#closed === null) return opened;
       await opened.close();
       throw new KvorumError('ERR_CLOSED', 'the node was closed while it opened its peer port');
     });
@@ -161,11 +176,15 @@ export class PeerRuntime {
   }
 
   /** Closes the links and the peer port, also while the port is being opened. */
+  closePort(): Promise<void> {
+    if (this.#closed === null) this.#links?.close();
+    return (this.#closed ??= this.#transport?.close() ?? Promise.resolve());
+  }
+
+  /** As `closePort`, for good: it also ends the waits of callers, and flushes the audit log. */
   async closePeers(): Promise<void> {
-    this.#closed = true;
     this.budget.close(new KvorumError('ERR_CLOSED', 'the node is closed'));
-    this.#links?.close();
-    await this.#transport?.close();
+    await this.closePort();
     await this.audit?.flushed();
   }
 

@@ -34,6 +34,8 @@ export interface Platform {
   /** Memory of the container or machine. Default: any amount. */
   readonly memoryLimitBytes?: number;
   openStore(options: OpenOptions): Promise<Store>;
+  /** Closes `former`, and gives its directory the data that `build` writes into an empty store. */
+  replaceStore?(former: Store, directory: string, build: (store: Store) => Promise<void>): Promise<void>;
   createTransport(options: {
     readonly privateKey: PrivateKey;
     readonly listen: string;
@@ -56,6 +58,8 @@ export interface Platform {
   readonly openAuditLog?: (options: AuditLogOptions) => AuditTrail;
   /** Highest feature level that this node supports. Default: that of this version. */
   readonly featureLevel?: number;
+  /** Set by `kvorum found` only: the node founds a cluster for the instances at `join`. */
+  readonly isFounder?: boolean;
   /** Set by the simulator only. */
   readonly slicing?: Slicing | undefined;
 }

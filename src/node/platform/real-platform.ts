@@ -2,6 +2,7 @@
 import { generateKeyPair } from '@libp2p/crypto/keys';
 import { createRaft } from '../../raft/raft.ts';
 import { openLevelStore } from '../../storage/leveldb/level-store.ts';
+import { replaceLevelStore } from '../../storage/leveldb/replace-store.ts';
 import { createLibp2pTransport } from '../../transport/libp2p/libp2p-transport.ts';
 import { AuditLog } from './audit/audit-log.ts';
 import { realEnvironment } from './env.ts';
@@ -18,6 +19,7 @@ export const realPlatform: Platform = {
   maxClients: FILES.clients,
   memoryLimitBytes: MEMORY_LIMIT_BYTES,
   openStore: openLevelStore,
+  replaceStore: replaceLevelStore,
   createTransport: (options) => createLibp2pTransport({ ...options, maxSockets: FILES.clients + FILES.peers }),
   createKey: () => generateKeyPair('Ed25519'),
   createCore: createRaft,

@@ -47,7 +47,8 @@ export class AckedIndexRecorder implements MemberPart {
     const { group } = replica;
     if (replica.softState.role === 'leader') {
       const { progress, commit, persistedIndex } = replica.core.status();
-      for (const { id, match } of progress) history.noteIndex(id, group, Math.min(match, commit));
+      for (const { id, match, removed } of progress)
+        if (!removed) history.noteIndex(id, group, Math.min(match, commit));
       // Without this notice, no member could recognize an old copy of the leader's own disk.
       const stored = Math.min(persistedIndex, commit);
       for (const { id } of progress) {

@@ -163,7 +163,7 @@ export class Replica {
       entryApplied: (entry, result) => this.#entryApplied(entry, result),
       entriesApplied: (effects, now) => this.#entriesApplied(effects, now),
     });
-    options.budget.count(() => state.overlayBytes + this.#proposals.queuedBytes + this.#snapshots.heldBytes);
+    options.budget.count(() => state.overlayBytes + this.#proposals.queuedBytes + this.#snapshots.heldBytes, 'replica');
     options.budget.countStored(() => this.#machine.heapBytes + state.heapBytes);
     this.#proposals = new Proposals({ maxPending, maxQueuedBytes: maxUncommittedBytes });
     this.#pipeline = new ProposalPipeline({

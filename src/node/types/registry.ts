@@ -22,3 +22,10 @@ export function resolveRegistry(given: unknown): Registry {
   if (!isRegistry(given)) throw new KvorumError('ERR_CONFIG', 'registry must be a Registry of prom-client');
   return given;
 }
+
+/** Runs `register`, and returns the names of the metrics that it has added. */
+export function namesAddedBy(registry: Registry, register: () => void): readonly string[] {
+  const before = new Set(registry.getMetricsAsArray());
+  register();
+  return registry.getMetricsAsArray().flatMap((metric) => (before.has(metric) ? [] : metric.name));
+}

@@ -46,7 +46,7 @@ export class BatchReader {
 
   constructor(calls: RequestHandler) {
     this.#calls = calls;
-    calls.budget.count(() => this.#bytes);
+    calls.budget.count(() => this.#bytes, 'watches');
   }
 
   get #kv(): StoreReader {

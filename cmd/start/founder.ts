@@ -1,0 +1,64 @@
+/** Runs the node of `kvorum found`, on a private folder that ends with the command. */
+import { rmSync } from 'node:fs';
+import { mkdtemp } from 'node:fs/promises';
+import path from 'node:path';
+
+import type { Logger, NodeOptions } from '../../src/api/kvorum-node.ts';
+import type { NewCluster, NewClusterOptions } from '../../src/node/backup/new-cluster.ts';
+import { restoreSnapshot } from '../../src/node/backup/restore.ts';
+import { withdraw } from '../../src/node/membership/founding/withdrawal.ts';
+import { Node } from '../../src/node/node.ts';
+import { realPlatform } from '../../src/node/platform/real-platform.ts';
+import { EXIT } from '../exit.ts';
+import { listenForStop } from '../process/shutdown.ts';
+import type { SnapshotInput } from '../snapshot/snapshot-address.ts';
+import { refuseEtcdSnapshot } from '../snapshot/snapshot-input.ts';
+import { workFolder } from '../undo/work-folder.ts';
+
+export interface FounderOptions
+  extends Pick<NodeOptions, 'join' | 'secret'>, Pick<NewClusterOptions, 'above' | 'endTokens'> {
+  /** Null: the cluster begins empty. */
+  readonly input: SnapshotInput | null;
+  /** Limit on the wait for the pledges of the instances. */
+  readonly timeoutMs: number;
+}
+
+export interface Founded {
+  readonly clusterId: string;
+  readonly voters: readonly string[];
+  readonly restored: NewCluster | null;
+}
+
+const NAME = 'founder';
+
+/** Rejects as `restoreSnapshot`, `Canvass.run` and `withdraw`. */
+export async function foundCluster({ input, join, secret, timeoutMs, ...numbers }: FounderOptions): Promise<Founded> {
+  if (typeof input?.path === 'string') await refuseEtcdSnapshot(input.path);
+  const dataDir = await mkdtemp(path.join(workFolder(), 'found-'));
+  process.once('exit', () => rmSync(dataDir, { recursive: true, force: true }));
+  // At Ctrl-C, the founder gives its pledges back.
+  const stopped = new AbortController();
+  listenForStop({ stop: () => stopped.abort(), force: () => process.exit(EXIT.failure) });
+  const member = { ...numbers, dataDir, name: NAME, listen: null, advertise: null };
+  const restored = (await input?.read((bytes) => restoreSnapshot(bytes, member, realPlatform))) ?? null;
+  const late = new AbortController();
+  const timer = setTimeout(() => late.abort(), timeoutMs);
+  const signal = AbortSignal.any([stopped.signal, late.signal]);
+  const options = { name: NAME, dataDir, join, secret, signal, backup: false, logger: PROGRESS } as const;
+  const node = await Node.open(options, { ...realPlatform, isFounder: true });
+  try {
+    await node.join();
+    if (restored !== null) console.error('kvorum: copying the data to the instances');
+    return { clusterId: node.clusterId, voters: await withdraw(node, realPlatform.env, stopped.signal), restored };
+  } finally {
+    clearTimeout(timer);
+    await node.close();
+  }
+}
+
+/** Shows why the command waits. The rest of a node's log would only confuse here. */
+function showWait(_: object, message: string): void {
+  if (/^waiting to found|postponed/u.test(message)) console.error(`kvorum: ${message}`);
+}
+
+const PROGRESS: Logger = { debug() {}, info: showWait, warn: showWait, error: showWait };

@@ -1,0 +1,189 @@
+/**
+ * Canvass finds out whether `kvorum found` may found a cluster, before its node adds any member.
+ *
+ * Two commands at once must not each get half of the instances. So a founder needs the pledges of
+ * a majority of `voters`, and of most addresses in `join`. An instance gives only one (pledge.ts).
+ * The founder looks first, and asks for pledges only if no instance objects. If two founders have
+ * both got some, the one with the larger id gives its pledges back.
+ */
+import { KvorumError } from '../../../errors.ts';
+import type { NodeId } from '../../../raft/types.ts';
+import { describeDialFailure, type DialFailure } from '../../../transport/dial-failure.ts';
+import type { Hello, Peer, PeerEvent, Transport } from '../../../transport/types.ts';
+import { NameFollower } from '../../peers/name-follower.ts';
+import type { Environment } from '../../platform/env.ts';
+import { joinRoleOf } from '../join-frames.ts';
+import { voteOptionsOf } from '../votes/vote-frames.ts';
+import { decodePledgeAnswer, encodePledgeRequest, type PledgeAnswer, type PledgeRequest } from './founding-frames.ts';
+import { foundFromBackup } from './pledge.ts';
+
+export interface CanvassOptions {
+  readonly env: Environment;
+  readonly id: NodeId;
+  readonly addresses: readonly string[];
+  readonly signal: AbortSignal | undefined;
+  readonly log: (message: string) => void;
+}
+
+const ASK_EVERY_MS = 100;
+const LOG_EVERY_MS = 2000;
+/** Attempts to give the pledges back, before a founder that has failed ends. */
+const RELEASE_ATTEMPTS = 20;
+
+export class Canvass {
+  readonly #options: CanvassOptions;
+  /** Dialled address → the peer there, why there is none, or null before a result. */
+  readonly #dialled = new Map<string, { readonly id: NodeId } | { readonly failure: DialFailure } | null>();
+  /** Dialled address → message of its last refusal. */
+  readonly #refusals = new Map<string, string>();
+  /** Answers of the current round. */
+  readonly #answers = new Map<NodeId, PledgeAnswer>();
+  #request: PledgeRequest = { round: 0, isBinding: false };
+  #conflict: KvorumError | null = null;
+
+  constructor(options: CanvassOptions) {
+    this.#options = options;
+  }
+
+  /**
+   * Resolves when the cluster may be founded. Rejects with ERR_BOOTSTRAP_CONFLICT,
+   * ERR_WRONG_SECRET, or with ERR_TIMEOUT at the signal.
+   */
+  async run(transport: Transport): Promise<void> {
+    const { addresses, env, log, signal } = this.#options;
+    const after = (delayMs: number, task: () => void) => env.after(delayMs, task);
+    const names = new NameFollower(addresses, { transport, after, changed: () => undefined });
+    try {
+      for (let [logged, loggedMs] = ['', env.now()]; ; await this.#ask(transport)) {
+        if (names.isComplete) this.#dial(transport, names.addresses);
+        if (this.#conflict !== null) throw this.#conflict;
+        const reason = names.isComplete ? this.#step(transport) : 'the names in join are not resolved yet';
+        if (reason === null && signal?.aborted !== true) return;
+        if (signal?.aborted === true)
+          throw new KvorumError('ERR_TIMEOUT', `nothing was founded: ${reason ?? 'the command was stopped'}`, {
+            outcome: 'none',
+          });
+        if (reason === null || reason === logged || env.now() - loggedMs < LOG_EVERY_MS) continue;
+        [logged, loggedMs] = [reason, env.now()];
+        log(`waiting to found the cluster: ${reason}`);
+      }
+    } catch (error) {
+      this.#bind(false);
+      const isReleased = (): boolean =>
+        this.#request.round === 0 || this.#instances(transport).every(({ id }) => this.#answers.has(id));
+      for (let attempt = 0; attempt < RELEASE_ATTEMPTS && !isReleased(); attempt++) await this.#ask(transport);
+      throw error;
+    } finally {
+      names.stop();
+      this.#dial(transport, []);
+    }
+  }
+
+  /** Takes the Hello of each peer that has proved the secret, and belongs to a cluster. */
+  metCluster({ address, clusterId, name }: Hello): void {
+    this.#conflict ??= conflict(
+      `${name} at ${address} belongs to cluster ${clusterId}. If that cluster has lost its majority for good, save ` +
+        'its state with `kvorum snapshot save --stale`, replace all instances by empty ones, and found from that file',
+    );
+  }
+
+  dialled(address: string, id: NodeId | null, failure: DialFailure | null): void {
+    if (this.#dialled.has(address)) this.#dialled.set(address, id !== null ? { id } : failure && { failure });
+  }
+
+  peer(event: PeerEvent): void {
+    if (event.type !== 'refused') return void this.#answers.delete(event.peer.id);
+    const { address, code, message } = event;
+    if (!this.#dialled.has(address)) return;
+    this.#refusals.set(address, message);
+    if (code === 'ERR_WRONG_SECRET')
+      this.#conflict ??= new KvorumError(code, `nothing was founded: ${address}: ${message}`);
+  }
+
+  /** Throws for a malformed frame. */
+  frame(from: NodeId, bytes: Uint8Array): void {
+    const answer = decodePledgeAnswer(bytes);
+    if (answer.round === this.#request.round) this.#answers.set(from, answer);
+    if (answer.backups !== null)
+      this.#conflict ??= new KvorumError('ERR_BOOTSTRAP_CONFLICT', foundFromBackup(answer.backups));
+  }
+
+  /** Returns why the cluster cannot be founded yet, or null. */
+  #step(transport: Transport): string | null {
+    const { id: ownId } = this.#options;
+    const instances = this.#instances(transport);
+    const shortage = this.#shortage(transport, instances);
+    if (shortage !== null) {
+      this.#bind(false);
+      return shortage;
+    }
+    const answers = instances.map(({ id, name }) => ({ name, ...this.#answers.get(id) }));
+    const objecting = answers.find(({ objection }) => typeof objection === 'string');
+    const rivals = answers.filter(({ pledgedTo }) => typeof pledgedTo === 'string' && pledgedTo !== ownId);
+    if (objecting !== undefined || rivals.some(({ pledgedTo }) => pledgedTo! < ownId)) this.#bind(false);
+    if (objecting !== undefined) return `${objecting.name}: ${objecting.objection}`;
+    if (rivals.length > 0) {
+      const names = rivals.map(({ name }) => name).join(', ');
+      return `another \`kvorum found\` has reached ${names}. If that command has ended, restart these instances`;
+    }
+    if (this.#request.isBinding && answers.every(({ pledgedTo }) => pledgedTo === ownId)) return null;
+    if (answers.every(({ round }) => round !== undefined)) this.#bind(true);
+    return 'not all instances have answered yet';
+  }
+
+  /** Returns why the linked instances are too few, or why an address may hide a cluster. */
+  #shortage(transport: Transport, instances: readonly Peer[]): string | null {
+    const silent: string[] = [];
+    for (const [address, result] of this.#dialled) {
+      if (result !== null && 'failure' in result) {
+        if (result.failure !== 'self') silent.push(`${address}: ${describeDialFailure(result.failure)}`);
+        continue;
+      }
+      const peer = result === null ? undefined : transport.peer(result.id);
+      if (peer === undefined) return `${address}: ${this.#refusals.get(address) ?? 'no answer yet'}`;
+      if (!instances.includes(peer)) return `${peer.name} at ${address} lacks the option voters`;
+    }
+    const wanted = new Set(instances.map(({ hello }) => voteOptionsOf(hello).voters!));
+    if (wanted.size > 1) return `the instances want different numbers of voters: ${[...wanted].join(' and ')}`;
+    const [voters = 0] = wanted;
+    const candidates = instances.filter(({ hello }) => joinRoleOf(hello) === 'voter').length;
+    if (2 * candidates > voters && instances.length > silent.length) return null;
+    const needed = `a majority of ${voters === 0 ? 'the' : voters} voters, and most addresses, must answer`;
+    return [`${candidates} instances could vote, but ${needed}`, ...silent].join('; ');
+  }
+
+  #instances(transport: Transport): Peer[] {
+    const ids = new Set(
+      [...this.#dialled.values()].flatMap((result) => (result !== null && 'id' in result ? result.id : [])),
+    );
+    return transport.peers().filter(({ id, hello }) => ids.has(id) && voteOptionsOf(hello).voters !== null);
+  }
+
+  #bind(isBinding: boolean): void {
+    if (isBinding === this.#request.isBinding) return;
+    this.#request = { round: this.#request.round + 1, isBinding };
+    this.#answers.clear();
+  }
+
+  #ask(transport: Transport): Promise<void> {
+    for (const { id } of this.#instances(transport)) transport.send(id, 'client', encodePledgeRequest(this.#request));
+    return new Promise((resolve) => this.#options.env.after(ASK_EVERY_MS, resolve));
+  }
+
+  #dial(transport: Transport, addresses: readonly string[]): void {
+    for (const address of this.#dialled.keys()) {
+      if (addresses.includes(address)) continue;
+      this.#dialled.delete(address);
+      transport.disconnect(address);
+    }
+    for (const address of addresses) {
+      if (this.#dialled.has(address)) continue;
+      this.#dialled.set(address, null);
+      transport.connect(address);
+    }
+  }
+}
+
+function conflict(reason: string): KvorumError {
+  return new KvorumError('ERR_BOOTSTRAP_CONFLICT', `nothing was founded, because ${reason}`);
+}

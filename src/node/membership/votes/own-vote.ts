@@ -1,0 +1,100 @@
+/**
+ * OwnVote lets a member wait for the leader while it starts, and while it closes. The member asks
+ * at each tick, so a lost frame or a new leader only delays the answer.
+ */
+import type { NodeId } from '../../../raft/types.ts';
+import type { NodeContext } from '../../peers/node-context.ts';
+import type { Replica } from '../../replica/replica.ts';
+import type { MemberChangeHandler } from '../member-change-handler.ts';
+import { knowsVotes, type Phase, type Verdict, type VoteMessage } from './vote-frames.ts';
+import type { VoteKeeper } from './vote-keeper.ts';
+
+export interface OwnVoteOptions extends Pick<NodeContext, 'env' | 'identity' | 'logger' | 'name' | 'transport'> {
+  readonly replica: Replica;
+  readonly membership: MemberChangeHandler;
+  readonly keeper: VoteKeeper;
+  readonly electionTimeoutMs: number;
+  /** This node has joined a running cluster since it started. */
+  readonly isNew: boolean;
+  readonly send: (to: NodeId, message: VoteMessage) => void;
+}
+
+/** Election time-outs without a leader after which no answer is expected. */
+const LEADERLESS_ELECTIONS = 5;
+const LOG_EVERY_MS = 10_000;
+
+export class OwnVote {
+  readonly #options: OwnVoteOptions;
+  /** Null between the start and the goodbye. */
+  #phase: Phase | null;
+  #verdict: Verdict | null = null;
+  #lastLeaderMs: number;
+  #loggedMs: number;
+
+  constructor(options: OwnVoteOptions) {
+    this.#options = options;
+    this.#phase = options.isNew ? 'joining' : 'restarting';
+    this.#lastLeaderMs = this.#loggedMs = options.env.now();
+  }
+
+  /** Why this member is not ready yet, or should not stop yet; null if it need not wait. */
+  get reason(): string | null {
+    const { keeper, replica, transport } = this.#options;
+    if (this.#phase === null || !keeper.isOn) return null;
+    const { reason, index = 0 } = this.#verdict ?? {};
+    if (reason === null && (this.#phase === 'closing' || replica.machine.appliedIndex >= index)) return null;
+    const { leader } = replica.softState;
+    if (leader === null) return this.#describeMajority();
+    const hello = transport.peer(leader)?.hello;
+    return hello !== undefined && !knowsVotes(hello) ? null : (reason ?? 'the leader has not answered yet');
+  }
+
+  /** True if no leader will answer soon: there has been none for long, or most voters have left. */
+  get isStranded(): boolean {
+    const { electionTimeoutMs, env, identity, keeper, membership, replica, transport } = this.#options;
+    const { voters } = membership.state.configuration;
+    const left = voters.filter((id) => id !== identity.id && keeper.hasSaidGoodbye(id) && !transport.peer(id));
+    if (left.length > 0 && 2 * left.length >= voters.length) return true;
+    const leaderlessMs = replica.softState.leader === null ? env.now() - this.#lastLeaderMs : 0;
+    return leaderlessMs >= LEADERLESS_ELECTIONS * electionTimeoutMs;
+  }
+
+  sayGoodbye(): void {
+    this.#phase = 'closing';
+    this.#verdict = null;
+    this.#loggedMs = this.#options.env.now();
+    if (this.#options.keeper.isOn) this.#ask('closing');
+  }
+
+  answered({ bootEpoch, phase, verdict }: VoteMessage): void {
+    const isOwn = bootEpoch === this.#options.identity.bootEpoch && phase === this.#phase;
+    if (isOwn && this.#verdict?.reason !== null) this.#verdict = verdict;
+  }
+
+  tick(nowMs: number): void {
+    const { logger, name, replica } = this.#options;
+    if (replica.softState.leader !== null) this.#lastLeaderMs = nowMs;
+    const { reason } = this;
+    if (reason === null && this.#phase !== 'closing' && replica.caughtUp) this.#phase = null;
+    if (reason === null || this.#phase === null) return;
+    this.#ask(this.#phase);
+    if (nowMs - this.#loggedMs < LOG_EVERY_MS) return;
+    this.#loggedMs = nowMs;
+    logger.warn({ node: name }, `waiting to ${this.#phase === 'closing' ? 'stop' : 'become ready'}: ${reason}`);
+  }
+
+  #ask(phase: Phase): void {
+    const { identity, membership, replica, send } = this.#options;
+    const members = phase === 'closing' ? membership.state.map.members.map(({ id }) => id) : [];
+    for (const id of new Set([replica.softState.leader, ...members]))
+      if (id !== null) send(id, { bootEpoch: identity.bootEpoch, phase, verdict: null });
+  }
+
+  #describeMajority(): string {
+    const { configuration, map } = this.#options.membership.state;
+    const voters = map.members.filter(({ id }) => configuration.voters.includes(id));
+    if (voters.length === 0) return 'no leader is known';
+    const names = voters.map(({ name, address }) => `${name} (${address})`).join(', ');
+    return `no leader is known, and ${Math.floor(voters.length / 2) + 1} of the voters ${names} must run`;
+  }
+}

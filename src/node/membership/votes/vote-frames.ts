@@ -1,0 +1,70 @@
+/** Fields of the Hello, and frames on the `client` channel, by which members move their votes. */
+import { isCount } from '../../../base/count.ts';
+import type { Hello } from '../../../transport/types.ts';
+import { FRAME, malformedFrame, packFrame, unpackBody } from '../../peers/frame-kinds.ts';
+import { VOTER_COUNTS, type ResolvedOptions } from '../../options/options.ts';
+import { versionsOf } from '../../types/versions.ts';
+
+/** The options of a member that concern its vote. */
+export interface VoteOptions {
+  readonly voters: number | null;
+  /** It was started with the role `learner`. */
+  readonly neverVotes: boolean;
+  /** It is the node of `kvorum found`. */
+  readonly isFounder: boolean;
+  readonly version: string | null;
+}
+
+/** Returns the fields of `Hello.extra`. */
+export function voteFields({ role, voters }: ResolvedOptions, isFounder: boolean): Readonly<Record<string, unknown>> {
+  return { voters: voters ?? 0, ...(role === 'learner' && { neverVotes: true }), ...(isFounder && { isFounder }) };
+}
+
+export function voteOptionsOf(hello: Hello): VoteOptions {
+  const { isFounder, neverVotes, voters } = hello.extra;
+  return {
+    voters: VOTER_COUNTS.find((count) => count === voters) ?? null,
+    neverVotes: neverVotes === true,
+    isFounder: isFounder === true,
+    version: versionsOf(hello).version,
+  };
+}
+
+/** False for a peer of 0.5.0 or before, which would close the link at one of these frames. */
+export function knowsVotes({ extra }: Hello): boolean {
+  return extra['voters'] !== undefined;
+}
+
+const PHASES = ['joining', 'restarting', 'closing'] as const;
+
+/** A time in which a member waits for the leader. */
+export type Phase = (typeof PHASES)[number];
+
+export interface Verdict {
+  /** Why the member must wait; null if it may go on. */
+  readonly reason: string | null;
+  /** Index of the committed configuration that the verdict is about. */
+  readonly index: number;
+}
+
+/** The question of a member in a phase, or with `verdict` the answer of the leader. */
+export interface VoteMessage {
+  /** Boot epoch of the member that asks. */
+  readonly bootEpoch: number;
+  readonly phase: Phase;
+  readonly verdict: Verdict | null;
+}
+
+export function encodeVote({ bootEpoch, phase, verdict }: VoteMessage): Uint8Array[] {
+  return packFrame(FRAME.votes, [bootEpoch, phase, verdict?.index ?? null, verdict?.reason ?? null]);
+}
+
+/** Throws ERR_INVALID_ARGUMENT. */
+export function decodeVote(bytes: Uint8Array): VoteMessage {
+  const [bootEpoch, given, index, reason] = unpackBody(bytes, 'votes');
+  const phase = PHASES.find((one) => one === given);
+  if (!isCount(bootEpoch) || phase === undefined) throw malformedFrame('votes');
+  if (index === null) return { bootEpoch, phase, verdict: null };
+  if (!isCount(index) || (reason !== null && typeof reason !== 'string')) throw malformedFrame('votes');
+  return { bootEpoch, phase, verdict: { index, reason } };
+}

@@ -1,0 +1,185 @@
+/** Events that a fleet must survive, as docs/embedding.md promises. Each begins in a calm fleet. */
+import assert from 'node:assert/strict';
+import type { SimNode } from '../../../src/testing/sim-node.ts';
+import { zoneOf, ZONES, type FleetWorld } from './fleet-world.ts';
+import { isReady } from './life-world.ts';
+
+export interface FleetEvent {
+  /** No process is killed or cut off, so no running instance may lose its lock. */
+  readonly isOrderly?: true;
+  isPossible?(world: FleetWorld): boolean;
+  play(world: FleetWorld): Promise<void>;
+}
+
+/** Replaces all instances as a Deployment of Kubernetes does, which waits for no stopping pod. */
+export async function deploy(
+  world: FleetWorld,
+  surge: number,
+  unavailable: number,
+  how: 'close' | 'kill' = 'close',
+): Promise<void> {
+  const old = some(world, world.instances, Infinity);
+  const [size, fresh] = [old.length, [] as SimNode[]];
+  const step = (): boolean => {
+    while (old.length > 0 && old.length + fresh.filter(isReady).length > size - unavailable)
+      void world[how](old.pop()!);
+    while (fresh.length < size && old.length + fresh.length < size + surge) {
+      const instance = world.add();
+      fresh.push(instance);
+      world.cluster.time.schedule(world.random.pick([0, 300, 2000]), () => void instance.start());
+    }
+    return old.length === 0 && fresh.length === size && fresh.every(isReady);
+  };
+  await world.until(step, 'the deploy has ended', size * (how === 'kill' ? 70_000 : 15_000));
+}
+
+function deployByQuarters(world: FleetWorld): Promise<void> {
+  return deploy(world, Math.ceil(world.instances.length / 4), Math.floor(world.instances.length / 4));
+}
+
+/** Returns up to `count` of the nodes, in random order. */
+function some({ random }: FleetWorld, nodes: readonly SimNode[], count: number): SimNode[] {
+  const drawn = nodes.map((node) => ({ node, rank: random.float() })).sort((a, b) => a.rank - b.rank);
+  return drawn.slice(0, count).map(({ node }) => node);
+}
+
+function minority(world: FleetWorld): SimNode[] {
+  return some(world, world.voters, Math.floor((world.voters.length - 1) / 2));
+}
+
+/** Long events stay with small fleets: a simulated second of 20 instances is costly. */
+const isSmall = ({ instances }: FleetWorld): boolean => instances.length <= 8;
+
+export const FLEET_EVENTS = {
+  scale: {
+    isOrderly: true,
+    async play(world) {
+      const { instances, random } = world;
+      const size = isSmall(world) && random.chance(0.5) ? random.between(9, 20) : random.pick([3, 3, 4, 5, 7]);
+      if (size > instances.length) return await world.ready(world.start(size - instances.length));
+      const pauseMs = random.pick([0, 0, 150, 1000]);
+      for (const instance of some(world, instances, instances.length - size)) {
+        void world.close(instance);
+        await world.cluster.advance(pauseMs);
+      }
+    },
+  },
+  deployNewFirst: { isOrderly: true, isPossible: isSmall, play: (world) => deploy(world, 1, 0) },
+  deployOldFirst: { isOrderly: true, isPossible: isSmall, play: (world) => deploy(world, 0, 1) },
+  deployByQuarters: { isOrderly: true, play: deployByQuarters },
+  deployBlueGreen: {
+    isOrderly: true,
+    isPossible: ({ instances }) => instances.length <= 10,
+    async play(world) {
+      const old = [...world.instances];
+      await world.ready(world.start(old.length));
+      for (const instance of old) void world.close(instance);
+    },
+  },
+  deployWithoutGoodbyes: {
+    isPossible: ({ instances }) => instances.length <= 5,
+    play: (world) => deploy(world, 1, 0, 'kill'),
+  },
+  changeVoters: {
+    isOrderly: true,
+    async play(world) {
+      const voters = world.random.pick([3, 5, 7].filter((count) => count !== world.options.voters));
+      world.options = { ...world.options, voters };
+      await deployByQuarters(world);
+    },
+  },
+  restartInTurn: {
+    isOrderly: true,
+    isPossible: isSmall,
+    async play(world) {
+      for (const instance of some(world, world.instances, Infinity)) {
+        await world.cluster.run(world.close(instance));
+        world.restart(instance);
+        await world.ready();
+      }
+    },
+  },
+  restartAll: {
+    async play(world) {
+      const all = some(world, world.instances, Infinity);
+      await world.cluster.run(Promise.all(all.map((instance) => world.close(instance))));
+      for (const instance of all) world.restart(instance);
+    },
+  },
+  killMinority: {
+    async play(world) {
+      const killed = minority(world);
+      for (const instance of killed) world.kill(instance);
+      await world.ready(world.start(killed.length));
+    },
+  },
+  killOneByOne: {
+    isPossible: isSmall,
+    async play(world) {
+      const count = Math.min(3, world.instances.length - 2);
+      for (let killed = 0; killed < count; killed++) {
+        world.kill(world.random.pick(world.voters));
+        await world.cluster.advance('45s');
+      }
+      await world.ready(world.start(count));
+    },
+  },
+  crashThenEviction: {
+    isPossible: isSmall,
+    async play(world) {
+      await world.ready(world.start());
+      world.kill(world.instances.at(-1)!);
+      await world.cluster.advance(world.random.pick([2000, 15_000, 40_000]));
+      await world.cluster.run(world.close(world.random.pick(world.voters)));
+      await world.ready(world.start());
+    },
+  },
+  loseZone: {
+    isPossible: ({ voters }) =>
+      ZONES.every((zone) => 2 * voters.filter((one) => zoneOf(one) === zone).length < voters.length),
+    async play(world) {
+      const zone = world.random.pick(ZONES);
+      const lost = world.instances.filter((one) => zoneOf(one) === zone);
+      const returns = isSmall(world) && world.random.chance(0.5);
+      if (returns) world.isolate(lost);
+      else for (const instance of lost) world.kill(instance);
+      await world.cluster.advance('40s');
+      assert(
+        world.instances.every((one) => lost.includes(one) || isReady(one)),
+        'the other zones do not serve',
+      );
+      if (returns) world.cluster.heal();
+      else world.start(lost.length);
+    },
+  },
+  splitDuringSwap: {
+    isPossible: isSmall,
+    async play(world) {
+      const { cluster, random } = world;
+      await world.ready(world.start());
+      const leaving = random.pick(world.voters);
+      const before = world.moves;
+      void world.close(leaving);
+      await cluster.until(() => world.moves > before, 'the swap is proposed');
+      await cluster.advance(random.between(0, 6));
+      world.isolate([...world.instances, leaving].filter(() => random.chance(0.5)));
+      await cluster.advance(random.pick([1500, 8000, 35_000]));
+      cluster.heal();
+    },
+  },
+  bootOldDisk: {
+    isPossible: isSmall,
+    async play(world) {
+      // The disk of a running instance is a copy; that of a stopped one may have been removed.
+      const source = world.random.pick(
+        world.cluster.nodes.filter(({ name, starts }) => name.startsWith('pod') && starts > 0),
+      );
+      const instance = world.add();
+      instance.copyFrom(source);
+      void instance.start();
+      await world.ready();
+    },
+  },
+} as const satisfies Record<string, FleetEvent>;
+
+export type FleetEventName = keyof typeof FLEET_EVENTS;

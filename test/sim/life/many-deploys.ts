@@ -1,0 +1,43 @@
+/**
+ * Deploys a simulated fleet 200 times, and fails if the member list, the state or the heap grows.
+ * One learner runs through all of it, and so meets every instance.
+ *
+ *     node --expose-gc test/sim/life/many-deploys.ts [DEPLOYS]
+ */
+import assert from 'node:assert/strict';
+import { save } from '../../node/backup/simulated-backup.ts';
+import { FleetWorld } from './fleet-world.ts';
+
+const SIZE = 3;
+const MAX_GROWTH_MIB = 2;
+
+const deploys = Number(process.argv[2] ?? 200);
+const world = await new FleetWorld(1, { voters: 3, limits: { logKeepBytes: 65_536 } }).begin(SIZE);
+const { cluster } = world;
+const [witness] = world.start(1, { role: 'learner' });
+
+async function deployAndMeasure(count: number): Promise<{ members: number; stateBytes: number; heapMiB: number }> {
+  for (let deployed = 0; deployed < count; deployed++) {
+    const old = world.instances.filter((instance) => instance !== witness);
+    await world.ready(world.start(SIZE));
+    await cluster.run(Promise.all(old.map((instance) => world.close(instance))));
+    cluster.nodes.splice(0, Infinity, ...world.instances);
+    world.lines.length = 0;
+    await cluster.skip('1h');
+  }
+  await cluster.advance('10s');
+  const { length: stateBytes } = await save(cluster, witness!.name);
+  globalThis.gc!();
+  const sizes = { members: world.members.length, stateBytes, heapMiB: process.memoryUsage().heapUsed / 2 ** 20 };
+  console.log(
+    `${count} more deploys: ${sizes.members} members, ${stateBytes} bytes of state, ${sizes.heapMiB.toFixed(1)} MiB of heap`,
+  );
+  return sizes;
+}
+
+const half = await deployAndMeasure(deploys / 2);
+const end = await deployAndMeasure(deploys / 2);
+assert.equal(end.members, SIZE + 1);
+assert(end.stateBytes <= 1.1 * half.stateBytes, 'the state has grown');
+assert(end.heapMiB <= half.heapMiB + MAX_GROWTH_MIB, 'the heap has grown');
+cluster.close();
