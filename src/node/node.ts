@@ -140,6 +140,10 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
   #closing: Promise<void> | null = null;
   /** Set while the node joins again under a new key. It never rejects. */
   #rejoining: Promise<void> | null = null;
+  /** The node has joined again, and has not caught up since. */
+  #isRefilling = false;
+  /** Watches of the members, which outlast a new join. */
+  readonly #memberListeners = new Set<() => void>();
   /** Names of the metrics that read the parts of `#joined`. */
   #metricNames: readonly string[] = [];
 
@@ -184,7 +188,10 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     this.members = new MemberApi({
       list: () => this.#serving(() => Promise.resolve(this.cluster().members)),
       current: () => this.cluster().members,
-      subscribe: (changed) => this.#joined?.discovery.subscribe(changed) ?? (() => undefined),
+      subscribe: (changed) => {
+        this.#memberListeners.add(changed);
+        return () => void this.#memberListeners.delete(changed);
+      },
       closed: this.#leaving.signal,
       call: (operation, timeoutMs, signal) =>
         this.#serving(({ members }) => members.call(operation, timeoutMs, signal)),
@@ -197,7 +204,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       () => this.#joined?.services.access ?? null,
       (action) => this.#serving(({ services }) => action(services.access)),
       () => this.#awaitsPolicy,
-      () => this.#joined?.splitGuard.isLooking ?? true,
+      () => !this.#mayServe,
     );
     this.dht = new DhtApi((action) => this.#serving(({ discovery }) => action(discovery.dht)));
     this.#remote = new RemoteServer({
@@ -359,13 +366,20 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       const options = this.#failure === null ? {} : { cause: this.#failure };
       throw new KvorumError('ERR_CLOSED', 'the node is closed', options);
     }
-    if (this.#joined === null || this.#joined.splitGuard.isLooking)
+    if (this.#joined === null || !this.#mayServe)
       throw new KvorumError('ERR_NO_LEADER', 'the node has not joined its cluster yet');
     // An unusable state must not even decide who may call.
     const { trust } = this.#joined.replica;
     if (!trust.isUsable) throw trust.refusal!;
     if (this.#awaitsPolicy && currentCaller() !== null) throw awaitingPolicy();
     return action(this.#joined);
+  }
+
+  /** After a new join, the empty state would tell a running service that its keys are gone. */
+  get #mayServe(): boolean {
+    if (this.#joined === null) return false;
+    this.#isRefilling &&= !this.#joined.replica.caughtUp;
+    return !this.#isRefilling && !this.#joined.splitGuard.isLooking;
   }
 
   /** See initial-policy.ts. */
@@ -433,7 +447,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       parts: () => this.#parts,
       hasFailed: () => this.#failure !== null,
       closed: this.#leaving.signal,
-      fail: (error) => this.#refused(error),
+      fail: (error, isMutual) => this.#refused(error, isMutual),
       staged: () => this.#commitLater(true),
     });
   }
@@ -507,6 +521,9 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     });
     this.#joined = joined;
     this.#parts = listParts(joined, this.#runtime, () => this.#commitLater());
+    joined.discovery.subscribe(() => {
+      for (const listener of Array.from(this.#memberListeners)) listener();
+    });
     joined.members.configurationChanged();
     joined.inspector.recorder.configurationChanged();
     this.#platform.joined?.(joined);
@@ -581,11 +598,11 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
   // Going down.
 
   /** The other members refuse this node: it is not the member that it claims to be. */
-  #refused(error: KvorumError): void {
+  #refused(error: KvorumError, isMutual: boolean): void {
     if (error.code === 'ERR_MEMBER_REPLACED' && this.#failure === null) {
       stageRefusal(this.#runtime.store);
       this.#commitLater(true);
-      const mayRejoin = this.#options.voters !== null && this.#platform.replaceStore !== undefined;
+      const mayRejoin = !isMutual && this.#options.voters !== null && this.#platform.replaceStore !== undefined;
       if (mayRejoin && this.#closing === null && this.#rejoining === null) {
         this.#rejoining = this.#rejoin(error).finally(() => (this.#rejoining = null));
         return;
@@ -605,7 +622,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       joined.members.abort(away);
       for (const part of parts) part.close?.();
       this.#loop.stop(away);
-      [this.#joined, this.#parts] = [null, []];
+      [this.#joined, this.#parts, this.#isRefilling] = [null, [], true];
       for (const metric of this.#metricNames) this.registry.removeSingleMetric(metric);
       // The transport is still reporting the refusal.
       await new Promise<void>((resolve) => former.env.soon(resolve));

@@ -54,8 +54,8 @@ export interface PeerDispatcherOptions {
   readonly verdictOn: (hello: Hello) => AdmissionResult | undefined;
   /** The node has stopped after an error. */
   readonly hasFailed: () => boolean;
-  /** Stops the node. */
-  readonly fail: (error: KvorumError) => void;
+  /** Ends this member. `isMutual`: it refuses the peer too, so either side may be the copy. */
+  readonly fail: (error: KvorumError, isMutual: boolean) => void;
 }
 
 export class PeerDispatcher {
@@ -193,7 +193,7 @@ export class PeerDispatcher {
     const known = replica.machine.members.some(({ peerId }) => peerId === hello.peerId);
     // An old disk lacks the members that have joined since. Their logs are longer.
     const isAhead = lastIndexOf(hello, replica.group) > replica.core.status().persistedIndex;
-    if (known || isAhead || code === 'ERR_MEMBER_REMOVED') fail(error);
+    if (known || isAhead || code === 'ERR_MEMBER_REMOVED') fail(error, !verdict.ok);
   }
 }
 

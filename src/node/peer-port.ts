@@ -37,8 +37,8 @@ export interface PeerPortOptions {
   readonly hasFailed: () => boolean;
   /** Aborted when the node closes. */
   readonly closed: AbortSignal;
-  /** Stops the node. */
-  readonly fail: (error: KvorumError) => void;
+  /** Ends this member, which a peer has refused. `isMutual`: this node refuses that peer too. */
+  readonly fail: (error: KvorumError, isMutual: boolean) => void;
   /** Something was staged for the next commit of the store, which must be synced. */
   readonly staged: () => void;
 }

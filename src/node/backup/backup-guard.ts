@@ -20,6 +20,8 @@ export interface BackupGuardOptions {
   readonly changed: () => void;
   /** Returns the reason for a place that has backups. Default: advice to restore a member. */
   readonly advice?: (place: string) => string;
+  /** True: a repository without an answer forbids a new cluster too. Default false. */
+  readonly needsList?: boolean;
 }
 
 export class BackupGuard {
@@ -34,6 +36,7 @@ export class BackupGuard {
   constructor(options: BackupGuardOptions) {
     this.#options = options;
     this.#cancelTimeout = options.env.after(ANSWER_MS, () => {
+      if (options.needsList === true) return;
       options.warn(`the backups cannot be listed, so a new cluster may form although there are some: ${this.#failure}`);
       this.#reason = null;
       options.changed();
@@ -69,6 +72,7 @@ export class BackupGuard {
       this.#reason = reason;
     } catch (error) {
       this.#failure = messageOf(error);
+      if (this.#options.needsList === true) this.#reason = `the backups cannot be listed: ${this.#failure}`;
     }
     if (signal.aborted) return;
     this.#cancelList = env.after(LIST_EVERY_MS, () => void this.#list());

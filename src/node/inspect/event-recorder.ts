@@ -98,6 +98,7 @@ export class EventRecorder {
     const roleOf = (id: NodeId): string => (configuration.voters.includes(id) ? 'voter' : 'learner');
     const roles = new Map(members.map(({ id, name }) => [id, { name, role: roleOf(id) }]));
     this.#roles = roles;
+    for (const id of this.#unreachable) if (!roles.has(id)) this.#unreachable.delete(id);
     // The first configuration is that of the last start.
     if (before === null) return;
     const { reason } = machine.memberMap;

@@ -157,7 +157,11 @@ export class JoinClient {
     if (protocol !== null) return protocol;
     const { clusterId = hello.clusterId, name } = this.#options;
     if (hello.clusterId !== null && hello.clusterId !== clusterId)
-      return { ok: false, code: 'ERR_WRONG_CLUSTER', message: `${name} has the data of cluster ${clusterId}` };
+      return {
+        ok: false,
+        code: 'ERR_WRONG_CLUSTER',
+        message: `${name} has the data of cluster ${clusterId}: to join another, move that data aside`,
+      };
     if (hello.clusterId !== null) return { ok: true };
     const message = `${name} is waiting to join a cluster itself, and ${hello.name} belongs to none yet`;
     return { ok: false, code: 'ERR_UNAVAILABLE', message };

@@ -3,13 +3,14 @@
  * cluster has removed it for its silence, or its data directory is a copy.
  *
  * Its key may have voted elsewhere since, so it asks to join under a new one. That key stays in
- * memory until a leader of the same cluster has added it. Only then does the old data go: without
- * such a leader, it may be the best data that is left.
+ * memory until a leader of the same cluster has added it. Only then is the old data put aside:
+ * without such a leader, it may be the best data that is left.
  */
 import { openMemoryStore } from '../../storage/memory/memory-store.ts';
 import type { Store } from '../../storage/types.ts';
 import { copyAddresses } from '../identity/addresses.ts';
 import { commit, openIdentity } from '../identity/identity.ts';
+import { ownRecord } from '../identity/own-record.ts';
 import type { ResolvedOptions } from '../options/options.ts';
 import { PeerRuntime } from '../peers/peer-runtime.ts';
 import { loadClusterMap, stageClusterMap, type ClusterMap } from '../records/cluster-map.ts';
@@ -28,7 +29,10 @@ export async function readmit(former: PeerRuntime, options: ResolvedOptions): Pr
     copyContacts(former.store, store);
     return store;
   };
-  const applicant = await PeerRuntime.open(options, platform, openStore, former);
+  // A member that a person has demoted stays without a vote.
+  const record = ownRecord(former.store, former.identity);
+  const role = record?.isVoter === false && record.wants === undefined ? 'learner' : options.role;
+  const applicant = await PeerRuntime.open({ ...options, role }, platform, openStore, former);
   try {
     const map = await apply(applicant, loadClusterMap(former.store)!.clusterId);
     await platform.replaceStore!(former.store, options.dataDir, async (store) => {

@@ -13,7 +13,7 @@ import { Credentials } from '../identity/credentials.ts';
 import type { Environment } from '../platform/env.ts';
 import { openIdentity, type Identity } from '../identity/identity.ts';
 import { budgetWarning } from '../platform/machine/default-budget.ts';
-import { ownName } from '../identity/own-name.ts';
+import { ownName } from '../identity/own-record.ts';
 import { withName, type ResolvedOptions } from '../options/options.ts';
 import { processId, type Platform } from '../platform/platform.ts';
 import type { AuditTrail } from '../../api/audit.ts';

@@ -5,7 +5,7 @@ import { DirectoryReplacement } from '../directory/directory-replacement.ts';
 import type { Store } from '../types.ts';
 import { openLevelStore } from './level-store.ts';
 
-/** Folder of the old data, between the replacement and its deletion. */
+/** Folder of the old data. It stays until the next replacement, in case this one was a mistake. */
 const REPLACED = 'replaced';
 
 /** Closes `former`, the open store of the directory. `build` fills the new, empty store. */
@@ -22,10 +22,10 @@ export async function replaceLevelStore(
     } finally {
       await store.close();
     }
-    const folder = await replacement.commit(REPLACED);
+    await rm(join(replacement.path, REPLACED), { recursive: true, force: true });
+    await replacement.commit(REPLACED);
     await former.close();
     await replacement.finish();
-    await rm(join(replacement.path, folder!), { recursive: true });
   } finally {
     await replacement.close();
   }

@@ -12,7 +12,7 @@ export interface Presence {
 }
 
 /** Limit on the time of one step. A pause of the leader is no silence of its followers. */
-const MAX_STEP_MS = 1000;
+export const MAX_STEP_MS = 1000;
 const UNSEEN = { isAnswering: false, silentMs: 0, lagMs: 0, steadyMs: 0 } as const;
 
 export class Attendance {
@@ -22,8 +22,12 @@ export class Attendance {
   #lastMs: number;
   #ageMs = 0;
 
-  /** `maxLagMs`: time within which a follower that keeps up stores a committed entry. */
-  constructor(nowMs: number, maxLagMs: number) {
+  /**
+   * `maxLagMs`: time within which a follower that keeps up stores a committed entry. `silent`:
+   * follower → its silence before this term.
+   */
+  constructor(nowMs: number, maxLagMs: number, silent: ReadonlyMap<NodeId, number>) {
+    for (const [id, silentMs] of silent) this.#followers.set(id, { ...UNSEEN, silentMs, goal: 1 });
     this.#lastMs = nowMs;
     this.#maxLagMs = maxLagMs;
   }

@@ -16,8 +16,10 @@ import { LOST_AFTER_MS, type MemberFacts, type PlannedChange } from './vote-plan
 const KEEP_SILENT_MS = 3_600_000;
 /** The same after a goodbye. It outlasts a restart. */
 const KEEP_CLOSED_MS = 120_000;
-/** Silence that a leader must have seen itself before a removal, whatever the clock says. */
+/** Silence that the leading node must have seen itself before a removal, whatever the clock says. */
 const OWN_SILENCE_MS = 5000;
+/** Time without trouble after which earlier losses no longer prolong a probation. */
+const PARDON_AFTER_MS = 1_800_000;
 
 /** Marks learners as gone or as back, and removes those that are due. `wallMs`: cluster time. */
 export function planLearners(map: MemberMap, members: readonly MemberFacts[], wallMs: number): PlannedChange | null {
@@ -27,6 +29,11 @@ export function planLearners(map: MemberMap, members: readonly MemberFacts[], wa
   const records = members.flatMap((member): MemberRecord[] => {
     const { isAnswering, isClosing, isVoter, silentMs } = member;
     const { removeAtMs, ...record } = member.record;
+    if (record.lapses !== undefined && member.steadyMs >= PARDON_AFTER_MS) {
+      const { lapses: _, ...pardoned } = record;
+      reasons.push(`${record.name} has been steady for long`);
+      return [pardoned];
+    }
     if (removeAtMs === undefined) {
       if (isVoter || !isGone(member)) return [member.record];
       reasons.push(`${record.name} is gone`);

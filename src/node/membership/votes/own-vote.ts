@@ -2,12 +2,14 @@
  * OwnVote lets a member wait for the leader while it starts, and while it closes. The member asks
  * at each tick, so a lost frame or a new leader only delays the answer.
  */
+import type { MemberRecord } from '../../../machine/types.ts';
 import type { NodeId } from '../../../raft/types.ts';
 import type { NodeContext } from '../../peers/node-context.ts';
 import type { Replica } from '../../replica/replica.ts';
 import type { MemberChangeHandler } from '../member-change-handler.ts';
 import { knowsVotes, type Phase, type Verdict, type VoteMessage } from './vote-frames.ts';
 import type { VoteKeeper } from './vote-keeper.ts';
+import { MIN_VOTERS } from './vote-plan.ts';
 
 export interface OwnVoteOptions extends Pick<NodeContext, 'env' | 'identity' | 'logger' | 'name' | 'transport'> {
   readonly replica: Replica;
@@ -52,9 +54,21 @@ export class OwnVote {
   /** True if no leader will answer soon: there has been none for long, or most voters have left. */
   get isStranded(): boolean {
     const { electionTimeoutMs, env, identity, keeper, membership, replica, transport } = this.#options;
-    const { voters } = membership.state.configuration;
+    const {
+      configuration: { voters },
+      map,
+    } = membership.state;
     const left = voters.filter((id) => id !== identity.id && keeper.hasSaidGoodbye(id) && !transport.peer(id));
     if (left.length > 0 && 2 * left.length >= voters.length) return true;
+    const isSpare = ({ id, removeAtMs, wants }: MemberRecord): boolean =>
+      wants === 'voter' && removeAtMs === undefined && !keeper.hasSaidGoodbye(id);
+    // A vote that a later leader would move is worth the whole wait.
+    if (
+      this.#phase === 'closing' &&
+      voters.includes(identity.id) &&
+      (voters.length > MIN_VOTERS || map.members.some(isSpare))
+    )
+      return false;
     const leaderlessMs = replica.softState.leader === null ? env.now() - this.#lastLeaderMs : 0;
     return leaderlessMs >= LEADERLESS_ELECTIONS * electionTimeoutMs;
   }

@@ -9,9 +9,9 @@ import type { Replica } from '../../replica/replica.ts';
 import { isFit } from '../../replica/voter-fitness.ts';
 import type { VoterView } from '../../replica/voter-view.ts';
 import type { MemberChangeHandler } from '../member-change-handler.ts';
-import { Attendance } from './attendance.ts';
+import { Attendance, MAX_STEP_MS } from './attendance.ts';
 import { planLearners } from './learner-plan.ts';
-import { voteOptionsOf, type VoteMessage, type VoteOptions } from './vote-frames.ts';
+import { knowsVotes, voteOptionsOf, type VoteMessage, type VoteOptions } from './vote-frames.ts';
 import { LOST_AFTER_MS, planVotes, planWanted, type MemberFacts, type PlannedChange } from './vote-plan.ts';
 import { reasonToWait } from './vote-waits.ts';
 
@@ -27,7 +27,9 @@ export interface VoteKeeperOptions extends Pick<NodeContext, 'env' | 'identity' 
 
 /** Wait of a change of the voters after which other changes go first. Each restarts a roll call. */
 const YIELD_AFTER_MS = 5000;
-const LEADER = { isAnswering: true, silentMs: 0, lagMs: 0, steadyMs: Infinity } as const;
+const LEADER = { isAnswering: true, silentMs: 0, lagMs: 0 } as const;
+/** Limit on the silence that a new leader takes over. The member gets some seconds to answer it. */
+const MAX_UNLINKED_MS = LOST_AFTER_MS - 3000;
 
 export class VoteKeeper {
   readonly #options: VoteKeeperOptions;
@@ -39,6 +41,9 @@ export class VoteKeeper {
   /** Time since which the roll call has not passed. */
   #postponedMs: number | null = null;
   #handoverMs = -Infinity;
+  /** Member → time without a link to it, while this node has known a leader. */
+  #unlinkedMs = new Map<NodeId, number>();
+  #observedMs = -Infinity;
 
   constructor(options: VoteKeeperOptions) {
     this.#options = options;
@@ -78,14 +83,28 @@ export class VoteKeeper {
   /** Called at each tick, on all members. `leaderTerm`: null unless this node leads. */
   observe(leaderTerm: number | null): void {
     const { electionTimeoutMs, env, replica, transport } = this.#options;
-    const term = leaderTerm !== null && this.isOn ? leaderTerm : undefined;
+    const { isOn } = this;
+    if (isOn) this.#countUnlinked();
+    const term = leaderTerm !== null && isOn ? leaderTerm : undefined;
     if (term !== this.#leading?.term) {
       this.#leading =
-        term === undefined ? null : { term, attendance: new Attendance(env.now(), 2 * electionTimeoutMs) };
+        term === undefined
+          ? null
+          : { term, attendance: new Attendance(env.now(), 2 * electionTimeoutMs, this.#unlinkedMs) };
       this.#questions.clear();
       this.#postponedMs = null;
     }
     this.#leading?.attendance.observe(env.now(), replica.core.status(), (id) => transport.peer(id) !== undefined);
+  }
+
+  /** Without this count, the 30 s of a dead voter would begin again with each leader. */
+  #countUnlinked(): void {
+    const { env, identity, membership, replica, transport } = this.#options;
+    const stepMs = replica.softState.leader === null ? 0 : Math.min(MAX_STEP_MS, env.now() - this.#observedMs);
+    const unlinked = membership.state.map.members.filter(({ id }) => id !== identity.id && !transport.peer(id));
+    const after = (id: NodeId): number => Math.min(MAX_UNLINKED_MS, (this.#unlinkedMs.get(id) ?? -stepMs) + stepMs);
+    this.#unlinkedMs = new Map(unlinked.map(({ id }) => [id, after(id)]));
+    this.#observedMs = env.now();
   }
 
   /** Returns all members; none unless this node leads, and its followers could answer by now. */
@@ -100,7 +119,7 @@ export class VoteKeeper {
     return map.members.map((record) => {
       const { id } = record;
       const [isLeader, isVoter, hello] = [id === identity.id, voters.includes(id), transport.peer(id)?.hello];
-      const presence = isLeader ? LEADER : attendance.of(id);
+      const presence = isLeader ? { ...LEADER, steadyMs: attendance.ageMs } : attendance.of(id);
       let isFitNow: boolean | undefined;
       return {
         ...presence,
@@ -151,10 +170,13 @@ export class VoteKeeper {
 
   /** Lets a closing leader hand over to a voter that stays. True while it has to do that. */
   #handOver(members: readonly MemberFacts[], { id: ownId }: RaftStatus): boolean {
-    const { electionTimeoutMs, env, replica, voters } = this.#options;
+    const { electionTimeoutMs, env, replica, transport, voters } = this.#options;
     if (!this.#goodbyes.has(ownId)) return false;
+    // A leader of 0.5.0 would let the other closing members leave with their votes.
+    const isLast = !members.some(({ isAnswering, isClosing, isLeader }) => isAnswering && isClosing && !isLeader);
     const stays = (id: NodeId): boolean =>
-      members.some(({ record, isClosing, steadyMs }) => record.id === id && !isClosing && steadyMs > 0);
+      members.some(({ record, isClosing, steadyMs }) => record.id === id && !isClosing && steadyMs > 0) &&
+      (isLast || knowsVotes(transport.peer(id)!.hello));
     const successor = voters.candidates(0).find(({ id, flaws }) => stays(id) && !flaws.includes('withdrawn'));
     if (successor === undefined) return false;
     // A transfer holds back all writes, so a failed one is not repeated at once.

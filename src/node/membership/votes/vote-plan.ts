@@ -15,7 +15,9 @@ import type { VoteOptions } from './vote-frames.ts';
 /** Silence after which a member is lost. It outlasts a restart, and a long pause of a process. */
 export const LOST_AFTER_MS = 30_000;
 /** With fewer voters, a plain restart of one would stop all writes. */
-const MIN_VOTERS = 3;
+export const MIN_VOTERS = 3;
+/** Lag from which a closing voter cannot count on another one. */
+const STUCK_AFTER_MS = 5000;
 /** Limit on the probation, which is four times as long after each loss of a vote. */
 const MAX_PROBATION_MS = 600_000;
 
@@ -68,9 +70,9 @@ export function planVotes(
   const voters = members.filter(({ isVoter }) => isVoter);
   let next = chooseVoters(members, wanted, (member) => hasLeft(member) || isLost(member));
   // If a closing voter would take the majority with it, the silent ones cannot have their 30 s.
-  const remaining = next.filter(({ isAnswering, isClosing }) => isAnswering && !isClosing);
+  const remaining = next.filter(isReliable);
   if (2 * remaining.length <= next.length && voters.some(({ isAnswering, isClosing }) => isAnswering && isClosing))
-    next = chooseVoters(members, wanted, (member) => hasLeft(member) || !member.isAnswering);
+    next = chooseVoters(members, wanted, (member) => !isReliable(member));
   const lost = voters.filter((voter) => !next.includes(voter));
   if (lost.length > 0) return changeTo(map, members, next, lost.map(describeLoss).join(', '));
   const count = `the cluster has ${voters.length} voters, and wants ${map.wantedVoters ?? 'all members'}`;
@@ -138,6 +140,10 @@ function votesInZone(voters: Members, { zone }: MemberFacts): number {
 /** A voter whose disk hangs still answers heartbeats, but casts no vote either. */
 function hasLeft({ isClosing, lagMs, silentMs }: MemberFacts): boolean {
   return isClosing || silentMs >= LOST_AFTER_MS || lagMs >= LOST_AFTER_MS;
+}
+
+function isReliable({ isAnswering, isClosing, lagMs }: MemberFacts): boolean {
+  return isAnswering && !isClosing && lagMs < STUCK_AFTER_MS;
 }
 
 /** A learner that is to replace a certain member gets its vote from `planKept`. */

@@ -141,3 +141,33 @@ test('a deploy without goodbyes keeps the data', async () => {
   await world.settle();
   expect(await orderAt(world, world.leader!)).toBe('paid');
 });
+
+test('the silence of a voter counts on under the next leader', async () => {
+  const world = await fleetOf(5, { voters: 5 });
+  world.kill(followers(world)[0]!);
+  await world.cluster.advance('28s');
+  world.kill(world.leader!);
+  await world.cluster.advance('6s');
+  expect(world.members.filter(({ role }) => role === 'voter')).toHaveLength(4);
+});
+
+test('closing voters outlast a break of the network, if spares could take their votes', async () => {
+  const world = await fleetOf(6);
+  const { cluster, instances, voters } = world;
+  cluster.partition(...instances.map(({ name }) => [name]));
+  for (const voter of voters) void world.close(voter);
+  await cluster.advance('9s');
+  cluster.heal();
+  await world.settle();
+  expect(await orderAt(world, world.leader!)).toBe('paid');
+});
+
+test('a closing voter does not leave the majority to voters whose disks hang', async () => {
+  const world = await fleetOf(5, { voters: 5 });
+  const [closing, ...hung] = followers(world).slice(1);
+  const write = () => world.cluster.run(world.leader!.call((node) => node.put('more', 'data')));
+  world.writeMs = (name) => (hung.some((one) => one.name === name) ? 1e9 : 0.3);
+  await write();
+  await world.cluster.run(world.close(closing!));
+  expect(await write()).toMatchObject({ created: false });
+});

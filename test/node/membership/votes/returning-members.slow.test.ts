@@ -22,6 +22,9 @@ test('a spare that is cut off is removed after an hour, and joins again without 
   await cluster.skip('6m');
   await world.until(() => !lists(world, id), 'the spare is removed', 20_000);
   cluster.heal();
+  world.writeMs = (name) => (name === away.name ? 200 : 0.3);
+  await cluster.until(() => away.node.id !== id && away.node.clusterId !== '', 'the spare has joined again');
+  await expect(away.node.get('order', { consistency: 'stale' })).rejects.toMatchObject({ code: 'ERR_NO_LEADER' });
   await world.settle();
   expect([away.starts, away.node.id === id, await orderAt(world, away)]).toEqual([1, false, 'paid']);
   const metric = await (away.node.registry as Registry).getSingleMetricAsString('kvorum_gossip_members');
@@ -89,4 +92,30 @@ test('a learner that is gone holds back no upgrade', async () => {
   await world.cluster.run(world.close(world.instances[3]!));
   await world.cluster.advance('1s');
   expect(await finish()).toMatchObject({ featureLevel: FEATURE_LEVEL });
+});
+
+test('a member that a person has demoted joins again without a claim to a vote', async () => {
+  const world = await fleetOf(4);
+  const { cluster } = world;
+  const demoted = world.spares[0]!;
+  await cluster.run(demoted.call((node) => node.members.demote(node.id)));
+  await cluster.run(world.close(demoted));
+  await cluster.skip('3m');
+  await world.until(() => world.members.length === 3, 'it is removed');
+  world.restart(demoted);
+  await world.ready();
+  expect(world.members.filter(({ role }) => role === 'learner').map(({ isSpare }) => isSpare)).toEqual([undefined]);
+});
+
+test('members that refuse each other stop with their data, and do not wait for a leader', async () => {
+  const world = await fleetOf(3);
+  const all = [...world.instances];
+  await world.cluster.run(Promise.all(all.map((instance) => world.close(instance))));
+  for (const instance of all) {
+    instance.options = { ...instance.options, name: `renamed-${instance.name}` };
+    world.restart(instance);
+  }
+  await world.cluster.advance('10s');
+  expect(all.map(({ failure }) => failure?.message)).toContainEqual(expect.stringContaining('under its own name'));
+  expect(world.lines.filter((line) => line.includes('under a new key'))).toEqual([]);
 });
