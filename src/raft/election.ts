@@ -33,10 +33,6 @@ export function startPreVote(state: RaftState): void {
  */
 export function startElection(state: RaftState, transfer: boolean): void {
   invariant(state.role !== 'leader', 'A leader does not campaign');
-  invariant(
-    !state.options.leaseReads || state.ticksSinceLeader >= state.options.electionTicks,
-    'A campaign while a leader may hold a lease',
-  );
   state.role = 'candidate';
   state.setLeader(null);
   state.crashHintIn = null;
@@ -141,24 +137,20 @@ function becomeLeaderless(state: RaftState): void {
  */
 export function onPeerLost(state: RaftState, id: NodeId): void {
   if (state.role !== 'follower' || state.leader !== id) return;
-  const { crashHintTicks, electionTicks, leaseReads, random } = state.options;
+  const { crashHintTicks, random } = state.options;
   state.setLeader(null);
-  const wait = Math.floor(random() * (crashHintTicks + 1));
-  // With lease reads, votes (this node's own too) stay bound for as long as without the hint.
-  const bound = leaseReads ? Math.max(0, electionTicks - state.ticksSinceLeader) : 0;
-  state.crashHintIn = bound + wait;
+  state.crashHintIn = Math.floor(random() * (crashHintTicks + 1));
   if (state.crashHintIn === 0 && state.promotable && !state.diskStalled && !state.standsBack) startPreVote(state);
 }
 
 /**
  * Starts a pre-vote early after a restart of the whole cluster: this node has heard no leader since
  * its start, and reaches a quorum. It waits for a heartbeat first, since there may be a leader that
- * other restarted nodes have not heard either. Not with lease reads, because votes are bound by
- * time there.
+ * other restarted nodes have not heard either.
  */
 export function onPeersLinked(state: RaftState, ids: readonly NodeId[]): void {
   const isWaiting = state.role === 'follower' && state.leader === null && state.ticksSinceLeader === Infinity;
-  if (!isWaiting || state.crashHintIn !== null || state.options.leaseReads) return;
+  if (!isWaiting || state.crashHintIn !== null) return;
   const linked = new Map([state.id, ...ids].map((id) => [id, true]));
   if (voteResult(state.configuration, linked) !== 'won') return;
   const { crashHintTicks, heartbeatTicks, random } = state.options;
@@ -183,8 +175,7 @@ export function onVoteRequest(state: RaftState, request: VoteRequest): void {
     (state.vote === null && state.leader === null) ||
     // A pre-vote for a later term does not depend on the vote in this term.
     (preVote && request.term > state.term);
-  const leased = state.options.leaseReads && !request.transfer && state.hasLiveLeader;
-  if (!state.mayVote || !free || leased || !state.log.isUpToDate(request.lastIndex, request.lastTerm)) {
+  if (!state.mayVote || !free || !state.log.isUpToDate(request.lastIndex, request.lastTerm)) {
     refuseVote(state, request);
     return;
   }
@@ -241,7 +232,7 @@ export function onVoteResponse(state: RaftState, response: VoteResponse): void {
 export function onTimeoutNow(state: RaftState, message: TimeoutNow): void {
   invariant(message.term === state.term, 'TimeoutNow of another term');
   if (state.role === 'leader' || !state.promotable || state.diskStalled || state.standsBack) return;
-  // The leader has given up its lease for this transfer, so the promise not to vote is void.
+  // The leader steps aside, so its last message no longer counts.
   state.ticksSinceLeader = Infinity;
   startElection(state, true);
 }

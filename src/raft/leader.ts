@@ -12,16 +12,6 @@ import type { RaftState } from './state.ts';
 import type { Entry, Heartbeat, HeartbeatResponse, NodeId, ProposeResult, ReadIndexRequest } from './types.ts';
 
 const NO_DATA = new Uint8Array(0);
-/**
- * Part of the followers' promise not to vote that a lease relies on. The remaining tenth allows for
- * clocks that differ in speed (thesis §6.4.1).
- */
-const LEASE_CLOCK_MARGIN = 0.9;
-/**
- * Ticks subtracted from a lease. A tick can come at any moment of its interval, and a late tick can
- * be followed by one on time.
- */
-const LEASE_MARGIN_TICKS = 2;
 /** Longest time from a commit to a proposal of a caller that writes again when it is answered. */
 const BACK_TO_BACK_MS = 2;
 
@@ -77,7 +67,7 @@ export function tickLeader(state: RaftState, leadership: Leadership): void {
   if (isOutrun(state, leadership)) {
     // The leader can still send, so it spares the others their election time-out.
     const successor = bestSuccessor(state, leadership);
-    if (successor !== null) sendTimeoutNow(state, leadership, successor);
+    if (successor !== null) sendTimeoutNow(state, successor);
     state.becomeFollower(state.term, null);
     return;
   }
@@ -175,7 +165,6 @@ export function sendRound(state: RaftState, leadership: Leadership): void {
   }
   if (leadership.committedInTerm) leadership.reads.attach(round, state.commit);
   leadership.roundSent(round, state.nowMs);
-  if (state.options.leaseReads) leadership.leaseRoundSent(round, state.nowMs);
   // A single voter is its own quorum.
   confirmRounds(state, leadership);
 }
@@ -188,29 +177,6 @@ export function confirmRounds(state: RaftState, leadership: Leadership): void {
     for (const read of reads) answerRead(state, read, index);
   }
   leadership.roundConfirmed(confirmed, state.nowMs);
-  if (state.options.leaseReads) leadership.leaseRoundConfirmed(confirmed, leaseMs(state));
-}
-
-/**
- * Length of a lease, counted from the moment when its round was *sent*. Until it ends, no other
- * leader can exist: every node that answered the round refuses to vote for `electionTicks` of its
- * own ticks.
- *
- * Assumptions:
- *
- * - Except for two ticks of jitter, the ticks of no node come more than a tenth faster than
- *   `tickMs`.
- * - No monotonic clock is more than that tenth slower than another.
- * - No clock stops, as it may in a suspended virtual machine.
- */
-function leaseMs(state: RaftState): number {
-  const { electionTicks, tickMs } = state.options;
-  return Math.max(0, electionTicks - LEASE_MARGIN_TICKS) * (tickMs ?? 0) * LEASE_CLOCK_MARGIN;
-}
-
-function holdsLease(state: RaftState, leadership: Leadership): boolean {
-  if (!state.options.leaseReads || leadership.leaseForfeited || leadership.transferTo !== null) return false;
-  return leadership.committedInTerm && state.nowMs < leadership.leaseUntilMs;
 }
 
 function answerRead(state: RaftState, read: PendingRead, index: number): void {
@@ -227,8 +193,7 @@ function answerRead(state: RaftState, read: PendingRead, index: number): void {
 }
 
 function addRead(state: RaftState, leadership: Leadership, read: PendingRead): void {
-  if (holdsLease(state, leadership)) answerRead(state, read, state.commit);
-  else if (!leadership.reads.add(read)) state.refuseRead(read.from, read.bootEpoch, read.token);
+  if (!leadership.reads.add(read)) state.refuseRead(read.from, read.bootEpoch, read.token);
 }
 
 /**
@@ -352,10 +317,9 @@ export function transferLeadership(state: RaftState, to: NodeId | null): boolean
 export function tryTransfer(state: RaftState, leadership: Leadership): void {
   const to = leadership.transferTo;
   if (to === null || leadership.progress.get(to)?.match !== state.log.lastIndex) return;
-  sendTimeoutNow(state, leadership, to);
+  sendTimeoutNow(state, to);
 }
 
-function sendTimeoutNow(state: RaftState, leadership: Leadership, to: NodeId): void {
-  leadership.leaseForfeited = true;
+function sendTimeoutNow(state: RaftState, to: NodeId): void {
   state.send({ type: 'TimeoutNow', group: state.options.group, from: state.id, to, term: state.term });
 }

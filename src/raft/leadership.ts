@@ -70,12 +70,6 @@ interface SentRound {
   readonly sentAtMs: number;
 }
 
-/**
- * Limit of rounds that are remembered for the lease. If more are unanswered, the lease is not being
- * extended anyway.
- */
-const MAX_LEASE_ROUNDS = 64;
-
 export class Leadership {
   /** Progress of all other nodes that get the log: the members, and for a while removed members. */
   readonly progress = new Map<NodeId, Progress>();
@@ -111,15 +105,8 @@ export class Leadership {
 
   transferTo: NodeId | null = null;
   transferElapsed = 0;
-  /**
-   * Whether a TimeoutNow was sent in this term. Its receiver may depose this leader at any time, so
-   * no lease is valid any more.
-   */
-  leaseForfeited = false;
-  leaseUntilMs = -Infinity;
   /** Whether this leader is no voter any more and transfers leadership (reconfiguration.ts). */
   retiring = false;
-  #leaseRounds: SentRound[] = [];
   /** Round whose round trip is being measured. */
   #timedRound: SentRound | null = null;
   readonly #options: RaftOptions;
@@ -199,22 +186,5 @@ export class Leadership {
     if (this.#timedRound === null || round < this.#timedRound.round) return;
     this.roundTrip.add(this.#timedRound.sentAtMs, nowMs);
     this.#timedRound = null;
-  }
-
-  leaseRoundSent(round: number, sentAtMs: number): void {
-    if (this.#leaseRounds.length < MAX_LEASE_ROUNDS) this.#leaseRounds.push({ round, sentAtMs });
-  }
-
-  /**
-   * Extends the lease after a quorum has answered `round`. The lease counts from the time when that
-   * round, or the newest earlier one, was sent.
-   */
-  leaseRoundConfirmed(round: number, leaseMs: number): void {
-    let done = 0;
-    while (done < this.#leaseRounds.length && this.#leaseRounds[done]!.round <= round) {
-      this.leaseUntilMs = Math.max(this.leaseUntilMs, this.#leaseRounds[done]!.sentAtMs + leaseMs);
-      done++;
-    }
-    if (done > 0) this.#leaseRounds.splice(0, done);
   }
 }

@@ -81,9 +81,6 @@ function checkOptions(options: RaftOptions): void {
       `heartbeatTicks (${options.heartbeatTicks}) must be less than electionTicks (${options.electionTicks})`,
     );
   }
-  if (options.leaseReads && !(options.tickMs !== undefined && options.tickMs > 0)) {
-    throw new KvorumError('ERR_CONFIG', 'leaseReads requires tickMs, the length of a tick in milliseconds');
-  }
 }
 
 class Raft implements RaftCore {

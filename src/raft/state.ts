@@ -70,7 +70,7 @@ export class RaftState {
 
   /** Ticks since the start. */
   ticks = 0;
-  /** NaN until the driver sets the clock: until then no lease is valid. */
+  /** NaN until the driver sets the clock. */
   nowMs = Number.NaN;
   /**
    * Last heartbeat round that was sent. It keeps growing when leadership is lost and regained, so
@@ -84,7 +84,7 @@ export class RaftState {
   /** Consecutive elections that this node started and did not win. */
   failedElections = 0;
   /** Ticks since the last message of a leader, in this term or an earlier one. */
-  ticksSinceLeader: number;
+  ticksSinceLeader = Infinity;
   votes = new Map<NodeId, boolean>();
   /** Ticks until the pre-vote that a crash hint caused; null for none. */
   crashHintIn: number | null = null;
@@ -120,9 +120,6 @@ export class RaftState {
     this.commit = Math.max(commit, initial.appliedIndex);
     this.writes = new Writes(term, vote);
     this.applying = new Applying(options.maxApplyBytes, initial.appliedIndex);
-    // Before the restart this node may have answered a heartbeat, and so promised not to vote for a
-    // while. If lease reads rely on such promises, the node assumes that it gave one and keeps it.
-    this.ticksSinceLeader = options.leaseReads && term > 0 ? 0 : Infinity;
     this.resetElectionTimer();
   }
 
@@ -212,14 +209,11 @@ export class RaftState {
 
   /**
    * Whether this node has a live leader, and so must not vote for another node (check-quorum;
-   * thesis §4.2.3 and §6.4.1).
+   * thesis §4.2.3). A crash hint makes this node forget its leader, which frees the vote.
    */
   get hasLiveLeader(): boolean {
     if (this.role === 'leader') return true;
-    if (this.ticksSinceLeader >= this.options.electionTicks) return false;
-    // A crash hint makes this node forget its leader. The leader's lease does not depend on hints:
-    // with lease reads, only time frees the vote.
-    return this.leader !== null || this.options.leaseReads;
+    return this.leader !== null && this.ticksSinceLeader < this.options.electionTicks;
   }
 
   /**

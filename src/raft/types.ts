@@ -156,16 +156,6 @@ export interface RaftOptions {
    */
   readonly maxCachedBytes: number;
   /**
-   * Serve linearizable reads from the leader's lease, without a round of heartbeats (thesis
-   * §6.4.1). Relies on clocks. Default false.
-   */
-  readonly leaseReads: boolean;
-  /**
-   * Length of a tick, milliseconds; required with `leaseReads`. Except for jitter, ticks must never
-   * be closer together.
-   */
-  readonly tickMs?: number;
-  /**
    * Upper bound of the random delay, in ticks, before the pre-vote after `peerLost(leader)` or
    * `peersLinked`.
    */
@@ -488,9 +478,9 @@ export interface RaftStatus {
  * results of `hasReady()` and `ready()`.
  *
  * `clock(now)` sets the time of a monotonic clock, in milliseconds. Call it before each turn of
- * inputs, after they have arrived: a lease must not be judged by a time before the read was
- * requested. Only lease reads use it. Elections and heartbeats count ticks, so a stalled process
- * sees one late tick instead of an expired timer.
+ * inputs. The leader measures round trips and the gaps between proposals by it; safety depends on
+ * neither. Elections and heartbeats count ticks, so a stalled process sees one late tick instead of
+ * an expired timer.
  */
 export interface RaftCore {
   clock(nowMs: number): void;

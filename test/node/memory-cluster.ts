@@ -31,7 +31,6 @@ export const TEST_RAFT = {
   maxUncommittedBytes: 64 * 1024 * 1024,
   maxApplyBytes: 4 * 1024 * 1024,
   maxCachedBytes: 1024 * 1024,
-  leaseReads: false,
   crashHintTicks: 5,
 };
 

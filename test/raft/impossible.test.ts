@@ -3,7 +3,7 @@
  * clear error.
  */
 import { describe, expect, test } from 'vitest';
-import { createRaft } from '../../src/raft/index.ts';
+import { createRaft } from '../../src/raft/raft.ts';
 import type { Entry, InitialState, LogReader } from '../../src/raft/types.ts';
 import { DEFAULT_OPTIONS } from '../sim/cluster.ts';
 import { entry, Solo, THREE } from './solo.ts';
@@ -39,13 +39,6 @@ describe('options that make no sense', () => {
       'heartbeatTicks (5) must be less than electionTicks (5)',
     );
     expect(() => start([], {}, { electionTicks: 5, heartbeatTicks: 4 })).not.toThrow();
-  });
-
-  test('leases need to know how long a tick is', () => {
-    for (const tickMs of [undefined, 0, -1]) {
-      expect(() => start([], {}, { leaseReads: true, tickMs })).toThrow('leaseReads requires tickMs');
-    }
-    expect(() => start([], {}, { leaseReads: true, tickMs: 1 })).not.toThrow();
   });
 });
 

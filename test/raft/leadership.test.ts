@@ -1,9 +1,6 @@
 import { describe, expect, test } from 'vitest';
-import { Leadership, UncommittedBytes } from '../../src/raft/leadership.ts';
-import { RaftLog } from '../../src/raft/log.ts';
-import type { LogReader } from '../../src/raft/types.ts';
+import { UncommittedBytes } from '../../src/raft/leadership.ts';
 import * as fc from '../support/property.ts';
-import { configuration, DEFAULT_OPTIONS } from '../sim/cluster.ts';
 
 describe('uncommitted bytes', () => {
   test('are counted to the byte, as a plain list does, however many there are', () => {
@@ -40,36 +37,5 @@ describe('uncommitted bytes', () => {
     }
     counted.add(5001, 7);
     expect(counted.total).toBe(7);
-  });
-});
-
-describe('the lease', () => {
-  const reader: LogReader = { firstIndex: () => 1, lastIndex: () => 0, term: () => undefined, entries: () => [] };
-  const make = (): Leadership => {
-    const options = { ...DEFAULT_OPTIONS, id: '1', bootEpoch: 1 };
-    return new Leadership(options, configuration(['1', '2', '3']), new RaftLog(reader, 1000), 0);
-  };
-
-  test('counts from when the newest round was sent that a quorum answered', () => {
-    const leadership = make();
-    for (const round of [1, 2, 3]) leadership.leaseRoundSent(round, 100 * round);
-    leadership.leaseRoundConfirmed(0, 50);
-    expect(leadership.leaseUntilMs).toBe(-Infinity);
-    leadership.leaseRoundConfirmed(2, 50);
-    expect(leadership.leaseUntilMs).toBe(250);
-    leadership.leaseRoundConfirmed(2, 1000);
-    expect(leadership.leaseUntilMs).toBe(250);
-    leadership.leaseRoundConfirmed(3, 50);
-    expect(leadership.leaseUntilMs).toBe(350);
-  });
-
-  test('remembers so many rounds and no more, the oldest of them', () => {
-    const leadership = make();
-    for (let round = 1; round <= 100; round++) leadership.leaseRoundSent(round, round);
-    leadership.leaseRoundConfirmed(100, 0);
-    expect(leadership.leaseUntilMs).toBe(64);
-    leadership.leaseRoundSent(101, 500);
-    leadership.leaseRoundConfirmed(101, 0);
-    expect(leadership.leaseUntilMs).toBe(500);
   });
 });

@@ -9,7 +9,7 @@
  * Commands (IDs are nodes; without IDs: all):
  *   add-nodes voters=1,2,3 [outgoing= learners= learners-next=] [extra= empty=] [index= term=]
  *             [stopped] [inflight= inflight-bytes= append-bytes= uncommitted-bytes=
- *             cached-bytes= lease]
+ *             cached-bytes=]
  *             index/term: begin after a snapshot of that state; extra: nodes that know the
  *             configuration and are not in it; empty: nodes with an empty log
  *   disk ID [log=1,1,4] [term= vote= commit=] [config=INDEX:1,2,4/1,2]
@@ -322,7 +322,7 @@ export class Scenario {
     });
     const index = Number(options.get('index') ?? 0);
     const term = Number(options.get('term') ?? 1);
-    const limits: Partial<Record<keyof HostOptions, unknown>> = { leaseReads: words.includes('lease') };
+    const limits: Partial<Record<keyof HostOptions, unknown>> = {};
     for (const [short, name] of OPTION_NAMES) {
       const value = options.get(short);
       if (value !== undefined) limits[name] = Number(value);

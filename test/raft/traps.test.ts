@@ -265,110 +265,31 @@ describe('5. reads', () => {
   });
 });
 
-describe('5, with leases (thesis §6.4.1; docs/adr/README.md#d10)', () => {
-  const leases = { leaseReads: true, tickMs: 10, random: () => 0 };
-
-  /** A leader with a valid lease. */
-  function holder(): Solo {
-    const solo = new Solo({ options: leases });
-    solo.lead();
-    for (const id of ['2', '3']) solo.ack(id, 1);
-    extend(solo);
-    return solo;
-  }
-
-  function extend(solo: Solo): void {
-    solo.take();
-    solo.tick(2);
-    for (const { to, round } of solo.take('Heartbeat')) {
-      solo.step({ type: 'HeartbeatResponse', from: to, term: solo.status.term, round });
-    }
-  }
-
-  /** Whether a read is served without a message. */
-  function servesAlone(solo: Solo): boolean {
-    solo.take();
-    let served = false;
-    solo.host.readIndex((index) => {
-      served ||= index !== null;
-    });
-    solo.settle();
-    expect(solo.take('Heartbeat').length > 0).toBe(!served);
-    return served;
-  }
-
-  const ask = (from: NodeId, term: number, preVote: boolean, transfer = false): Said => ({
+describe('5, after a crash hint (docs/adr/README.md#d10)', () => {
+  const ask = (from: NodeId, term: number, preVote: boolean): Said => ({
     type: 'VoteRequest',
     from,
     term,
     preVote,
     lastIndex: 9,
     lastTerm: 1,
-    transfer,
+    transfer: false,
   });
   const grants = (solo: Solo): boolean[] => solo.take('VoteResponse').map(({ granted }) => granted);
   const heartbeat: Said = { type: 'Heartbeat', from: '2', term: 1, commit: 0, round: 1 };
 
-  test('a lease serves reads alone, and ends by the clock although ticks were missed', () => {
-    const solo = holder();
-    expect(servesAlone(solo)).toBe(true);
-    // After a pause the node gets one late tick at most, but the clock shows the real time.
-    solo.cluster.now += 100;
-    expect(servesAlone(solo)).toBe(false);
-  });
-
-  test('a lease ends before any node that confirmed it may vote for another', () => {
-    const solo = holder();
-    solo.cluster.now += 80;
-    expect(servesAlone(solo)).toBe(false);
-  });
-
-  test('no lease holds once TimeoutNow has left, not even when the transfer came to nothing', () => {
-    const solo = holder();
-    expect(solo.host.transfer('2')).toBe(true);
-    solo.settle();
-    expect(solo.take('TimeoutNow').length).toBeGreaterThan(0);
-    expect(servesAlone(solo)).toBe(false);
-    for (let i = 0; i < 10; i++) extend(solo);
-    expect(solo.host.propose(bytes(1)).status).toBe('accepted');
-    expect(servesAlone(solo)).toBe(false);
-  });
-
-  test('a node that confirmed a lease keeps its promise over a restart', () => {
-    const solo = new Solo({ term: 1, options: leases });
+  test('a follower grants the vote that it has refused before the hint', () => {
+    const solo = new Solo({ term: 1, log: [1], options: { random: () => 0.9 } });
     solo.step(heartbeat);
-    solo.host.crash();
-    solo.host.start();
-    solo.settle();
-    solo.step(ask('3', 2, true));
     solo.step(ask('3', 2, false));
-    expect(grants(solo)).toEqual([false, false]);
-    expect(solo.status.term).toBe(1);
-    solo.tick(10);
-    solo.take();
-    solo.step(ask('3', 2, false));
-    expect(grants(solo)).toEqual([true]);
-  });
-
-  test('a crash hint does not shorten the promise: neither its own election nor a vote', () => {
-    const solo = new Solo({ term: 1, options: leases });
-    solo.step(heartbeat);
-    solo.tick(1);
+    expect(grants(solo)).toEqual([false]);
     solo.host.peerLost('2');
-    solo.settle();
-    for (let i = 0; i < 8; i++) {
-      solo.step(ask('3', 2, true));
-      solo.step(ask('3', 2, false));
-      expect(grants(solo)).toEqual([false, false]);
-      expect(solo.status.role).toBe('follower');
-      solo.tick(1);
-    }
-    // Only the leader itself may release the node from the lease.
-    solo.step(ask('3', 2, false, true));
+    expect(solo.status.leader).toBeNull();
+    solo.step(ask('3', 2, false));
     expect(grants(solo)).toEqual([true]);
   });
 
-  test('without leases the hint works at once', () => {
+  test('a follower campaigns, and grants a pre-vote, at once', () => {
     const solo = new Solo({ term: 1, options: { random: () => 0 } });
     solo.step(heartbeat);
     solo.step(ask('3', 2, true));

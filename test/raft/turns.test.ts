@@ -306,13 +306,6 @@ describe('elections', () => {
     expect(solo.status).toMatchObject({ role: 'follower', leader: '2' });
   });
 
-  test('a new link does not shorten the election timeout with lease reads', () => {
-    const solo = new Solo({ term: 1, options: { random: () => 0.5, crashHintTicks: 5, leaseReads: true } });
-    solo.host.peersLinked(['2', '3']);
-    solo.tick(8);
-    expect(solo.status.role).toBe('follower');
-  });
-
   test('a heartbeat takes a hint back', () => {
     const solo = new Solo({ term: 1, options: { random: () => 0.5, crashHintTicks: 5 } });
     solo.step({ type: 'Heartbeat', from: '2', term: 1, commit: 0, round: 1 });

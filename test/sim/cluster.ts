@@ -22,8 +22,6 @@ export const DEFAULT_OPTIONS: HostOptions = {
   maxUncommittedBytes: 64 * 1024 * 1024,
   maxApplyBytes: 1024 * 1024,
   maxCachedBytes: 1024 * 1024,
-  leaseReads: false,
-  tickMs: 10,
   crashHintTicks: 5,
   // Late in the range [electionTicks, 2·electionTicks), so that a script decides who campaigns
   // first.

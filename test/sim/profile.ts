@@ -78,8 +78,6 @@ export function drawProfile(random: Random): Profile {
       maxUncommittedBytes: random.pick([1, 200, 1000, 65_536]),
       maxApplyBytes: random.pick([1, 100, 65_536]),
       maxCachedBytes: random.pick([0, 100, 1000, 65_536]),
-      leaseReads: random.chance(0.2),
-      tickMs: TICK_MS,
       crashHintTicks: random.between(0, 5),
     },
     readBack: random.pick(['staged', 'written']),

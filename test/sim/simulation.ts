@@ -162,7 +162,7 @@ export class Simulation {
       applying: false,
       stalledUntil: 0,
       restarting: false,
-      tickMs: TICK_MS * (options.leaseReads ? 1 : 0.9 + 0.2 * this.#random.float()),
+      tickMs: TICK_MS * (0.9 + 0.2 * this.#random.float()),
     });
     this.#input(id, (host) => host.start());
     this.#ticking(id);

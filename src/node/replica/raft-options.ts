@@ -15,6 +15,5 @@ export function raftOptions(timing: Timing, limits: Limits) {
     maxApplyBytes: 4 * 1024 * 1024,
     // Twice the bytes in flight to a follower. Only a follower that lags is served from the disk.
     maxCachedBytes: 8 * 1024 * 1024,
-    leaseReads: false,
   };
 }

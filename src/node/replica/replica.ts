@@ -231,11 +231,10 @@ export class Replica {
    * Shortens the time to the first election. When a cluster starts there is no leader to wait for,
    * so a quarter of the election timeout is left: enough to hear from an existing leader. If it is
    * not, a pre-vote that all others refuse does no harm (etcd does the same). A sole voter waits
-   * for nobody. Not with leader leases, because votes are bound by time there.
+   * for nobody.
    */
   #hurryFirstElection(): void {
-    const { electionTicks, leaseReads } = this.#options.raft;
-    if (leaseReads) return;
+    const { electionTicks } = this.#options.raft;
     const { voters, votersOutgoing } = this.#core.status().configuration;
     const alone = voters.length === 1 && voters[0] === this.#options.id && votersOutgoing.length === 0;
     const ticks = alone ? 2 * electionTicks : electionTicks - Math.ceil(electionTicks / 4);

@@ -9,8 +9,9 @@ export const reads = inArea('raft', [
     name: 'read-without-a-round',
     file: LEADER,
     about: 'A leader confirms by a round of heartbeats that it still leads before it answers a read (thesis §6.4).',
-    find: 'if (holdsLease(state, leadership)) answerRead(state, read, state.commit);',
-    replace: 'if (leadership.committedInTerm) answerRead(state, read, state.commit);',
+    find: 'if (!leadership.reads.add(read))',
+    replace:
+      'if (leadership.committedInTerm) answerRead(state, read, state.commit);\n  else if (!leadership.reads.add(read))',
   },
   {
     name: 'read-joins-a-round-already-sent',
@@ -85,19 +86,5 @@ export const reads = inArea('raft', [
     about: 'Every read ends: a leader that steps down refuses its pending reads.',
     find: '    for (const read of leadership.reads.drain()) this.refuseRead(read.from, read.bootEpoch, read.token);\n',
     replace: '',
-  },
-  {
-    name: 'lease-outlives-transfer',
-    file: LEADER,
-    about: 'A leader that has sent TimeoutNow holds no lease any more (thesis §6.4.1).',
-    find: 'leadership.leaseForfeited || ',
-    replace: '',
-  },
-  {
-    name: 'lease-without-margin',
-    file: LEADER,
-    about: 'A lease ends before the others may vote, even with clock drift (thesis §6.4.1).',
-    find: 'Math.max(0, electionTicks - LEASE_MARGIN_TICKS) * (tickMs ?? 0) * LEASE_CLOCK_MARGIN;',
-    replace: '2 * electionTicks * (tickMs ?? 0);',
   },
 ]);
