@@ -26,6 +26,7 @@ import type {
 import type { GroupStore } from '../../storage/types.ts';
 import type { Environment } from '../platform/env.ts';
 import type { ProposeFrame, ResultFrame } from './forwarding.ts';
+import { IndexInvariants } from './index-invariants.ts';
 import { Applier } from './pacing/applier.ts';
 import { answerBytesOf, costOfCommand } from './pacing/command-cost.ts';
 import { LongReads, type LongRead } from './pacing/long-reads.ts';
@@ -92,6 +93,7 @@ export class Replica {
   readonly #installer: SnapshotInstaller;
   readonly #flusher: StateFlusher;
   readonly #compactor: LogCompactor;
+  readonly #invariants: IndexInvariants;
   #machine: Machine;
   #soft: SoftState = { role: 'follower', leader: null };
   /** Configuration that `configurationChanged` has reported last as applied. */
@@ -147,6 +149,7 @@ export class Replica {
       initial,
     );
     this.#term = initial.hardState.term;
+    this.#invariants = new IndexInvariants(options.store, initial.appliedIndex);
     this.#encoder = new MessageEncoder(options.clusterId);
     this.#cluster = clusterIdBytes(options.clusterId);
     const { maxPending, maxUncommittedBytes, maxOverlayBytes } = options.limits;
@@ -618,6 +621,7 @@ export class Replica {
 
   #handle(ready: Ready, work: TurnWork, now: number): void {
     const { log } = this.#store;
+    this.#invariants.checkReady(ready, this.#machine.appliedIndex);
     if (ready.softState !== null) this.#changeRole(ready.softState);
     if (ready.snapshot !== null || ready.restored !== null) this.#install(ready, work);
     if (ready.entries.length > 0) log.append(ready.entries);
@@ -634,7 +638,9 @@ export class Replica {
     work.sync ||= ready.mustSync;
     this.#sendAll(ready.messages);
     const { seq, messagesAfterPersist } = ready;
+    const lastIndex = log.lastIndex();
     work.persisted.push(() => {
+      this.#invariants.recordSynced(lastIndex);
       this.#core.persisted(seq);
       this.#sendAll(messagesAfterPersist);
     });
@@ -689,6 +695,7 @@ export class Replica {
 
   #entriesApplied(effects: readonly Effect[], now: number): void {
     const { appliedIndex, configuration } = this.#machine;
+    this.#invariants.checkApplied(appliedIndex);
     this.#core.applied(appliedIndex);
     if (this.#soft.role === 'leader') this.#pipeline.applied(appliedIndex, effects, now);
     this.#options.applied(effects, now);

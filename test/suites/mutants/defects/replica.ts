@@ -32,8 +32,9 @@ export const replica = inArea('replica', [
     name: 'core-told-before-the-disk',
     file: REPLICA,
     about: 'The core hears that a write is done when it is.',
-    find: 'work.persisted.push(() => {\n      this.#core.persisted(seq);\n      this.#sendAll(messagesAfterPersist);\n    });',
-    replace: 'this.#core.persisted(seq);\n    work.persisted.push(() => this.#sendAll(messagesAfterPersist));',
+    find: 'work.persisted.push(() => {\n      this.#invariants.recordSynced(lastIndex);\n      this.#core.persisted(seq);',
+    replace:
+      'this.#core.persisted(seq);\n    work.persisted.push(() => {\n      this.#invariants.recordSynced(lastIndex);',
   },
   {
     name: 'hard-state-not-staged',
