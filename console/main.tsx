@@ -1,11 +1,11 @@
 /** Entry point of the web console. */
 import { render } from 'preact';
 
-import { followAccess } from './changes.ts';
-import { start } from './live.ts';
+import { followAccess } from './tab/changes.ts';
+import { start } from './tab/live.ts';
 import { Frame } from './views/frame.tsx';
-import { listenForKeys } from './keyboard.ts';
-import { applyTheme } from './theme.ts';
+import { listenForKeys } from './tab/keyboard.ts';
+import { applyTheme } from './tab/theme.ts';
 
 applyTheme();
 listenForKeys();

@@ -3,7 +3,7 @@ import { Fragment } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import type { ComponentChildren, JSX } from 'preact';
 
-import { status } from '../live.ts';
+import { status } from '../tab/live.ts';
 import { clockSeconds, moment, utc } from '../state/format.ts';
 import { visibleName } from '../state/text.ts';
 import type { Loaded } from './use-load.ts';

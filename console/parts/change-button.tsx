@@ -3,8 +3,8 @@ import { useEffect, useId, useRef, useState } from 'preact/hooks';
 import type { ComponentChildren, JSX } from 'preact';
 
 import { KvorumError } from '../../src/errors.ts';
-import { minutesLeft } from '../changes.ts';
-import { cluster, status } from '../live.ts';
+import { minutesLeft } from '../tab/changes.ts';
+import { cluster, status } from '../tab/live.ts';
 import { visibleName } from '../state/text.ts';
 import { Copy } from './copy.tsx';
 

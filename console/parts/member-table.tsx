@@ -1,7 +1,7 @@
 /** Table of the members, with their progress in the replicated log. */
 import type { JSX } from 'preact';
 
-import { clusterNow, events, progress, series } from '../live.ts';
+import { clusterNow, events, progress, series } from '../tab/live.ts';
 import { addressOf } from '../state/address.ts';
 import { inOrder } from '../state/cluster-status.ts';
 import { count, duration, latency } from '../state/format.ts';

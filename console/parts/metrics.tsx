@@ -1,8 +1,8 @@
 /** Load of the cluster: writes, reads, and the latency of writes. */
 import type { JSX } from 'preact';
 
-import { address } from '../address-bar.ts';
-import { events, series, statsAt } from '../live.ts';
+import { address } from '../tab/address-bar.ts';
+import { events, series, statsAt } from '../tab/live.ts';
 import { addressOf } from '../state/address.ts';
 import { count, latency } from '../state/format.ts';
 import { clusterSeries, mean, MINUTES, SECONDS } from '../state/stats.ts';

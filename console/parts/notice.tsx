@@ -1,7 +1,7 @@
 /** Message about the last change, with a way to undo it. */
 import type { JSX } from 'preact';
 
-import { announce, hideNotice, notice } from '../changes.ts';
+import { announce, hideNotice, notice } from '../tab/changes.ts';
 import { visibleName } from '../state/text.ts';
 import { problemOf } from './change-button.tsx';
 

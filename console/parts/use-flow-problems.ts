@@ -3,8 +3,8 @@ import { signal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 
 import { KvorumError } from '../../src/errors.ts';
-import { staleList } from '../kit-client.ts';
-import { changes, needsToken } from '../live.ts';
+import { staleList } from '../tab/kit-client.ts';
+import { changes, needsToken } from '../tab/live.ts';
 import { readProblems } from '../state/flow-problems.ts';
 import type { ServiceProblems } from '../state/flow-problems.ts';
 

@@ -2,7 +2,7 @@
 import { useEffect, useRef, useState } from 'preact/hooks';
 
 import { KvorumError } from '../../src/errors.ts';
-import { changes, connection, needsToken } from '../live.ts';
+import { changes, connection, needsToken } from '../tab/live.ts';
 import { pauseAfter } from '../state/read-pause.ts';
 
 export interface Loaded<T> {

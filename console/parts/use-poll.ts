@@ -2,7 +2,7 @@
 import { useEffect } from 'preact/hooks';
 
 import { KvorumError } from '../../src/errors.ts';
-import { connection, needsToken } from '../live.ts';
+import { connection, needsToken } from '../tab/live.ts';
 
 /** Gets each answer, or an error that is not retryable. Returns whether to go on. */
 type Taker<T> = (answer: T | KvorumError) => boolean;

@@ -2,8 +2,8 @@
 import { useEffect, useState } from 'preact/hooks';
 import type { JSX } from 'preact';
 
-import { address } from '../address-bar.ts';
-import { events, readEvents } from '../live.ts';
+import { address } from '../tab/address-bar.ts';
+import { events, readEvents } from '../tab/live.ts';
 import { Empty, isCurrent, Loading } from '../parts/basics.tsx';
 import { EventList, useHeldEvents } from '../parts/event-list.tsx';
 import { Pill } from '../parts/held-table.tsx';

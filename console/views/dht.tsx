@@ -1,7 +1,7 @@
 /** DHT: a look-up on the ring, step by step. */
 import type { JSX } from 'preact';
 
-import { address, open } from '../address-bar.ts';
+import { address, open } from '../tab/address-bar.ts';
 import { Loading, Problem } from '../parts/basics.tsx';
 import { useLoad } from '../parts/use-load.ts';
 import { addressOf } from '../state/address.ts';

@@ -1,7 +1,7 @@
 /** Elections of services: the leader, its value, and the next candidate. */
 import type { JSX } from 'preact';
 
-import { address } from '../address-bar.ts';
+import { address } from '../tab/address-bar.ts';
 import { Age, Empty, Loading, Name, Problem, Time } from '../parts/basics.tsx';
 import { Fact, Facts, ItemHeading } from '../parts/facts.tsx';
 import { HeldTable } from '../parts/held-table.tsx';

@@ -2,7 +2,7 @@
 import { useRef } from 'preact/hooks';
 import type { JSX } from 'preact';
 
-import { address } from '../address-bar.ts';
+import { address } from '../tab/address-bar.ts';
 import { Empty, isCurrent, Loading, Name, Problem } from '../parts/basics.tsx';
 import { flowProblems } from '../parts/use-flow-problems.ts';
 import { useLoad } from '../parts/use-load.ts';

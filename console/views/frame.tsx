@@ -2,17 +2,17 @@
 import { useEffect, useRef } from 'preact/hooks';
 import type { FunctionComponent, JSX } from 'preact';
 
-import { address } from '../address-bar.ts';
-import { allowChanges, forbidChanges, isReadToken, minutesLeft } from '../changes.ts';
-import { isHelpOpen, SHORTCUTS } from '../keyboard.ts';
-import { connection, heardAt, isSilent, needsToken } from '../live.ts';
+import { address } from '../tab/address-bar.ts';
+import { allowChanges, forbidChanges, isReadToken, minutesLeft } from '../tab/changes.ts';
+import { isHelpOpen, SHORTCUTS } from '../tab/keyboard.ts';
+import { connection, heardAt, isSilent, needsToken } from '../tab/live.ts';
 import { AsOf } from '../parts/basics.tsx';
 import { CellNotice, useCells } from '../parts/cells.tsx';
 import { Icon } from '../parts/icon.tsx';
 import { NoticeBar } from '../parts/notice.tsx';
 import type { PageName } from '../state/address.ts';
 import { visibleName } from '../state/text.ts';
-import { switchTheme } from '../theme.ts';
+import { switchTheme } from '../tab/theme.ts';
 import { ActivityPage } from './activity.tsx';
 import { DhtPage } from './dht.tsx';
 import { ElectionsPage } from './elections.tsx';

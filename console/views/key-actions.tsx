@@ -1,8 +1,8 @@
 /** Buttons that change a key: edit, delete, and restore an old version. */
 import type { JSX } from 'preact';
 
-import { announce, change, minutesLeft } from '../changes.ts';
-import { connection } from '../live.ts';
+import { announce, change, minutesLeft } from '../tab/changes.ts';
+import { connection } from '../tab/live.ts';
 import { ChangeButton, DirectButton } from '../parts/change-button.tsx';
 import { commandLine, keyWords } from '../state/command-line.ts';
 import { bytesOf, pathOfKey, withQuery } from '../state/key-path.ts';

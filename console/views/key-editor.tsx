@@ -3,7 +3,7 @@ import { useState } from 'preact/hooks';
 import type { JSX } from 'preact';
 
 import { KvorumError } from '../../src/errors.ts';
-import { minutesLeft } from '../changes.ts';
+import { minutesLeft } from '../tab/changes.ts';
 import { ChangeDialog } from '../parts/change-button.tsx';
 import { commandLine, keyWords, putCommand } from '../state/command-line.ts';
 import type { NamedKey } from '../state/key-path.ts';

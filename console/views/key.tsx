@@ -2,7 +2,7 @@
 import { useEffect, useState } from 'preact/hooks';
 import type { JSX } from 'preact';
 
-import { address } from '../address-bar.ts';
+import { address } from '../tab/address-bar.ts';
 import { Age, Loading, Name, Problem } from '../parts/basics.tsx';
 import { useLoad } from '../parts/use-load.ts';
 import { useNow } from '../parts/use-now.ts';

@@ -2,8 +2,8 @@
 import type { JSX } from 'preact';
 
 import type { KvorumError } from '../../src/errors.ts';
-import { address, open } from '../address-bar.ts';
-import { announce, change } from '../changes.ts';
+import { address, open } from '../tab/address-bar.ts';
+import { announce, change } from '../tab/changes.ts';
 import { Age, Empty, Loading, Name, Problem, Share } from '../parts/basics.tsx';
 import { ChangeButton } from '../parts/change-button.tsx';
 import { HeldTable } from '../parts/held-table.tsx';

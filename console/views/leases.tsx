@@ -1,8 +1,8 @@
 /** Leases, with the time that each has left unless its owner renews it. */
 import type { JSX } from 'preact';
 
-import { address } from '../address-bar.ts';
-import { announce, change } from '../changes.ts';
+import { address } from '../tab/address-bar.ts';
+import { announce, change } from '../tab/changes.ts';
 import { Age, Empty, Loading, Name, Problem, Share } from '../parts/basics.tsx';
 import { ChangeButton } from '../parts/change-button.tsx';
 import { Fact, Facts, ItemHeading } from '../parts/facts.tsx';

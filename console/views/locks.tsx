@@ -2,9 +2,9 @@
 import { useState } from 'preact/hooks';
 import type { JSX } from 'preact';
 
-import { address, open } from '../address-bar.ts';
-import { announce, change, minutesLeft } from '../changes.ts';
-import { events } from '../live.ts';
+import { address, open } from '../tab/address-bar.ts';
+import { announce, change, minutesLeft } from '../tab/changes.ts';
+import { events } from '../tab/live.ts';
 import { Age, Empty, isCurrent, Loading, Name, Problem, Time } from '../parts/basics.tsx';
 import { ChangeDialog, Trigger } from '../parts/change-button.tsx';
 import { Fact, Facts, ItemHeading } from '../parts/facts.tsx';

@@ -2,8 +2,8 @@
 import { useState } from 'preact/hooks';
 import type { JSX } from 'preact';
 
-import { announce, change } from '../changes.ts';
-import { connection } from '../live.ts';
+import { announce, change } from '../tab/changes.ts';
+import { connection } from '../tab/live.ts';
 import { ChangeButton } from '../parts/change-button.tsx';
 import { Copy } from '../parts/copy.tsx';
 import { QuorumBar } from '../parts/quorum-bar.tsx';

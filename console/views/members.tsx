@@ -1,8 +1,8 @@
 /** Members: the table of the cluster with its agents, and one member with its details. */
 import type { JSX } from 'preact';
 
-import { address } from '../address-bar.ts';
-import { cluster, progress, series, statsAt } from '../live.ts';
+import { address } from '../tab/address-bar.ts';
+import { cluster, progress, series, statsAt } from '../tab/live.ts';
 import { Card, Empty, Loading, Name, Time } from '../parts/basics.tsx';
 import { Chart } from '../parts/chart.tsx';
 import { Fact, Facts, ItemHeading } from '../parts/facts.tsx';

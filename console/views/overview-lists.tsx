@@ -1,7 +1,7 @@
 /** Cards of the overview: services, contended locks, and keys by folder. */
 import type { JSX } from 'preact';
 
-import { clusterNow, locks, series, services } from '../live.ts';
+import { clusterNow, locks, series, services } from '../tab/live.ts';
 import { Age, Card, Empty, Loading, Name, Share } from '../parts/basics.tsx';
 import { Queue } from '../parts/queue.tsx';
 import { ServiceCells, Trouble } from '../parts/service-cells.tsx';

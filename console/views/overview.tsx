@@ -1,7 +1,7 @@
 /** Overview: whether the cluster works, its load, and the most important items of other pages. */
 import type { JSX } from 'preact';
 
-import { cluster, connection, events, series, status } from '../live.ts';
+import { cluster, connection, events, series, status } from '../tab/live.ts';
 import { Card, Empty, Loading } from '../parts/basics.tsx';
 import { cellList, CellsCard } from '../parts/cells.tsx';
 import { FindingsCard, useProblems } from '../parts/findings.tsx';

@@ -2,11 +2,11 @@
 import type { JSX } from 'preact';
 
 import { repairParked, ServiceKeys } from '../../src/kit/browser-tools.ts';
-import { announce, minutesLeft } from '../changes.ts';
+import { announce, minutesLeft } from '../tab/changes.ts';
 import { Age, Name, Time } from '../parts/basics.tsx';
 import { ChangeButton } from '../parts/change-button.tsx';
 import { useLoad } from '../parts/use-load.ts';
-import { repairClient } from '../repair-client.ts';
+import { repairClient } from '../tab/repair-client.ts';
 import { count, counted } from '../state/format.ts';
 import { withQuery } from '../state/key-path.ts';
 import { parkedHeads } from '../state/parked-events.ts';

@@ -4,10 +4,10 @@ import type { JSX } from 'preact';
 
 import { repairRun, unsettledSteps } from '../../src/kit/browser-tools.ts';
 import type { RepairAction, RunDescription } from '../../src/kit/browser-tools.ts';
-import { announce, minutesLeft } from '../changes.ts';
+import { announce, minutesLeft } from '../tab/changes.ts';
 import { Name } from '../parts/basics.tsx';
 import { ChangeDialog, Trigger } from '../parts/change-button.tsx';
-import { repairClient } from '../repair-client.ts';
+import { repairClient } from '../tab/repair-client.ts';
 import { actionsOf, repairCommand, repairOf } from '../state/repair-form.ts';
 import type { RepairFields } from '../state/repair-form.ts';
 

@@ -3,8 +3,8 @@ import type { JSX } from 'preact';
 
 import { childrenText } from '../../src/kit/browser-tools.ts';
 import type { ChildrenDescription, RunDescription, RunError, StepDescription } from '../../src/kit/browser-tools.ts';
-import { address } from '../address-bar.ts';
-import { clusterNow } from '../live.ts';
+import { address } from '../tab/address-bar.ts';
+import { clusterNow } from '../tab/live.ts';
 import { Name, Time } from '../parts/basics.tsx';
 import { ErrorText } from '../parts/error-text.tsx';
 import { useNow } from '../parts/use-now.ts';

@@ -4,9 +4,9 @@ import type { JSX } from 'preact';
 
 import { FINAL_STATES, isFinal, OPEN_STATES, shardOf } from '../../src/kit/browser-tools.ts';
 import type { RunInfo, RunState as State } from '../../src/kit/browser-tools.ts';
-import { address, open } from '../address-bar.ts';
-import { staleList } from '../kit-client.ts';
-import { clusterNow } from '../live.ts';
+import { address, open } from '../tab/address-bar.ts';
+import { staleList } from '../tab/kit-client.ts';
+import { clusterNow } from '../tab/live.ts';
 import { Age, isCurrent, Loading, Name, Problem, Time } from '../parts/basics.tsx';
 import { HeldTable } from '../parts/held-table.tsx';
 import { NoInstance, RunState, STATES, useOwners } from '../parts/run-state.tsx';

@@ -4,7 +4,7 @@ import type { JSX } from 'preact';
 import { KvorumError } from '../../src/errors.ts';
 import { cellOfKey, readRun, shardOf } from '../../src/kit/browser-tools.ts';
 import type { RunDescription } from '../../src/kit/browser-tools.ts';
-import { readerOf, staleList } from '../kit-client.ts';
+import { readerOf, staleList } from '../tab/kit-client.ts';
 import { Age, Loading, Name, Problem, Time } from '../parts/basics.tsx';
 import { CellLink, cellList } from '../parts/cells.tsx';
 import { CommandLine } from '../parts/change-button.tsx';

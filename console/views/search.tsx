@@ -3,9 +3,9 @@ import { useEffect, useRef, useState } from 'preact/hooks';
 import type { JSX } from 'preact';
 
 import { KvorumError } from '../../src/errors.ts';
-import { open } from '../address-bar.ts';
-import { staleList } from '../kit-client.ts';
-import { cluster, connection, services } from '../live.ts';
+import { open } from '../tab/address-bar.ts';
+import { staleList } from '../tab/kit-client.ts';
+import { cluster, connection, services } from '../tab/live.ts';
 import { Name } from '../parts/basics.tsx';
 import { Icon } from '../parts/icon.tsx';
 import type { IconName } from '../parts/icon.tsx';

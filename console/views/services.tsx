@@ -1,9 +1,9 @@
 /** Registered services with the health of their instances. */
 import type { JSX } from 'preact';
 
-import { address } from '../address-bar.ts';
-import { announce, change } from '../changes.ts';
-import { cluster, services } from '../live.ts';
+import { address } from '../tab/address-bar.ts';
+import { announce, change } from '../tab/changes.ts';
+import { cluster, services } from '../tab/live.ts';
 import { Age, Empty, Loading, Name, Problem, Time } from '../parts/basics.tsx';
 import { DirectButton } from '../parts/change-button.tsx';
 import { Fact, Facts, ItemHeading } from '../parts/facts.tsx';

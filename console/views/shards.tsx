@@ -3,7 +3,7 @@ import type { JSX } from 'preact';
 
 import { FAILING_SUFFIX, failingInstances } from '../../src/api/shard-failures.ts';
 import type { FailingInstance, FailureEntry } from '../../src/api/shard-failures.ts';
-import { address, open } from '../address-bar.ts';
+import { address, open } from '../tab/address-bar.ts';
 import { Age, Empty, Loading, Name, Problem, Time } from '../parts/basics.tsx';
 import { Fact, Facts, ItemHeading } from '../parts/facts.tsx';
 import { rate } from '../parts/metrics.tsx';

@@ -3,8 +3,8 @@ import { Fragment } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
 import type { JSX } from 'preact';
 
-import { address } from '../address-bar.ts';
-import { cluster, connection, locks, needsToken, series, services, status } from '../live.ts';
+import { address } from '../tab/address-bar.ts';
+import { cluster, connection, locks, needsToken, series, services, status } from '../tab/live.ts';
 import { Icon, Logo } from '../parts/icon.tsx';
 import type { IconName } from '../parts/icon.tsx';
 import { flowProblems, useFlowProblems } from '../parts/use-flow-problems.ts';

@@ -3,8 +3,8 @@ import { useEffect, useRef, useState } from 'preact/hooks';
 import type { JSX } from 'preact';
 
 import { KvorumError } from '../../src/errors.ts';
-import { connection, missingPermission, needsToken } from '../live.ts';
-import { forgetToken, keepToken } from '../token.ts';
+import { connection, missingPermission, needsToken } from '../tab/live.ts';
+import { forgetToken, keepToken } from '../tab/token.ts';
 
 export function TokenForm(): JSX.Element {
   const field = useRef<HTMLInputElement>(null);

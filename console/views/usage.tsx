@@ -3,8 +3,8 @@ import type { JSX } from 'preact';
 
 import type { ClusterStats } from '../../src/api/inspect.ts';
 import { NO_PRINCIPAL, sumRequests } from '../../src/api/request-rates.ts';
-import { address } from '../address-bar.ts';
-import { cluster, statsAt } from '../live.ts';
+import { address } from '../tab/address-bar.ts';
+import { cluster, statsAt } from '../tab/live.ts';
 import { Age, AsOf, Empty, Loading, Name, Problem, Share } from '../parts/basics.tsx';
 import { HeldTable } from '../parts/held-table.tsx';
 import { Icon } from '../parts/icon.tsx';

@@ -2,7 +2,7 @@
 import { useMemo, useRef } from 'preact/hooks';
 import type { JSX } from 'preact';
 
-import { address, open } from '../address-bar.ts';
+import { address, open } from '../tab/address-bar.ts';
 import { Copy } from '../parts/copy.tsx';
 import { Difference } from '../parts/difference.tsx';
 import { useLoad } from '../parts/use-load.ts';

@@ -5,7 +5,7 @@ import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { NODE_HEADERS, nodeJson } from '../support/node-headers.ts';
 
 /** A path that the compiler does not follow: it checks these files with the types of a browser. */
-const LIVE: string = join(import.meta.dirname, '../../console/live.ts');
+const LIVE: string = join(import.meta.dirname, '../../console/tab/live.ts');
 
 interface Live {
   readonly start: () => void;

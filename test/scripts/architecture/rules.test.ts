@@ -151,8 +151,10 @@ describe('imports', () => {
   });
 
   it('do not lead from the connection of the console back to its live data', () => {
-    expect(here('console/live.ts', './net/x.ts', 'console/net/x.ts')).toEqual([]);
-    expect(here('console/net/x.ts', '../live.ts', 'console/live.ts')).toEqual(['console/net/x.ts:2 import-order']);
+    expect(here('console/tab/live.ts', '../net/x.ts', 'console/net/x.ts')).toEqual([]);
+    expect(here('console/net/x.ts', '../tab/live.ts', 'console/tab/live.ts')).toEqual([
+      'console/net/x.ts:2 import-order',
+    ]);
   });
 
   it('are seen in every form', () => {

@@ -2,8 +2,8 @@
 import { signal } from '@preact/signals';
 
 import { open } from './address-bar.ts';
-import { addressOf } from './state/address.ts';
-import type { PageName } from './state/address.ts';
+import { addressOf } from '../state/address.ts';
+import type { PageName } from '../state/address.ts';
 
 export const SHORTCUTS: readonly (readonly [keys: string, effect: string])[] = [
   ['/', 'Search'],

@@ -1,8 +1,8 @@
 /** The address of the view, as a signal. */
 import { signal } from '@preact/signals';
 
-import { parseAddress } from './state/address.ts';
-import type { Address } from './state/address.ts';
+import { parseAddress } from '../state/address.ts';
+import type { Address } from '../state/address.ts';
 
 export const address = signal<Address>(parseAddress(location.hash));
 

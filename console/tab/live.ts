@@ -1,17 +1,17 @@
 /** Data of the cluster that arrives by itself, in one stream for the whole tab. */
 import { computed, signal } from '@preact/signals';
 
-import type { ServerSentEvent } from '../src/client/transport/sse.ts';
-import { KvorumError } from '../src/errors.ts';
-import { Connection } from './net/connection.ts';
-import { mergeEvents } from './state/activity.ts';
-import { statusOf } from './state/cluster-status.ts';
-import { addSample, progressOf } from './state/progress.ts';
-import type { Progress, Sample } from './state/progress.ts';
-import { withQuery } from './state/key-path.ts';
-import { logPositionOf, mergeStats } from './state/stats.ts';
-import type { AllSeries, StatsFrame } from './state/stats.ts';
-import type { Cluster, ClusterEvent, LockList, ServiceList, ServiceSummary } from './state/types.ts';
+import type { ServerSentEvent } from '../../src/client/transport/sse.ts';
+import { KvorumError } from '../../src/errors.ts';
+import { Connection } from '../net/connection.ts';
+import { mergeEvents } from '../state/activity.ts';
+import { statusOf } from '../state/cluster-status.ts';
+import { addSample, progressOf } from '../state/progress.ts';
+import type { Progress, Sample } from '../state/progress.ts';
+import { withQuery } from '../state/key-path.ts';
+import { logPositionOf, mergeStats } from '../state/stats.ts';
+import type { AllSeries, StatsFrame } from '../state/stats.ts';
+import type { Cluster, ClusterEvent, LockList, ServiceList, ServiceSummary } from '../state/types.ts';
 import { storedToken } from './token.ts';
 
 type ContendedLocks = Pick<LockList, 'locks' | 'totals'>;

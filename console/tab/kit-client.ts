@@ -1,8 +1,8 @@
 /** The calls with which the console reads the keys of `kvorum/kit`. */
-import type { RepairClient } from '../src/kit/browser-tools.ts';
+import type { RepairClient } from '../../src/kit/browser-tools.ts';
 import { connection } from './live.ts';
-import { withQuery } from './state/key-path.ts';
-import type { EntryList, ListKeys } from './state/types.ts';
+import { withQuery } from '../state/key-path.ts';
+import type { EntryList, ListKeys } from '../state/types.ts';
 
 /** Lists keys with stale reads, which also work without a quorum. */
 export function staleList(signal: AbortSignal): ListKeys {

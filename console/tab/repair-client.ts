@@ -1,13 +1,13 @@
 /** The calls with which the functions of `kvorum/kit` repair runs, over the HTTP API. */
-import { text } from '../src/client/codec.ts';
-import { txnJson } from '../src/client/transport/txn-wire.ts';
-import { txnRequest } from '../src/client/txn.ts';
-import type { RepairClient } from '../src/kit/browser-tools.ts';
+import { text } from '../../src/client/codec.ts';
+import { txnJson } from '../../src/client/transport/txn-wire.ts';
+import { txnRequest } from '../../src/client/txn.ts';
+import type { RepairClient } from '../../src/kit/browser-tools.ts';
 import { change } from './changes.ts';
 import { readerOf } from './kit-client.ts';
 import { connection } from './live.ts';
-import { withQuery } from './state/key-path.ts';
-import type { EntryList } from './state/types.ts';
+import { withQuery } from '../state/key-path.ts';
+import type { EntryList } from '../state/types.ts';
 
 /** Its reads are linearizable, and its writes pass the guards of changes. */
 export const repairClient: RepairClient = {

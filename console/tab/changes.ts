@@ -4,12 +4,12 @@
  */
 import { computed, signal } from '@preact/signals';
 
-import type { HttpRequest } from '../src/client/transport/http-link.ts';
-import { KvorumError } from '../src/errors.ts';
+import type { HttpRequest } from '../../src/client/transport/http-link.ts';
+import { KvorumError } from '../../src/errors.ts';
 import { changes, cluster, connection, needsToken } from './live.ts';
-import type { Answer } from './net/connection.ts';
-import { isReadOnly } from './state/access.ts';
-import type { Caller } from './state/access.ts';
+import type { Answer } from '../net/connection.ts';
+import { isReadOnly } from '../state/access.ts';
+import type { Caller } from '../state/access.ts';
 
 /** Time for which changes are allowed, ms. */
 const ALLOWED_MS = 15 * 60_000;
