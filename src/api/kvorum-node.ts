@@ -14,7 +14,7 @@ import type { MemberInfo, Members } from './members.ts';
 
 export type { Folder } from '../kv/folders.ts';
 export type { StoreSettings } from '../kv/settings.ts';
-export type { CallOptions, Key, MutationOptions, StateOptions, Value, Written } from './calls.ts';
+export type { CallOptions, Key, MutationOptions, Value, Written } from './calls.ts';
 export type {
   DhtCost,
   DhtGetAnswer,
@@ -32,29 +32,7 @@ export type {
   NodeDht,
   OwnDht,
 } from './dht.ts';
-export type {
-  ClusterEvent,
-  ClusterStats,
-  CountersAnswer,
-  EventKind,
-  EventsAnswer,
-  EventsOptions,
-  Inspection,
-  KeyVersions,
-  LeasesAnswer,
-  LeaseSummary,
-  LocksAnswer,
-  LocksOptions,
-  LockSummary,
-  PageOptions,
-  PastShardOwner,
-  VersionsOptions,
-  MemberStats,
-  MemberStatus,
-  StatsOptions,
-  StatsSeries,
-  StatsValues,
-} from './inspect.ts';
+export type { ClusterEvent, ClusterStats, EventsOptions, Inspection, KeyVersions, StatsOptions } from './inspect.ts';
 export type {
   JoinToken,
   JoinTokenOptions,

@@ -38,13 +38,7 @@ export const API_VERSION = '1.0.0';
 const WITH_BODY: readonly HTTPMethods[] = ['PUT', 'POST', 'DELETE', 'PATCH', 'OPTIONS'];
 const ABSOLUTE_FORM = /^https?:\/\/[^/?#]*/iu;
 
-/**
- * Builds an application that serves `node`, for `inject()` or for listening as `startHttp` does.
- */
-export function buildApp(node: KvorumNode, options: ServeOptions = {}): FastifyInstance {
-  return createApp(node, options).app;
-}
-
+/** Builds an application that serves `node`. It does not listen yet. */
 export function createApp(
   node: KvorumNode,
   options: ServeOptions,

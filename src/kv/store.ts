@@ -52,7 +52,7 @@ import { Restoration, shared } from './versions/restoration.ts';
 import { Retention } from './versions/retention.ts';
 import { RevisionGaps } from './versions/revision-gaps.ts';
 
-export { DEFAULT_KEEP_MS, DEFAULT_KEEP_REVISIONS, DEFAULT_QUOTA_BYTES, isSettingsKey } from './settings.ts';
+export { isSettingsKey } from './settings.ts';
 export type { StoreSettings } from './settings.ts';
 export { checkTxn } from './txn.ts';
 

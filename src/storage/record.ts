@@ -82,19 +82,6 @@ function verify(bytes: Uint8Array, seed: number, what: string): void {
 // Records of log entries.
 
 /**
- * Returns the record of an entry, which is made once and kept in `entry.encoded`. `entry.data` is a
- * view of it from then on. The bytes must not change afterwards.
- * @throws KvorumError ERR_INVARIANT for a kind that this version does not have.
- */
-export function encodeEntry(entry: Entry): Uint8Array {
-  if (entry.encoded !== undefined) return entry.encoded;
-  const bytes = Buffer.allocUnsafeSlow(ENTRY_HEADER_BYTES + entry.data.length);
-  writeEntry(bytes, 0, entry);
-  keepRecord(entry, bytes);
-  return bytes;
-}
-
-/**
  * Keeps the record with its entry. The data becomes a part of the record, so that the cache of the
  * log has it only once.
  */

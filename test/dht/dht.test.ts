@@ -4,7 +4,8 @@
 import { beforeEach, describe, expect, it } from 'vitest';
 
 import { KvorumError } from '../../src/errors.ts';
-import { createDht, recordBytes } from '../../src/dht/index.ts';
+import { recordBytes } from '../../src/dht/record.ts';
+import { createDht } from '../../src/dht/index.ts';
 import type {
   Contact,
   Dht,

@@ -1,7 +1,7 @@
 /** Cores whose driver knows which peers run, through generated starts, restarts and deaths. */
 import { expect, test } from 'vitest';
+import { compareDistance } from '../../src/dht/id.ts';
 import {
-  compareDistance,
   createDht,
   type Contact,
   type Dht,

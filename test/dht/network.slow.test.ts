@@ -3,7 +3,7 @@ import { isDeepStrictEqual } from 'node:util';
 
 import { describe, expect, it } from 'vitest';
 
-import { compareDistance } from '../../src/dht/index.ts';
+import { compareDistance } from '../../src/dht/id.ts';
 import type { Contact, DhtId, DhtMessage, DhtTuning, QueryResult } from '../../src/dht/index.ts';
 import * as fc from '../support/property.ts';
 import { closestBySorting, contactOf, keyOf, Network } from './network.ts';

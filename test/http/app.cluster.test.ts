@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 import { expect, test } from 'vitest';
 
-import { buildApp } from '../../src/http/app.ts';
+import { createApp } from '../../src/http/app.ts';
 import { startHttp } from '../../src/http/server.ts';
 import { FakeNode } from './fake-node.ts';
 import { eventually, serve } from './wire.ts';
@@ -16,7 +16,7 @@ const STANDARD_HEADERS = {
 };
 
 test('inject() works, for tests of programs that mount the API', async () => {
-  const app = buildApp(new FakeNode());
+  const { app } = createApp(new FakeNode(), {});
   const put = await app.inject({ method: 'PUT', url: '/v1/kv/a%20b', payload: 'x' });
   expect(put.json()).toEqual({ revision: 2, created: true });
   expect((await app.inject('/v1/kv/a%20b')).body).toBe('x');

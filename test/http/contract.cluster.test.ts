@@ -6,7 +6,7 @@ import { expect, test } from 'vitest';
 
 import { ERRORS, KvorumError } from '../../src/errors.ts';
 import type { ErrorCode } from '../../src/errors.ts';
-import { API_VERSION, buildApp } from '../../src/http/app.ts';
+import { API_VERSION, createApp } from '../../src/http/app.ts';
 import { errorsOf, openApiOf } from '../../src/http/openapi/openapi.ts';
 import type { OpenApiDocument } from '../../src/http/openapi/openapi.ts';
 import { methodsOf, ROUTES } from '../../src/http/routes/routes.ts';
@@ -29,7 +29,7 @@ function rows(markdown: string, pattern: RegExp): string[][] {
 }
 
 test('every route is in the application', async () => {
-  const app = buildApp(new FakeNode());
+  const { app } = createApp(new FakeNode(), {});
   await app.ready();
   for (const { method, path } of ROUTES) {
     expect(app.hasRoute({ method, url: path.replaceAll(/\{(\w+)\}/gu, ':$1') })).toBe(true);

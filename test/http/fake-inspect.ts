@@ -1,21 +1,23 @@
 /** `inspect` of the fake node, with the load of one member. */
 import type {
-  CallOptions,
-  ClusterStats,
   EventsAnswer,
-  EventsOptions,
-  Inspection,
-  Key,
   CountersAnswer,
-  KeyVersions,
   LeasesAnswer,
   LocksAnswer,
   LocksOptions,
   PageOptions,
   PastShardOwner,
-  StatsOptions,
   StatsValues,
   VersionsOptions,
+} from '../../src/api/inspect.ts';
+import type {
+  CallOptions,
+  ClusterStats,
+  EventsOptions,
+  Inspection,
+  Key,
+  KeyVersions,
+  StatsOptions,
 } from '../../src/api/kvorum-node.ts';
 import type { UsageOptions } from '../../src/api/inspect.ts';
 import type { KeyUsage } from '../../src/kv/usage.ts';

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 
-import { KvorumError } from '../../src/errors.ts';
-import { KEY_PREFIX, keyOfPath, pathOfKey } from '../../src/http/request/key-path.ts';
+import { pathOfKey } from './path-of-key.ts';
+import { KEY_PREFIX, keyOfPath } from '../../src/http/request/key-path.ts';
 import type { KeyEncoding } from '../../src/http/request/key-path.ts';
 import * as fc from '../support/property.ts';
 
@@ -109,9 +109,5 @@ describe('pathOfKey', () => {
         expect(url.pathname + url.search).toBe(path);
       }),
     );
-  });
-
-  test('refuses the empty key', () => {
-    expect(() => pathOfKey('')).toThrow(KvorumError);
   });
 });

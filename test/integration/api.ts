@@ -4,7 +4,7 @@
 import http from 'node:http';
 import { setTimeout as delay } from 'node:timers/promises';
 
-import { pathOfKey } from '../../src/http/request/key-path.ts';
+import { pathOfKey } from '../http/path-of-key.ts';
 import { isOverloaded, RETRY_MS } from './retries.ts';
 
 export interface Answer {

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import type { Once, Operation } from '../../src/machine/types.ts';
-import { StateDigest } from '../../src/machine/digest.ts';
+import { StateDigest } from './state-digest.ts';
 import { FEATURE_LEVEL } from '../../src/machine/feature-level.ts';
 import { MAX_COUNTERS, MAX_QUEUE } from '../../src/machine/limits.ts';
 import { encodeMeta, decodeMeta, metaKey } from '../../src/machine/meta.ts';

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { StateDigest } from '../../src/machine/digest.ts';
+import { StateDigest } from './state-digest.ts';
 import { Machine, type MachineOptions } from '../../src/machine/machine.ts';
 import { decodeMeta, encodeMeta } from '../../src/machine/meta.ts';
 import type { CommandResult, Effect, Operation } from '../../src/machine/types.ts';

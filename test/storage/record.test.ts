@@ -7,7 +7,6 @@ import {
   decodeNumbers,
   decodeState,
   decodeValue,
-  encodeEntry,
   encodeNumbers,
   encodeRun,
   encodeState,
@@ -22,6 +21,12 @@ const anyEntry: fc.Arbitrary<Entry> = fc.record({
   kind: fc.constantFrom('noop', 'command', 'config'),
   data: fc.uint8Array({ maxLength: 300 }),
 });
+
+/** Returns the record that an entry keeps once it has been in a run. */
+function encodeEntry(entry: Entry): Uint8Array {
+  encodeRun([entry]);
+  return entry.encoded!;
+}
 
 describe('entry record', () => {
   it('comes back as it was', () => {

@@ -1,10 +1,10 @@
 /**
- * Reads and writes keys in request targets. A key in a path is percent-encoded UTF-8, which is
+ * Reads keys in request targets. A key in a path is percent-encoded UTF-8, which is
  * decoded once and never normalized. Proxies and URL parsers change some paths: `.` and `..`
  * segments, a leading slash, `//`, and bytes that are not UTF-8. Keys with any of these need
  * `?keyEncoding=base64url`.
  */
-import { Buffer, isUtf8 } from 'node:buffer';
+import { Buffer } from 'node:buffer';
 
 import { KvorumError } from '../../errors.ts';
 import type { Key } from '../../api/kvorum-node.ts';
@@ -42,24 +42,6 @@ export function keyOfPath(piece: string, encoding: KeyEncoding = 'utf8'): Key {
   }
   checkSegment(piece, start, piece.length, true);
   return piece;
-}
-
-/**
- * Returns the path and query of a key, such as `/v1/kv/a%20b`. Inverse of `keyOfPath`, for clients.
- * Keys that a path cannot carry safely get `?keyEncoding=base64url`.
- */
-export function pathOfKey(key: Key): string {
-  const bytes = typeof key === 'string' ? Buffer.from(key, 'utf8') : Buffer.from(key);
-  if (bytes.length === 0) throw emptyKey();
-  if (isUtf8(bytes)) {
-    const text = bytes.toString('utf8');
-    const segments = text.split('/');
-    const tidy = segments.every(
-      (segment, i) => !isDots(segment) && (segment !== '' || (i > 0 && i === segments.length - 1)),
-    );
-    if (tidy) return KEY_PREFIX + segments.map(encodeURIComponent).join('/');
-  }
-  return `${KEY_PREFIX}${bytes.toString('base64url')}?keyEncoding=base64url`;
 }
 
 /** Decodes a key or prefix in a query option, which may be empty. Throws ERR_BAD_KEY. */
@@ -116,10 +98,6 @@ function checkSegment(text: string, start: number, end: number, last: boolean): 
   if (text.charCodeAt(start) === DOT && (length === 1 || text.charCodeAt(start + 1) === DOT)) {
     throw badKey('"." and ".." segments need ?keyEncoding=base64url');
   }
-}
-
-function isDots(segment: string): boolean {
-  return segment === '.' || segment === '..';
 }
 
 function emptyKey(): KvorumError {

@@ -1,7 +1,7 @@
 /** Snapshots of whole simulated clusters: saved under load, and restored as new clusters. */
 import { expect, test } from 'vitest';
 import type { Client } from '../../../src/client/client.ts';
-import { StateDigest } from '../../../src/machine/digest.ts';
+import { StateDigest } from '../../machine/state-digest.ts';
 import { Machine } from '../../../src/machine/machine.ts';
 import { decodeMeta, encodeMeta, metaKey } from '../../../src/machine/meta.ts';
 import { createClusterFrom, type NewCluster } from '../../../src/node/backup/new-cluster.ts';

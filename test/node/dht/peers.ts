@@ -4,7 +4,7 @@
  */
 import type { PrivateKey } from '@libp2p/interface';
 import { peerIdFromPrivateKey } from '@libp2p/peer-id';
-import { recordBytes } from '../../../src/dht/index.ts';
+import { recordBytes } from '../../../src/dht/record.ts';
 import type { DhtMessage, DhtTuning, RecordKind, SignedRecord } from '../../../src/dht/index.ts';
 import { DhtDriver } from '../../../src/node/dht/driver.ts';
 import { encodeNamedValue } from '../../../src/node/dht/named-value.ts';

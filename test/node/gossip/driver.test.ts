@@ -1,5 +1,6 @@
 import { afterEach, describe, expect, test } from 'vitest';
-import { signedBytes, type AliveUpdate, type GossipMessage } from '../../../src/gossip/index.ts';
+import { signedBytes } from '../../../src/gossip/member-update.ts';
+import { type AliveUpdate, type GossipMessage } from '../../../src/gossip/index.ts';
 import { encodeGossip } from '../../../src/node/gossip/frames.ts';
 import { MAX_REMEMBERED } from '../../../src/node/gossip/remembered.ts';
 import { Signatures } from '../../../src/node/identity/signatures.ts';
