@@ -27,7 +27,7 @@ const LIBRARY = '../../src/index.ts';
 
 /** Small modules that every command with a client loads. */
 const CLIENT_BASE =
-  /src[\\/](?:client[\\/][\w-]+|api[\\/]call-table[\\/]client-limits|base[\\/](?:name-addresses|duration-\w+|environment|hosts|count|utf8|warning))\.ts$/u;
+  /src[\\/](?:client[\\/][\w-]+|api[\\/]call-table[\\/]client-limits|base[\\/](?:bisect|name-addresses|duration-\w+|environment|hosts|count|utf8|warning))\.ts$/u;
 
 /** Modules that every command loads, and that later parts such as `kvorum init` import, too. */
 const COMMAND_BASE = /[\\/]cmd[\\/](?:requests[\\/]connection|commands[\\/]start)\.ts$/u;

@@ -3,6 +3,7 @@
  * The value was never written, was written only later, or was certainly overwritten before the read
  * began.
  */
+import { bisect } from '../base/bisect.ts';
 import type { HistoryOperation } from './history.ts';
 import { canonicalText } from './search/interner.ts';
 import { operationText, valueText } from './words.ts';
@@ -100,14 +101,8 @@ class Overwrites {
 
   /** Returns a write that was called after `from` and returned before `until`. */
   between(from: number, until: number): HistoryOperation | null {
-    let low = 0;
-    let high = this.#byCall.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if ((this.#byCall[middle]?.call ?? 0) <= from) low = middle + 1;
-      else high = middle;
-    }
-    const write = this.#earliest[low];
+    const first = bisect(0, this.#byCall.length, (at) => this.#byCall[at]!.call <= from);
+    const write = this.#earliest[first];
     return write !== undefined && write.return < until ? write.operation : null;
   }
 }

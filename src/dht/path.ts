@@ -5,6 +5,7 @@
  * A path is complete when the k closest nodes that have not failed have answered (§2.3). If two
  * paths found the same node, it is asked once, and its answer counts for both.
  */
+import { bisect } from '../base/bisect.ts';
 import { compareDistance, distanceHead } from './id.ts';
 import type { Contact, DhtId, SignedRecord } from './types.ts';
 
@@ -51,16 +52,10 @@ export class Path {
     const bit = 1 << this.index;
     if ((candidate.paths & bit) !== 0) return false;
     const list = this.#candidates;
-    let low = 0;
-    let high = list.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (this.#compare(list[middle] as Candidate, candidate) < 0) low = middle + 1;
-      else high = middle;
-    }
-    if (low >= MAX_CANDIDATES) return false;
+    const place = bisect(0, list.length, (at) => this.#compare(list[at]!, candidate) < 0);
+    if (place >= MAX_CANDIDATES) return false;
     candidate.paths |= bit;
-    list.splice(low, 0, candidate);
+    list.splice(place, 0, candidate);
     if (list.length > MAX_CANDIDATES) list.pop();
     return true;
   }

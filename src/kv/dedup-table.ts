@@ -18,6 +18,7 @@
  * quarter of the time of a put. A window holds 64 results. Further ones get records of their own,
  * since each write would rewrite all of them.
  */
+import { bisect } from '../base/bisect.ts';
 import { invariant } from '../errors.ts';
 import { TransientMap } from '../base/transient-map.ts';
 import { mix32 } from './checksum.ts';
@@ -190,12 +191,8 @@ export class DedupTable {
    * that have expired at `time` do not count, since an idle cluster drops none.
    */
   usedAt(time: number): number {
-    let [first, end] = [this.#head, this.#order.length];
-    while (first < end) {
-      const middle = (first + end) >>> 1;
-      if (this.#keys.get(this.#order[middle]!)!.time > time - KEEP_KEYS_MS) end = middle;
-      else first = middle + 1;
-    }
+    const hasExpired = (at: number): boolean => this.#keys.get(this.#order[at]!)!.time <= time - KEEP_KEYS_MS;
+    const first = bisect(this.#head, this.#order.length, hasExpired);
     const { maxKeys, maxBytes } = this.#limits;
     let used = 0;
     for (const { keys, keyBytes } of [NO_SHARE, ...this.#shares.values()]) {

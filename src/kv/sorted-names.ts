@@ -2,6 +2,7 @@
  * Ordered index of names, for pages of a list. It is built when it is first read. Until then it
  * costs nothing, and most nodes are never asked.
  */
+import { bisect } from '../base/bisect.ts';
 
 export interface SortedNamesOptions {
   /** Entries of all names, in any order. */
@@ -61,13 +62,6 @@ export class SortedNames {
     const { compare } = this.#options;
     const last = names.at(-1);
     if (last === undefined || compare(last, name) < 0) return names.length;
-    let low = 0;
-    let high = names.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (compare(names[middle]!, name) < 0) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    return bisect(0, names.length, (at) => compare(names[at]!, name) < 0);
   }
 }

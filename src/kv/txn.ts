@@ -2,6 +2,7 @@
  * Checks of a transaction before any write: whether it is well-formed, which branch it takes, and
  * how large its result can be.
  */
+import { bisect } from '../base/bisect.ts';
 import { compareBytes } from '../base/bytes.ts';
 import type {
   ByteKey,
@@ -73,14 +74,7 @@ function checkBranch(steps: readonly TxnStep[]): string | null {
 }
 
 function containsAny(sorted: readonly ByteKey[], start: ByteKey, end: ByteKey | null): boolean {
-  let low = 0;
-  let high = sorted.length;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if ((sorted[middle] as ByteKey) < start) low = middle + 1;
-    else high = middle;
-  }
-  const first = sorted[low];
+  const first = sorted[bisect(0, sorted.length, (at) => sorted[at]! < start)];
   return first !== undefined && (end === null || first < end);
 }
 

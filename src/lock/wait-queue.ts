@@ -2,6 +2,7 @@
  * Queue of the waiters of one name, first come first served. Waiters are found by lease, and can
  * leave from any position.
  */
+import { bisect } from '../base/bisect.ts';
 import { invariant } from '../errors.ts';
 import type { Waiter } from './types.ts';
 
@@ -62,14 +63,8 @@ export class WaitQueue {
   }
 
   #placeOf({ lease, waitId }: Waiter): number {
-    let low = this.#first;
-    let high = this.#waiters.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if ((this.#waiters[middle] as Waiter).waitId < waitId) low = middle + 1;
-      else high = middle;
-    }
-    invariant(this.#waiters[low]?.lease === lease, `lease ${lease} does not wait with waitId ${waitId}`);
-    return low;
+    const place = bisect(this.#first, this.#waiters.length, (at) => this.#waiters[at]!.waitId < waitId);
+    invariant(this.#waiters[place]?.lease === lease, `lease ${lease} does not wait with waitId ${waitId}`);
+    return place;
   }
 }

@@ -1,6 +1,7 @@
 /**
  * Remembers when a growing number had which value: exact for five minutes, to a minute for a day.
  */
+import { bisect } from '../base/bisect.ts';
 
 interface Sample {
   readonly number: number;
@@ -29,14 +30,8 @@ export class TimeSamples {
   /** The newest sample with a smaller number, and the sample that follows it. */
   around(number: number): [Sample | undefined, Sample | undefined] {
     const samples = this.#samples;
-    let low = 0;
-    let high = samples.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (samples[middle]!.number < number) low = middle + 1;
-      else high = middle;
-    }
-    return [samples[low - 1], samples[low]];
+    const next = bisect(0, samples.length, (at) => samples[at]!.number < number);
+    return [samples[next - 1], samples[next]];
   }
 
   #thin(now: number): void {

@@ -15,6 +15,7 @@
  * Messages of assertions are built only when they fail, here and wherever code runs for every entry
  * or message.
  */
+import { bisect } from '../base/bisect.ts';
 import { invariant } from '../errors.ts';
 import type { Entry, LogReader } from './types.ts';
 
@@ -279,13 +280,6 @@ export class RaftLog {
    * reads. Both sides of the conflict hint use it (§5.3, end).
    */
   lastIndexUpToTerm(low: number, high: number, term: number): number {
-    let below = low - 1;
-    let above = high + 1;
-    while (above - below > 1) {
-      const middle = below + Math.floor((above - below) / 2);
-      if ((this.term(middle) ?? 0) <= term) below = middle;
-      else above = middle;
-    }
-    return below;
+    return bisect(low, high + 1, (index) => (this.term(index) ?? 0) <= term) - 1;
   }
 }

@@ -6,6 +6,7 @@
  * only, and its result depends on nothing but its arguments. A change of its results needs a new
  * PLANNER_VERSION.
  */
+import { bisect } from '../base/bisect.ts';
 import { mix32 } from '../kv/checksum.ts';
 import type { LeaseNumber } from './types.ts';
 
@@ -106,18 +107,13 @@ export function fill(candidates: readonly Candidate[], amount: number, caps: rea
     return Math.max(0, Math.min(share(level, weight, scale), caps[at] as number) - load);
   };
   const total = (level: number): number => candidates.reduce((sum, _, at) => sum + given(at, level), 0);
-  let low = 0;
-  let high = scale * (amount + candidates.reduce((most, { load }) => Math.max(most, load), 0) + 1);
-  while (low < high) {
-    const middle = Math.ceil((low + high) / 2);
-    if (total(middle) <= amount) low = middle;
-    else high = middle - 1;
-  }
-  const result = candidates.map((_, at) => given(at, low));
+  const highest = scale * (amount + candidates.reduce((most, { load }) => Math.max(most, load), 0) + 1);
+  const reached = bisect(1, highest + 1, (level) => total(level) <= amount) - 1;
+  const result = candidates.map((_, at) => given(at, reached));
   let left = amount - result.reduce((sum, one) => sum + one, 0);
   for (let at = 0; at < result.length && left > 0; at++) {
     // One level more gives each candidate at most one shard more.
-    if (given(at, low + 1) === result[at]) continue;
+    if (given(at, reached + 1) === result[at]) continue;
     result[at] = (result[at] as number) + 1;
     left--;
   }

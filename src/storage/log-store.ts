@@ -9,6 +9,7 @@
  * new key in the batch that deletes the old one. An extent that is compacted in part stays until
  * all of its entries are compacted.
  */
+import { bisect } from '../base/bisect.ts';
 import { KvorumError, invariant } from '../errors.ts';
 import type { Entry, GroupId, HardState, IndexedConfiguration } from '../raft/types.ts';
 import { collect } from './engine.ts';
@@ -487,13 +488,6 @@ export class GroupLog implements LogStore, BatchWriter {
  * must be true for all positions before that one.
  */
 function lastUpTo(count: number, holds: (at: number) => boolean): number {
-  let high = count - 1;
-  if (high < 0 || holds(high)) return high;
-  let low = 0;
-  while (low < high) {
-    const middle = (low + high + 1) >> 1;
-    if (holds(middle)) low = middle;
-    else high = middle - 1;
-  }
-  return low;
+  const last = count - 1;
+  return last < 0 || holds(last) ? last : bisect(1, last, holds) - 1;
 }

@@ -5,6 +5,7 @@
  *
  *     key length u32 · value length u32 · key in the database · room for the header · value
  */
+import { bisect } from '../base/bisect.ts';
 import { readU32LE, writeU32LE } from './bytes.ts';
 import { STATE_PREFIX_BYTES } from './keys.ts';
 import { RECORD_HEADER_BYTES } from './record.ts';
@@ -68,21 +69,13 @@ export class RecordQueue {
 
   /** Returns the value of a key, which stays valid. The keys must be in ascending order. */
   find(key: Uint8Array): Uint8Array | undefined {
-    let low = 0;
-    let high = this.#offsets.length;
+    const count = this.#offsets.length;
     // Most keys that are not in the queue are older than all of its keys.
-    if (high === 0 || this.#compare(0, key) > 0) return undefined;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      const order = this.#compare(middle, key);
-      if (order === 0) {
-        const value = this.record(this.#first + middle).subarray(RECORD_HEADER_BYTES);
-        return value.length > MAX_SHARED_BYTES ? value : Buffer.from(value);
-      }
-      if (order < 0) low = middle + 1;
-      else high = middle;
-    }
-    return undefined;
+    if (count === 0 || this.#compare(0, key) > 0) return undefined;
+    const place = bisect(0, count, (at) => this.#compare(at, key) < 0);
+    if (place === count || this.#compare(place, key) !== 0) return undefined;
+    const value = this.record(this.#first + place).subarray(RECORD_HEADER_BYTES);
+    return value.length > MAX_SHARED_BYTES ? value : Buffer.from(value);
   }
 
   /** Returns the key in the database of a record, as a view. */

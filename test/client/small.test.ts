@@ -84,6 +84,7 @@ test('outside of src/client only the call table, limits and small helpers are lo
     'src/api/members.ts',
     'src/api/regular-calls.ts',
     'src/base/backoff.ts',
+    'src/base/bisect.ts',
     'src/base/duration-option.ts',
     'src/base/duration.ts',
     'src/base/environment.ts',

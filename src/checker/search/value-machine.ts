@@ -10,6 +10,7 @@
  * whatever the actual value is. Append leads back to OTHER. So a machine with the single state
  * OTHER allows the same orders (it is a bisimulation).
  */
+import { bisect } from '../../base/bisect.ts';
 import type { HistoryOperation } from '../history.ts';
 import { canonicalText, Interner } from './interner.ts';
 import type { Machine } from './search.ts';
@@ -226,13 +227,7 @@ class Observed {
     // A value that is not a string cannot be appended to, while OTHER can. So it keeps its own
     // state.
     if (typeof value !== 'string') return true;
-    let low = 0;
-    let high = this.#strings.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if ((this.#strings[middle] ?? '') < value) low = middle + 1;
-      else high = middle;
-    }
-    return this.#strings[low]?.startsWith(value) ?? false;
+    const first = bisect(0, this.#strings.length, (at) => this.#strings[at]! < value);
+    return this.#strings[first]?.startsWith(value) ?? false;
   }
 }

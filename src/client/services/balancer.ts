@@ -15,6 +15,7 @@
  * Synchronous and deterministic: the caller passes time and random numbers. Memory is bounded by
  * the number of instances.
  */
+import { bisect } from '../../base/bisect.ts';
 import type { ServiceInstance } from './instance.ts';
 
 export interface BalancerOptions {
@@ -305,12 +306,5 @@ function withWeightSums(candidates: readonly Candidate[]): {
 
 /** Returns the index of the first sum above `at`. */
 function indexAbove(sums: readonly number[], at: number): number {
-  let low = 0;
-  let high = sums.length - 1;
-  while (low < high) {
-    const middle = (low + high) >> 1;
-    if (sums[middle]! > at) high = middle;
-    else low = middle + 1;
-  }
-  return low;
+  return bisect(0, sums.length - 1, (index) => sums[index]! <= at);
 }

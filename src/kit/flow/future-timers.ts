@@ -2,6 +2,7 @@
  * FutureTimers has the keys of a shard's timers that are due soon, and one local timer for the
  * first of them. A local timer for each key would take five times the memory.
  */
+import { bisect } from '../../base/bisect.ts';
 import type { KitEnvironment } from '../types.ts';
 
 export class FutureTimers {
@@ -44,13 +45,7 @@ export class FutureTimers {
 
   /** Index of the first key that is not smaller. */
   #indexOf(key: string): number {
-    let [low, high] = [0, this.#keys.length];
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (this.#keys[middle]! < key) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    return bisect(0, this.#keys.length, (at) => this.#keys[at]! < key);
   }
 
   #delayOf(key: string): number {

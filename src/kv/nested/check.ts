@@ -1,4 +1,5 @@
 /** Checks a nested transaction whatever the state: its size, and the keys that it writes twice. */
+import { bisect } from '../../base/bisect.ts';
 import type { ByteKey, KeyRange } from '../types.ts';
 import type { NestedFault, NestedStep, NestedTxn } from './types.ts';
 
@@ -84,13 +85,8 @@ function conflicts(deletes: readonly KeyRange[], keys: readonly ByteKey[]): bool
   if (deletes.length === 0 || keys.length === 0) return false;
   const sorted = keys.toSorted();
   return deletes.some(({ start, end }) => {
-    let [low, high] = [0, sorted.length];
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (sorted[middle]! < start) low = middle + 1;
-      else high = middle;
-    }
-    return end !== null && low < sorted.length && sorted[low]! < end;
+    const first = sorted[bisect(0, sorted.length, (at) => sorted[at]! < start)];
+    return end !== null && first !== undefined && first < end;
   });
 }
 

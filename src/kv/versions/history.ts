@@ -12,6 +12,7 @@
  * that superseded it. So for every revision above `compactedRevision`, all changes and the values
  * that they replaced are still stored.
  */
+import { bisect } from '../../base/bisect.ts';
 import { KvorumError, invariant } from '../../errors.ts';
 import { mix32, xxh32 } from '../checksum.ts';
 import type { KeyIndex } from './key-index.ts';
@@ -264,15 +265,10 @@ export class History {
   /** Returns the first place in the queue that is not before this change. */
   #search(revision: number, subOperation: number): number {
     const queue = this.#superseding;
-    let low = this.#head;
-    let high = queue.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      const { modRevision, subOperation: at } = queue[middle] as KeyVersion;
-      if (modRevision < revision || (modRevision === revision && at < subOperation)) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    return bisect(this.#head, queue.length, (place) => {
+      const { modRevision, subOperation: at } = queue[place]!;
+      return modRevision < revision || (modRevision === revision && at < subOperation);
+    });
   }
 
   /**

@@ -2,6 +2,7 @@
  * RevisionGaps knows the revisions without changes in a history that was imported from etcd. The
  * largest gap follows the import, because revisions then continue from the clock.
  */
+import { bisect } from '../../base/bisect.ts';
 import { RESERVED_START } from '../keys.ts';
 import type { KeyVersion } from './key-version.ts';
 
@@ -48,13 +49,7 @@ export class RevisionGaps {
   /** Returns the first revision from this one on that is in no gap. */
   skip(revision: number): number {
     if (revision > this.importedRevision) return revision;
-    let low = 0;
-    let high = this.#gaps.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (this.#gaps[middle]!.start <= revision) low = middle + 1;
-      else high = middle;
-    }
-    return Math.max(revision, this.#gaps[low - 1]?.end ?? 0);
+    const next = bisect(0, this.#gaps.length, (at) => this.#gaps[at]!.start <= revision);
+    return Math.max(revision, this.#gaps[next - 1]?.end ?? 0);
   }
 }

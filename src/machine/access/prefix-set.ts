@@ -1,4 +1,5 @@
 /** Keys that begin with one of several prefixes. */
+import { bisect } from '../../base/bisect.ts';
 import { prefixEnd } from '../../kv/keys.ts';
 import type { ByteKey } from '../../kv/types.ts';
 
@@ -35,13 +36,7 @@ export class PrefixSet {
 
   /** Returns the last prefix that does not sort after a key. */
   #before(key: ByteKey): ByteKey | null {
-    let low = 0;
-    let high = this.#prefixes.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (this.#prefixes[middle]! <= key) low = middle + 1;
-      else high = middle;
-    }
-    return low === 0 ? null : this.#prefixes[low - 1]!;
+    const next = bisect(0, this.#prefixes.length, (at) => this.#prefixes[at]! <= key);
+    return next === 0 ? null : this.#prefixes[next - 1]!;
   }
 }

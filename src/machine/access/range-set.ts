@@ -1,4 +1,5 @@
 /** RangeSet is the union of ranges of keys. */
+import { bisect } from '../../base/bisect.ts';
 import type { ByteKey, KeyRange } from '../../kv/types.ts';
 
 export class RangeSet {
@@ -28,14 +29,8 @@ export class RangeSet {
   }
 
   #around(key: ByteKey): KeyRange | null {
-    let low = 0;
-    let high = this.#ranges.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (this.#ranges[middle]!.start <= key) low = middle + 1;
-      else high = middle;
-    }
-    const range = this.#ranges[low - 1];
+    const next = bisect(0, this.#ranges.length, (at) => this.#ranges[at]!.start <= key);
+    const range = this.#ranges[next - 1];
     return range !== undefined && (range.end === null || key < range.end) ? range : null;
   }
 }
