@@ -2,6 +2,7 @@
  * Decompresses Snappy blocks (format_description.txt of google/snappy), the compression of
  * LevelDB's tables.
  */
+import { readVarint } from '../leveldb/field-reader.ts';
 
 const ELEMENT = { literal: 0, copy1: 1, copy2: 2, copy4: 3 } as const;
 /** From this value on, the length of a literal is in the 1 to 4 bytes after the tag. */
@@ -9,15 +10,10 @@ const LONG_LITERAL = 60;
 
 /** Returns the data, or null if the bytes are not a whole Snappy block of up to `maxBytes`. */
 export function decompress(bytes: Uint8Array, maxBytes: number): Uint8Array | null {
-  let at = 0;
-  let size = 0;
-  for (let scale = 1; ; scale *= 128) {
-    const byte = bytes[at++];
-    if (byte === undefined || at > 5) return null;
-    size += (byte & 0x7f) * scale;
-    if (byte < 0x80) break;
-  }
-  if (size > maxBytes) return null;
+  const position = { at: 0 };
+  const size = readVarint(bytes, position);
+  let { at } = position;
+  if (size === null || at > 5 || size > maxBytes) return null;
   // From the pool of Node.js, but of the same class as an uncompressed block: V8 would discard the
   // compiled code of the readers at the first block of another class.
   const { buffer, byteOffset } = Buffer.allocUnsafe(size);

@@ -9,6 +9,8 @@
 import type { FileHandle } from 'node:fs/promises';
 import { readU32LE } from '../bytes.ts';
 import { crc32c, unmask } from '../crc32c.ts';
+import { BlockCursor } from '../leveldb/block-cursor.ts';
+import { FieldReader, type Handle } from '../leveldb/field-reader.ts';
 import { KEY_SUFFIX_BYTES } from '../leveldb/leveldb-manifest.ts';
 import { damagedRecord } from '../record.ts';
 import { Damage, PART_BYTES, readAt, type FilePart } from './checked-file.ts';
@@ -24,17 +26,10 @@ const NOTHING = new Uint8Array(0);
 /** Limit of a decompressed block, which has at least one record. */
 const MAX_BLOCK_BYTES = 1024 * 1024 * 1024;
 
-/** Place of a block in the file. */
-export interface Handle {
-  readonly offset: number;
-  /** Without the trailer. */
-  readonly size: number;
-}
-
 /** Returns the block that has the place of each data block. Throws `Damage`. */
 export async function readIndex(file: FileHandle, size: number): Promise<Uint8Array> {
   const footerAt = size - FOOTER_BYTES;
-  const handles = new BlockReader(await readAt(file, footerAt, FOOTER_BYTES), footerAt);
+  const handles = FieldReader.ofBlock(await readAt(file, footerAt, FOOTER_BYTES), footerAt);
   handles.handle(); // the index of the filters
   const index = handles.handle();
   return contentsOf(await readAt(file, index.offset, endOf(index) - index.offset), index.offset);
@@ -60,7 +55,7 @@ export async function* checkTable(file: FileHandle, size: number): AsyncGenerato
   };
   const readOne = async (block: Handle): Promise<Uint8Array> => (await read([block]))[0]!();
 
-  const handles = new BlockReader(footer, footerAt);
+  const handles = FieldReader.ofBlock(footer, footerAt);
   const [metaIndex, index] = [handles.handle(), handles.handle()];
   for (const meta of [metaIndex, ...handlesIn(metaIndex, await readOne(metaIndex))]) {
     // Such as the filter, which says whether the table has a key.
@@ -126,61 +121,13 @@ export function contentsOf(bytes: Uint8Array, offset: number): Uint8Array {
 /** Returns the places that an index has. */
 function handlesIn({ offset }: Handle, contents: Uint8Array): readonly Handle[] {
   const found: Handle[] = [];
-  visit(contents, offset, (_key, value) => found.push(new BlockReader(value, offset).handle()));
+  visit(contents, offset, (_key, value) => found.push(FieldReader.ofBlock(value, offset).handle()));
   return found;
 }
 
-/** Calls `found` with each record of a block. A key shares its beginning with the one before. */
+/** Calls `found` with each record of a block. Both arguments stay valid. */
 function visit(block: Uint8Array, offset: number, found: (key: Uint8Array, value: Uint8Array) => void): void {
-  const restarts = block.length < 4 ? Infinity : readU32LE(block, block.length - 4);
-  const end = block.length - 4 * (restarts + 1);
-  if (end < 0) throw new Damage(offset, 'a block is malformed');
-  const reader = new BlockReader(block.subarray(0, end), offset);
-  let key: Uint8Array = new Uint8Array(0);
-  while (!reader.done) {
-    const shared = reader.varint();
-    const unshared = reader.varint();
-    const length = reader.varint();
-    if (shared > key.length) throw new Damage(offset, 'a block is malformed');
-    key = Buffer.concat([key.subarray(0, shared), reader.bytes(unshared)]);
-    found(key, reader.bytes(length));
-  }
-}
-
-export class BlockReader {
-  readonly #bytes: Uint8Array;
-  readonly #offset: number;
-  #at = 0;
-
-  /** `offset`: place of the block in the file, for errors. */
-  constructor(bytes: Uint8Array, offset: number) {
-    this.#bytes = bytes;
-    this.#offset = offset;
-  }
-
-  get done(): boolean {
-    return this.#at >= this.#bytes.length;
-  }
-
-  varint(): number {
-    let value = 0;
-    for (let scale = 1; scale < 2 ** 63; scale *= 128) {
-      const byte = this.#bytes[this.#at++];
-      if (byte === undefined) break;
-      value += (byte & 0x7f) * scale;
-      if (byte < 0x80) return value;
-    }
-    throw new Damage(this.#offset, 'a block is malformed');
-  }
-
-  bytes(length: number): Uint8Array {
-    const from = this.#at;
-    this.#at += length;
-    if (this.#at > this.#bytes.length) throw new Damage(this.#offset, 'a block is malformed');
-    return this.#bytes.subarray(from, this.#at);
-  }
-
-  handle(): Handle {
-    return { offset: this.varint(), size: this.varint() };
-  }
+  const cursor = new BlockCursor();
+  cursor.open(block, offset);
+  while (cursor.advanceToAnyKey()) found(cursor.wholeKey(), cursor.value());
 }

@@ -3,7 +3,7 @@
  * for each.
  */
 import { readU32LE, readU64LE } from '../bytes.ts';
-import { Damage } from '../file-check/checked-file.ts';
+import { FieldReader, type Handle } from './field-reader.ts';
 import { KEY_SUFFIX_BYTES } from './leveldb-manifest.ts';
 
 /** Lowest byte of a key's suffix. That of a deletion is 0. */
@@ -11,10 +11,8 @@ const PUT = 1;
 
 export class BlockCursor {
   #block: Uint8Array = new Uint8Array(0);
-  /** Place of the block in the file, for errors. */
-  #offset = 0;
-  /** The next record begins at `#at`, and the records end at `#end`. */
-  #at = 0;
+  /** Stands at the next record. The records end at `#end`. */
+  #fields = FieldReader.ofBlock(this.#block, 0);
   #end = 0;
   /** The current key with its suffix. Each record has only what differs from the one before. */
   #keyBytes = new Uint8Array(64);
@@ -27,8 +25,7 @@ export class BlockCursor {
   open(block: Uint8Array, offset: number): void {
     const restarts = block.length < 4 ? Infinity : readU32LE(block, block.length - 4);
     this.#block = block;
-    this.#offset = offset;
-    this.#at = 0;
+    this.#fields = FieldReader.ofBlock(block, offset);
     this.#end = block.length - 4 * (restarts + 1);
     this.#keyLength = 0;
     if (this.#end < 0) this.#fail();
@@ -36,13 +33,23 @@ export class BlockCursor {
 
   /** Moves to the next record. False at the end of the block. Throws `Damage`. */
   advance(): boolean {
-    if (this.#at >= this.#end) return false;
-    const shared = this.#varint();
-    const unshared = this.#varint();
-    const valueLength = this.#varint();
+    if (!this.advanceToAnyKey()) return false;
+    const keyLength = this.#keyLength - KEY_SUFFIX_BYTES;
+    // A damaged type must not count as a deletion, which would hide the record.
+    if (keyLength < 0 || this.#keyBytes[keyLength]! > PUT) this.#fail();
+    if (this.key.length !== keyLength) this.key = this.#keyBytes.subarray(0, keyLength);
+    return true;
+  }
+
+  /** Like `advance`, but accepts keys without a suffix, as in a meta index. Use `wholeKey` then. */
+  advanceToAnyKey(): boolean {
+    if (this.#fields.at >= this.#end) return false;
+    const shared = this.#fields.varint();
+    const unshared = this.#fields.varint();
+    const valueLength = this.#fields.varint();
     const length = shared + unshared;
-    const valueAt = this.#at + unshared;
-    if (shared > this.#keyLength || length < KEY_SUFFIX_BYTES || valueAt + valueLength > this.#end) this.#fail();
+    const valueAt = this.#fields.at + unshared;
+    if (shared > this.#keyLength || valueAt + valueLength > this.#end) this.#fail();
     if (length > this.#keyBytes.length) {
       const larger = new Uint8Array(2 * length);
       larger.set(this.#keyBytes);
@@ -50,15 +57,16 @@ export class BlockCursor {
       this.key = larger.subarray(0, 0);
     }
     const bytes = this.#keyBytes;
-    for (let from = this.#at, to = shared; to < length;) bytes[to++] = this.#block[from++] as number;
-    // A damaged type must not count as a deletion, which would hide the record.
-    if ((bytes[length - KEY_SUFFIX_BYTES] as number) > PUT) this.#fail();
+    for (let from = this.#fields.at, to = shared; to < length;) bytes[to++] = this.#block[from++] as number;
     this.#keyLength = length;
-    const keyLength = length - KEY_SUFFIX_BYTES;
-    if (this.key.length !== keyLength) this.key = bytes.subarray(0, keyLength);
     this.#valueAt = valueAt;
-    this.#at = valueAt + valueLength;
+    this.#fields.at = valueAt + valueLength;
     return true;
+  }
+
+  /** Returns a copy of the current key with its suffix. */
+  wholeKey(): Uint8Array {
+    return Buffer.from(this.#keyBytes.subarray(0, this.#keyLength));
   }
 
   /** False for a deletion. */
@@ -73,31 +81,19 @@ export class BlockCursor {
 
   /** Returns the value of the current record, a view of the block. */
   value(): Uint8Array {
-    return this.#block.subarray(this.#valueAt, this.#at);
+    return this.#block.subarray(this.#valueAt, this.#fields.at);
   }
 
   /** Returns the place of a block, which is the value of the current record in an index. */
-  handle(): { readonly offset: number; readonly size: number } {
-    const end = this.#at;
-    this.#at = this.#valueAt;
-    const handle = { offset: this.#varint(), size: this.#varint() };
-    this.#at = end;
+  handle(): Handle {
+    const end = this.#fields.at;
+    this.#fields.at = this.#valueAt;
+    const handle = this.#fields.handle();
+    this.#fields.at = end;
     return handle;
   }
 
-  #varint(): number {
-    let value = this.#block[this.#at++] as number;
-    if (value < 0x80) return value;
-    value &= 0x7f;
-    for (let scale = 0x80; scale < 2 ** 49; scale *= 0x80) {
-      const byte = this.#block[this.#at++] as number;
-      value += (byte & 0x7f) * scale;
-      if (byte < 0x80) return value;
-    }
-    return this.#fail();
-  }
-
   #fail(): never {
-    throw new Damage(this.#offset, 'a block is malformed');
+    throw this.#fields.malformed();
   }
 }

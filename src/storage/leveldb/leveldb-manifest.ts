@@ -4,6 +4,7 @@
  */
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { FieldReader } from './field-reader.ts';
 import { readLogFile } from './leveldb-log.ts';
 import { corrupt } from '../record.ts';
 import { readErrorOf } from '../shortage.ts';
@@ -55,7 +56,8 @@ export async function readLiveFiles(directory: string): Promise<LiveFiles> {
   /** By level and number, because a table can change its level. */
   const tables = new Map<string, TableKeys>();
   const end = readLogFile(await readWhole(path), (record, offset) => {
-    const edit = new EditReader(record, `${path} at offset ${offset}`);
+    const edit = new FieldReader(record, () => corrupt(`${path} at offset ${offset} is truncated`));
+    const key = (): Uint8Array => edit.slice().subarray(0, -KEY_SUFFIX_BYTES);
     while (!edit.done) {
       const tag = edit.varint();
       switch (tag) {
@@ -81,7 +83,7 @@ export async function readLiveFiles(directory: string): Promise<LiveFiles> {
           break;
         case TAG.newFile: {
           const [level, number, size] = [edit.varint(), edit.varint(), edit.varint()];
-          tables.set(`${level}:${number}`, { number, size, smallest: edit.key(), largest: edit.key() });
+          tables.set(`${level}:${number}`, { number, size, smallest: key(), largest: key() });
           break;
         }
         default:
@@ -105,44 +107,5 @@ async function readWhole(path: string): Promise<Uint8Array> {
     return await readFile(path);
   } catch (error) {
     throw readErrorOf(path, error);
-  }
-}
-
-class EditReader {
-  readonly #bytes: Uint8Array;
-  readonly #where: string;
-  #at = 0;
-
-  constructor(bytes: Uint8Array, where: string) {
-    this.#bytes = bytes;
-    this.#where = where;
-  }
-
-  get done(): boolean {
-    return this.#at >= this.#bytes.length;
-  }
-
-  varint(): number {
-    let value = 0;
-    let scale = 1;
-    for (let i = 0; i < 10; i++) {
-      const byte = this.#bytes[this.#at++];
-      if (byte === undefined) break;
-      value += (byte & 0x7f) * scale;
-      if (byte < 0x80) return value;
-      scale *= 128;
-    }
-    throw corrupt(`${this.#where} is truncated`);
-  }
-
-  slice(): Uint8Array {
-    const length = this.varint();
-    this.#at += length;
-    if (this.#at > this.#bytes.length) throw corrupt(`${this.#where} is truncated`);
-    return this.#bytes.subarray(this.#at - length, this.#at);
-  }
-
-  key(): Uint8Array {
-    return this.slice().subarray(0, -KEY_SUFFIX_BYTES);
   }
 }

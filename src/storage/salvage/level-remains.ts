@@ -10,8 +10,9 @@ import { byteString, readU64LE } from '../bytes.ts';
 import { Damage } from '../file-check/checked-file.ts';
 import { damageOf } from '../file-check/record-check.ts';
 import { decompress } from '../file-check/snappy.ts';
-import { BlockReader, FOOTER_BYTES, TRAILER_BYTES, contentsOf, type Handle } from '../file-check/table-check.ts';
+import { FOOTER_BYTES, TRAILER_BYTES, contentsOf } from '../file-check/table-check.ts';
 import { BlockCursor } from '../leveldb/block-cursor.ts';
+import { FieldReader, type Handle } from '../leveldb/field-reader.ts';
 import { readLogFile } from '../leveldb/leveldb-log.ts';
 import { readLiveFiles, type LiveFiles } from '../leveldb/leveldb-manifest.ts';
 import { corrupt } from '../record.ts';
@@ -118,10 +119,10 @@ export class LevelRemains {
   }
 
   #addBatch(batch: Uint8Array): void {
-    const reader = new BlockReader(batch.subarray(BATCH_HEADER_BYTES), 0);
+    const reader = FieldReader.ofBlock(batch.subarray(BATCH_HEADER_BYTES), 0);
     for (let sequence = readU64LE(batch, 0); !reader.done; sequence++) {
       const isPut = reader.varint() === PUT;
-      this.#add(byteString(reader.bytes(reader.varint())), isPut ? reader.bytes(reader.varint()) : null, sequence);
+      this.#add(byteString(reader.slice()), isPut ? reader.slice() : null, sequence);
     }
   }
 
@@ -167,7 +168,7 @@ export class LevelRemains {
       visitBlock(handle, addRecord);
     };
     succeeds(() => {
-      const footer = new BlockReader(file.subarray(-FOOTER_BYTES), Math.max(0, file.length - FOOTER_BYTES));
+      const footer = FieldReader.ofBlock(file.subarray(-FOOTER_BYTES), Math.max(0, file.length - FOOTER_BYTES));
       footer.handle(); // the index of the filters
       // A damaged index may lack its last blocks.
       if (!visitBlock(footer.handle(), addBlock)) isAfterLoss = true;

@@ -1,0 +1,61 @@
+/** Reads the fields that all files of LevelDB consist of (util/coding.cc). */
+import { Damage } from '../file-check/checked-file.ts';
+
+/** Place of a block in a table file. */
+export interface Handle {
+  readonly offset: number;
+  /** Without the trailer. */
+  readonly size: number;
+}
+
+/** Reads a varint, and moves `position` behind it. Null if it is cut off or too long. */
+export function readVarint(bytes: Uint8Array, position: { at: number }): number | null {
+  let value = 0;
+  for (let scale = 1, count = 0; count < 10; scale *= 128, count++) {
+    const byte = bytes[position.at++];
+    if (byte === undefined) break;
+    value += (byte & 0x7f) * scale;
+    if (byte < 0x80) return value;
+  }
+  return null;
+}
+
+export class FieldReader {
+  readonly #bytes: Uint8Array;
+  /** Returns the error for bytes that do not have the expected fields. */
+  readonly malformed: () => Error;
+  /** Place of the next field. */
+  at = 0;
+
+  constructor(bytes: Uint8Array, malformed: () => Error) {
+    this.#bytes = bytes;
+    this.malformed = malformed;
+  }
+
+  /** Returns a reader that throws `Damage` with `offset`, the place of the block in its file. */
+  static ofBlock(bytes: Uint8Array, offset: number): FieldReader {
+    return new FieldReader(bytes, () => new Damage(offset, 'a block is malformed'));
+  }
+
+  get done(): boolean {
+    return this.at >= this.#bytes.length;
+  }
+
+  varint(): number {
+    const value = readVarint(this.#bytes, this);
+    if (value === null) throw this.malformed();
+    return value;
+  }
+
+  /** Reads a length, and returns a view of that many bytes. */
+  slice(): Uint8Array {
+    const length = this.varint();
+    this.at += length;
+    if (this.at > this.#bytes.length) throw this.malformed();
+    return this.#bytes.subarray(this.at - length, this.at);
+  }
+
+  handle(): Handle {
+    return { offset: this.varint(), size: this.varint() };
+  }
+}
