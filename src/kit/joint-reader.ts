@@ -4,7 +4,7 @@
  */
 import { bytes } from '../client/index.ts';
 import type { Client, Entry } from '../client/index.ts';
-import { Bulkhead } from './calls/bulkhead.ts';
+import { Bulkhead } from '../base/bulkhead.ts';
 
 /** Entries that are read for all shards together. If there are more, each shard reads its own. */
 const PAGE = 1000;

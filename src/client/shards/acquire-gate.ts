@@ -3,6 +3,7 @@
  * may get all shards at once. If each opened a connection or sent a query at that moment, a small
  * process or its database would answer none of them in time.
  */
+import { Bulkhead } from '../../base/bulkhead.ts';
 import type { ClientEnvironment } from '../../base/environment.ts';
 
 /** Calls that run at the same time. */
@@ -12,8 +13,7 @@ const SLOT_MS = 1000;
 
 export class AcquireGate {
   readonly #environment: ClientEnvironment;
-  readonly #waiting = new Set<() => void>();
-  #taken = 0;
+  readonly #slots = new Bulkhead('onAcquire', SLOTS, Infinity);
 
   constructor(environment: ClientEnvironment) {
     this.#environment = environment;
@@ -25,34 +25,16 @@ export class AcquireGate {
    */
   enter(signal: AbortSignal): Promise<() => void> {
     return new Promise((resolve) => {
-      const giveUp = (): void => {
-        this.#waiting.delete(admit);
-        resolve(() => undefined);
-      };
-      const admit = (): void => {
-        signal.removeEventListener('abort', giveUp);
-        this.#waiting.delete(admit);
-        resolve(this.#take());
-      };
-      if (signal.aborted) return giveUp();
-      if (this.#taken < SLOTS) return admit();
-      this.#waiting.add(admit);
-      signal.addEventListener('abort', giveUp, { once: true });
+      const holdSlot = (): Promise<void> =>
+        new Promise((leave) => {
+          const cancel = this.#environment.after(SLOT_MS, leave, true);
+          resolve(() => {
+            cancel();
+            leave();
+          });
+        });
+      // The queue has no limit, so only the signal rejects.
+      this.#slots.run(signal, holdSlot).catch(() => resolve(() => undefined));
     });
-  }
-
-  #take(): () => void {
-    let hasLeft = false;
-    const leave = (): void => {
-      if (hasLeft) return;
-      hasLeft = true;
-      cancel();
-      this.#taken--;
-      const [next] = this.#waiting;
-      next?.();
-    };
-    const cancel = this.#environment.after(SLOT_MS, leave, true);
-    this.#taken++;
-    return leave;
   }
 }

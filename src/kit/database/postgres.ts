@@ -5,7 +5,7 @@ import { REAL_ENVIRONMENT, sleep } from '../../base/environment.ts';
 import type { Shard } from '../../client/index.ts';
 import { checkFence, claimFence } from '../../client/index.ts';
 import { invalidOption, KvorumError } from '../../errors.ts';
-import { Bulkhead } from '../calls/bulkhead.ts';
+import { Bulkhead } from '../../base/bulkhead.ts';
 import { checkOptions } from '../options.ts';
 import {
   checkIsolation,

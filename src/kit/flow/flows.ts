@@ -1,7 +1,7 @@
 /** Flows of a service: declares them, starts their runs, and runs them on the owned shards. */
 import type { Shard } from '../../client/index.ts';
 import { invalidOption, KvorumError } from '../../errors.ts';
-import { Bulkhead } from '../calls/bulkhead.ts';
+import { Bulkhead } from '../../base/bulkhead.ts';
 import { declaredFlow } from '../flow-name.ts';
 import { lossText } from '../json.ts';
 import { currentStep } from '../calls/open-requests.ts';

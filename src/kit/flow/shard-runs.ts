@@ -17,7 +17,7 @@
 import { createRevision, del, put } from '../../client/index.ts';
 import type { Guard, Operation, Shard } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
-import type { Bulkhead } from '../calls/bulkhead.ts';
+import type { Bulkhead } from '../../base/bulkhead.ts';
 import { ownedShard } from '../cells/cell-shard.ts';
 import type { JointReader } from '../joint-reader.ts';
 import { joined, SHARDS, sortable } from '../keys.ts';

@@ -10,7 +10,7 @@ import { NonRetryableError } from '../calls/non-retryable-error.ts';
 import { checkOptions } from '../options.ts';
 import type { OptionNames } from '../options.ts';
 import type { KitContext } from '../types.ts';
-import { Bulkhead } from '../calls/bulkhead.ts';
+import { Bulkhead } from '../../base/bulkhead.ts';
 import { currentContext, takeIdempotencyKey } from '../calls/call-context.ts';
 import type { Trace } from '../calls/call-context.ts';
 import type { CallResult, CircuitBreaker } from './circuit-breaker.ts';

@@ -14,7 +14,7 @@
 import { isTransient } from '../../../base/retry.ts';
 import { put } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
-import { Bulkhead } from '../../calls/bulkhead.ts';
+import { Bulkhead } from '../../../base/bulkhead.ts';
 import { ownedShard } from '../../cells/cell-shard.ts';
 import { keepTrying } from '../../keep-trying.ts';
 import { ofShard } from '../../shard-report.ts';

@@ -11,7 +11,7 @@ import { del, put } from '../../../client/index.ts';
 import type { Operation, Shard } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
 import { firstShardOf } from '../../cells/cell-place.ts';
-import { Bulkhead } from '../../calls/bulkhead.ts';
+import { Bulkhead } from '../../../base/bulkhead.ts';
 import { urgently } from '../../database/spare-connection.ts';
 import type { Database, Sql } from '../../database/types.ts';
 import { joined, sortable } from '../../keys.ts';

@@ -1,6 +1,6 @@
 /** Bulkhead: limits the calls that run at the same time. The others wait in order. */
-import { reasonOf } from '../../base/environment.ts';
-import { KvorumError } from '../../errors.ts';
+import { reasonOf } from './environment.ts';
+import { KvorumError } from '../errors.ts';
 
 /** Default number of waiting calls for each running one. Others would wait until their timeout. */
 const WAITING_RATIO = 100;
