@@ -30,7 +30,8 @@ const CLIENT_BASE =
   /src[\\/](?:client[\\/][\w-]+|api[\\/]call-table[\\/]client-limits|base[\\/](?:bisect|name-addresses|duration-\w+|environment|hosts|count|utf8|warning))\.ts$/u;
 
 /** Modules that every command loads, and that later parts such as `kvorum init` import, too. */
-const COMMAND_BASE = /[\\/]cmd[\\/](?:requests[\\/]connection|commands[\\/]start)\.ts$/u;
+const COMMAND_BASE =
+  /[\\/]cmd[\\/](?:requests[\\/]connection|commands[\\/]start|output[\\/](?:output|advised-command)|parsing[\\/]question)\.ts$/u;
 
 const common = {
   platform: 'node',

@@ -20,11 +20,12 @@ const EAGER = [
   'src/index.ts',
 ];
 
-/** Packages that fastify and noise load for features that a node does not use. */
+/** Packages that fastify, noise and prom-client load for features that a node does not use. */
 const UNUSED = [
   '@chainsafe/as-sha256',
   '@fastify/ajv-compiler',
   '@fastify/fast-json-stringify-compiler',
+  '@opentelemetry/api',
   'light-my-request',
   'semver',
 ];
