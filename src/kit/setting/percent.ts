@@ -78,7 +78,8 @@ interface ZodPayload {
 
 /**
  * Schema of a percentage from 0 to 100, for a gradual roll-out. Stored as a number. Stands alone,
- * or as a member of `z.object` (Zod 4).
+ * or as a member of `z.object` (Zod 4). It has none of Zod's methods, since Kvorum does not load
+ * Zod. Instead of `.optional()`, write `z.object({ beta: percent() }).partial({ beta: true })`.
  *
  * @example
  * const express = orders.setting('express', percent(), 0);

@@ -59,6 +59,14 @@ test('a percentage is a schema of its own and a member of an object of zod', () 
   });
 });
 
+test('an object of zod makes its percentage optional', () => {
+  const schema = z.object({ a: percent() }).partial({ a: true });
+  expect(orders.setting('absent', schema, {}).value.a).toBeUndefined();
+  expect(orders.setting('present', schema, { a: 100 }).value.a?.isEnabledFor('ada')).toBe(true);
+  expect(schema.parse({ a: 5 }).a?.value).toBe(5);
+  expect(schema.safeParse({ a: 101 }).success).toBe(false);
+});
+
 test('a log shows a percentage as such', () => {
   const rules = orders.setting('logged', z.object({ express: percent() }), { express: 10 });
   expect(inspect(rules.value)).toBe('{ express: 10 % }');
