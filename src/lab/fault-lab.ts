@@ -5,9 +5,11 @@ import path from 'node:path';
 import { durationMs, type Duration } from '../base/duration-option.ts';
 import { KvorumError } from '../errors.ts';
 import { Random } from '../testing/random.ts';
-import { lagNode, loseAnswers, pauseHolder, type Scope } from './faults/aimed-faults.ts';
+import { lagNode, loseAnswers } from './faults/aimed-faults.ts';
 import { FaultLog } from './faults/fault-log.ts';
+import { hitHolder } from './faults/holder-faults.ts';
 import * as plain from './faults/plain-faults.ts';
+import type { Scope } from './faults/scope.ts';
 import { serviceNemeses } from './faults/service-nemeses.ts';
 import type * as Api from './lab-api.ts';
 import {
@@ -20,10 +22,12 @@ import {
   SERVICE_OPTIONS,
   wholeNumber,
 } from './lab-options.ts';
-import { Link, type Tap } from './network/link.ts';
+import { Link, type LinkOptions, type RawTap, type Tap } from './network/link.ts';
 import { createProxy, probeProxy } from './network/proxy.ts';
+import { RequestKinds } from './network/request-kinds.ts';
 import { NodeLab } from './node-lab.ts';
 import { PortPool } from './processes/ports.ts';
+import { findBackends, withPorts, type Backend } from './service/backends.ts';
 import { Holders } from './service/holders.ts';
 import { Instance } from './service/instance.ts';
 import { ServiceRun } from './service/service-run.ts';
@@ -63,6 +67,10 @@ export async function faultLab(options: Api.FaultLabOptions = {}): Promise<Api.F
   }
 }
 
+function portOf({ url }: { readonly url: string }): number {
+  return Number(new URL(url).port);
+}
+
 class ServiceLab implements Api.FaultLab {
   readonly seed: number;
   readonly #lab: NodeLab;
@@ -86,7 +94,15 @@ class ServiceLab implements Api.FaultLab {
     this.#chance = new Random(seed).fork();
     const holders = new Holders();
     const taps = new Set<Tap>([(exchange) => holders.note(exchange)]);
-    this.#scope = { lab, instances: this.#instances, holders, taps };
+    this.#scope = {
+      lab,
+      instances: this.#instances,
+      holders,
+      faults: this.#faults,
+      taps,
+      backendTaps: new Set(),
+      requestKinds: new RequestKinds(),
+    };
   }
 
   get nodes(): readonly Api.FaultTarget[] {
@@ -106,7 +122,7 @@ class ServiceLab implements Api.FaultLab {
     signal.throwIfAborted();
     checkCommand(command);
     checkNames(options, SERVICE_OPTIONS);
-    const { name = nameOf(command), cwd, env = {}, ready } = options;
+    const { name = nameOf(command), cwd, ready, backends: linksBackends = true } = options;
     const count = wholeNumber('instances', options.instances ?? 2, 1, MAX_INSTANCES);
     const startTimeoutMs = durationMs('startTimeout', options.startTimeout ?? '30s');
     const stopTimeoutMs = durationMs('stopTimeout', options.stopTimeout ?? '10s');
@@ -116,20 +132,27 @@ class ServiceLab implements Api.FaultLab {
     if (ready !== undefined && ready !== false && !(typeof ready === 'string' && ready.startsWith('/'))) {
       throw invalid(`ready must be a path such as "/readyz", or false, not ${JSON.stringify(ready)}`);
     }
+    if (typeof linksBackends !== 'boolean') throw invalid('backends must be true or false');
     this.#names.add(name);
     const instances: Instance[] = [];
     try {
+      const given = options.env ?? {};
+      const servers = linksBackends ? await findBackends(given, nodes.map(portOf)) : [];
       for (const [index, port] of (await cluster.ports.take(count)).entries()) {
         const own = `${name}-${index + 1}`;
         // Each instance begins with another node.
         const inOrder = nodes.map((_, at) => nodes[(index + at) % nodes.length]!);
-        const links = await Promise.all(
-          inOrder.map((node) => this.#link(own, node.name, Number(new URL(node.url).port))),
-        );
+        const links = await Promise.all(inOrder.map((node) => this.#link(own, node.name, portOf(node))));
         const front = await this.#link('clients', own, port);
+        const backends = await Promise.all(servers.map((server) => this.#linkBackend(own, server)));
+        const env = withPorts(
+          given,
+          servers,
+          backends.map((link) => link.port),
+        );
         const logFile = path.join(this.directory, `${own}.log`);
         const spec = { command, cwd, env, ready, port, front, links, logFile, startTimeoutMs, stopTimeoutMs, signal };
-        instances.push(new Instance({ ...spec, name: own }));
+        instances.push(new Instance({ ...spec, backends, name: own }));
       }
       for (const instance of instances) {
         this.#starting.add(instance);
@@ -157,13 +180,12 @@ class ServiceLab implements Api.FaultLab {
     const running = new ServiceRun(this.#scope, {
       options,
       act,
-      nemeses: checkRun(options, act, serviceNemeses(this.#scope)),
+      nemeses: checkRun(options, act, serviceNemeses(this.#scope, options.faults !== undefined)),
       totalMs: options.time === undefined ? null : durationMs('time', options.time),
       timeoutMs: durationMs('timeout', options.timeout ?? '30s'),
       clients: wholeNumber('clients', options.clients ?? 2 * largest, 1, MAX_CLIENTS),
       rate: wholeNumber('rate', options.rate ?? 25, 1, MAX_RATE),
       seed: this.seed,
-      faults: this.#faults,
       nextKey: () => `k${++this.#keys}`,
     }).complete();
     this.#running = running;
@@ -179,11 +201,11 @@ class ServiceLab implements Api.FaultLab {
   }
 
   kill(target: Api.FaultTarget): Promise<Api.ActiveFault> {
-    return this.#inject('kill', null, () => plain.kill(this.#lab, this.#own(target)));
+    return this.#inject('kill', null, () => plain.kill(this.#scope, this.#own(target)));
   }
 
   stop(target: Api.FaultTarget): Promise<Api.ActiveFault> {
-    return this.#inject('stop', plain.probeSignals(), () => plain.stop(this.#lab, this.#own(target)));
+    return this.#inject('stop', plain.probeSignals(), () => plain.stop(this.#scope, this.#own(target)));
   }
 
   pause(target: Api.FaultTarget): Promise<Api.ActiveFault> {
@@ -208,8 +230,8 @@ class ServiceLab implements Api.FaultLab {
   }
 
   pauseHolder(name?: string): Promise<Api.ActiveFault> {
-    const aim = { name, isAfterRead: true, timeoutMs: AIM_TIMEOUT_MS, chance: this.#chance };
-    return this.#inject('pause-holder', plain.probeSignals(), () => pauseHolder(this.#scope, aim));
+    const aim = { inject: plain.pause, name, isAfterRead: true, timeoutMs: AIM_TIMEOUT_MS, chance: this.#chance };
+    return this.#inject('pause-holder', plain.probeSignals(), () => hitHolder(this.#scope, aim));
   }
 
   loseAnswers(service?: Api.LabService): Promise<Api.ActiveFault> {
@@ -222,6 +244,16 @@ class ServiceLab implements Api.FaultLab {
     return this.#inject('lag-node', probeProxy(), () =>
       instances.length === 0 ? null : lagNode(this.#scope, this.#chance.pick(instances), AIM_TIMEOUT_MS),
     );
+  }
+
+  async fault(what: string, inject: () => unknown, heal: () => unknown = () => undefined): Promise<Api.ActiveFault> {
+    if (typeof what !== 'string' || what === '' || typeof inject !== 'function' || typeof heal !== 'function') {
+      throw invalid('fault needs a description, a function that injects it, and optionally one that heals it');
+    }
+    return await this.#inject('own', null, async () => {
+      await inject();
+      return { what, targets: ['test'], heal: async () => void (await heal()) };
+    });
   }
 
   heal(): Promise<void> {
@@ -251,8 +283,17 @@ class ServiceLab implements Api.FaultLab {
     for (const stop of stops) if (stop.status === 'rejected') throw stop.reason;
   }
 
-  async #link(from: string, to: string, port: number): Promise<Link> {
-    const link = await Link.open({ from, to, port, chance: this.#chance, taps: this.#scope.taps });
+  #linkBackend(from: string, { variable, host, port }: Backend): Promise<Link> {
+    const { requestKinds, backendTaps } = this.#scope;
+    const taps: RawTap = (request, previous, drop) => {
+      const answer = { ...requestKinds.sort(variable, request, previous), from, drop };
+      for (const tap of backendTaps) tap(answer);
+    };
+    return this.#link(from, variable, port, { host, taps });
+  }
+
+  async #link(from: string, to: string, port: number, more: Partial<LinkOptions> = {}): Promise<Link> {
+    const link = await Link.open({ from, to, port, chance: this.#chance, taps: this.#scope.taps, ...more });
     this.#links.push(link);
     if (this.#lab.signal.aborted) link.close();
     this.#lab.signal.throwIfAborted();

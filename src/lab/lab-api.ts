@@ -36,6 +36,13 @@ export interface LabServiceOptions {
   readonly name?: string | undefined;
   /** Variables beside those of the test, `PORT`, `HOST`, `INSTANCE` and `KVORUM_ENDPOINTS`. */
   readonly env?: Readonly<Record<string, string>> | undefined;
+  /**
+   * A backend is a server that listens already at a loopback address in `env`: `127.0.0.1:5432` or
+   * `localhost:5432` within a value, `host=localhost port=5432`, or a pair such as `PGHOST` and
+   * `PGPORT`. The instances get the port of a link in its place, at which the lab injects faults.
+   * False leaves `env` as it is. Default true.
+   */
+  readonly backends?: boolean | undefined;
   /** Working directory. Default: that of the test. */
   readonly cwd?: string | undefined;
   /**
@@ -45,7 +52,7 @@ export interface LabServiceOptions {
   readonly ready?: string | false | undefined;
   /** Time for an instance to become ready. Default 30 s. */
   readonly startTimeout?: Duration | undefined;
-  /** Time for an instance to exit after SIGTERM. Default 10 s. */
+  /** Time for all processes of an instance to exit after SIGTERM. Default 10 s. */
   readonly stopTimeout?: Duration | undefined;
 }
 
@@ -71,6 +78,9 @@ export type FaultName =
   | 'lag-node'
   | 'lose-cluster-answers'
   | 'lose-service-answers'
+  | 'lose-backend-answers'
+  | 'pause-at-backend'
+  | 'kill-at-backend'
   | 'kill-instance'
   | 'stop-instance'
   | 'pause-instance'
@@ -82,7 +92,7 @@ export type FaultName =
   | 'pause-leader'
   | 'cut-leader';
 
-/** Options of `lab.run`. It needs a `model`, a `check`, or both. */
+/** Options of `lab.run`. It needs at least one of `model`, `invariant` and `check`. */
 export interface LabRunOptions {
   /**
    * Behaviour that the recorded operations must show, such as `counter`.
@@ -92,7 +102,18 @@ export interface LabRunOptions {
   readonly init?: unknown;
   /** Runs at the end, when all faults have healed. An error or false is a violation. */
   readonly check?: ((operations: readonly Operation[]) => unknown) | undefined;
-  /** Kinds of faults, or a function that calls the fault methods of the lab. Default: all. */
+  /**
+   * Runs at the start and after each fault, while the clients rest; if `faults` is a function,
+   * after that function. After an error or false it is repeated, so that background work can
+   * finish. If it still fails after `timeout`, that is a violation. On a busy machine it gets up to
+   * four times as long, and the run is void if the machine is slower still.
+   */
+  readonly invariant?: ((operations: readonly Operation[]) => unknown) | undefined;
+  /**
+   * Kinds of faults, or a function that calls the fault methods of the lab. If a named kind is not
+   * injected, the run is void, unless the platform lacks it. Default: all, with about 35 s for each
+   * of the three faults at backends. If named, those go on until each kind of request was hit.
+   */
   readonly faults?: readonly FaultName[] | (() => Promise<unknown>) | undefined;
   /** Time for which faults are injected. Default: until each kind has had its turn. */
   readonly time?: Duration | undefined;
@@ -100,7 +121,7 @@ export interface LabRunOptions {
   readonly clients?: number | undefined;
   /** Most calls of the function in a second, of all clients together. Default 25. */
   readonly rate?: number | undefined;
-  /** Longest time for an operation, and for the recovery after a fault. Default 30 s. */
+  /** Longest time for an operation, the recovery after a fault, and `invariant`. Default 30 s. */
   readonly timeout?: Duration | undefined;
   /**
    * Returns true for an error which proves that the operation had no effect. Default: the outcome
@@ -126,8 +147,9 @@ export interface LabClient {
   readonly index: number;
   /**
    * A key such as `k7` that all clients share, and that changes before each fault. An operation
-   * with an unknown outcome then excuses a wrong answer only during its own fault. Each lab begins
-   * with `k1`, so a database of your own must be empty at its start.
+   * with an unknown outcome then excuses a wrong answer only on its own key. After a fault, the
+   * clients visit earlier keys again, which shows stale caches. Each lab begins with `k1`, so a
+   * database of your own must be empty at its start.
    */
   readonly key: string;
   /** Random numbers that the seed repeats. */
@@ -135,13 +157,20 @@ export interface LabClient {
   /**
    * Runs an operation, and records its times and its result. Resolves with the result, or with
    * undefined after an error or the `timeout` of the run, at which `signal` aborts.
+   *
+   * A failed assertion in `perform` is a violation, unless a fault, a function `faults` or a
+   * recovery has overlapped the operation. Then the summary only counts it.
    */
   record<T>(invocation: LabOperation, perform: (signal: AbortSignal) => Promise<T>): Promise<T | undefined>;
 }
 
 /** Result of `lab.run`. */
 export interface LabResult {
-  /** `violation`: the service has broken its promise. `void`: the run proves nothing. */
+  /**
+   * `violation`: the service has broken its promise. `void`: the run proves nothing. `ok` needs a
+   * success of each kind of operation, a service that has used the cluster, each named fault, and a
+   * recovery after each fault. If a built-in model is the only judge, it needs answers to judge.
+   */
   readonly verdict: 'ok' | 'violation' | 'void';
   /** Message for your assertion: the outcome, the seed and the path of the report. */
   readonly summary: string;
@@ -211,6 +240,14 @@ export interface FaultLab extends AsyncDisposable {
   loseAnswers(service?: LabService): Promise<ActiveFault>;
   /** Makes a follower lag, and lets one instance's reads fail at all other nodes. */
   lagNode(): Promise<ActiveFault>;
+  /**
+   * Injects a fault of your own, and records it for the verdict and the report.
+   *
+   * @example
+   * const down = await lab.fault('the database was down', () => db.stop(), () => db.start());
+   * await down.heal();
+   */
+  fault(what: string, inject: () => unknown, heal?: () => unknown): Promise<ActiveFault>;
   /** Heals all faults. */
   heal(): Promise<void>;
   /**

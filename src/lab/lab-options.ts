@@ -11,6 +11,7 @@ export const SERVICE_OPTIONS: Names<LabServiceOptions> = {
   instances: 1,
   name: 1,
   env: 1,
+  backends: 1,
   cwd: 1,
   ready: 1,
   startTimeout: 1,
@@ -20,6 +21,7 @@ const RUN_OPTIONS: Names<LabRunOptions> = {
   model: 1,
   init: 1,
   check: 1,
+  invariant: 1,
   faults: 1,
   time: 1,
   clients: 1,
@@ -69,11 +71,12 @@ export function checkRun(
   all: readonly ListedNemesis[],
 ): readonly ListedNemesis[] {
   checkNames(options, RUN_OPTIONS);
-  const { model, check, faults, time } = options;
+  const { model, check, invariant, faults, time } = options;
   if (typeof act !== 'function') throw invalid('run needs a function that the clients call, after the options');
   if (check !== undefined && typeof check !== 'function') throw invalid('check must be a function');
-  if (model === undefined && check === undefined)
-    throw invalid('run needs a model or a check, or it could find nothing');
+  if (invariant !== undefined && typeof invariant !== 'function') throw invalid('invariant must be a function');
+  if (model === undefined && check === undefined && invariant === undefined)
+    throw invalid('run needs a model or a check or an invariant, or it could find nothing');
   if (
     model !== undefined &&
     !(typeof model === 'string' ? isModelName(model) : typeof Object(model).check === 'function')

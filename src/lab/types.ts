@@ -1,5 +1,6 @@
 /** Shared types of the fault lab: nodes, network, faults, workloads. */
 import type { Model, ModelName, Operation } from '../checker/index.ts';
+import { KvorumError } from '../errors.ts';
 import type { NodeProcess } from './processes/node-process.ts';
 
 /** Random generator with the seed of the run. */
@@ -73,6 +74,13 @@ export interface Mark {
 /** The system under test has broken a promise. Any other error is a failure of the test. */
 export class Violation extends Error {}
 
+/** The lab has waited in vain, as for one of its own nodes. The run proves nothing. */
+export class Inconclusive extends KvorumError {
+  constructor(message: string) {
+    super('ERR_TIMEOUT', message);
+  }
+}
+
 export interface Nemesis {
   readonly name: string;
   /** One line for `--help` and docs. */
@@ -107,6 +115,10 @@ export interface ListedNemesis {
   readonly isFirst?: boolean;
   /** Time from the injection to the healing. Default: a random time. */
   readonly holdMs?: number;
+  /** Returns whether it takes another turn. `spentMs`: its turns in this round, with recoveries. */
+  readonly continues?: (spentMs: number) => boolean;
+  /** Says what it has covered, for the summary. */
+  readonly progress?: () => string;
 }
 
 /** One kind of client. A workload is one small file. */

@@ -1,137 +1,18 @@
 /**
- * Faults that wait for the worst moment. A holder that forgets its fence does harm only if it is
- * paused between its read and its write, a millisecond that a random pause hardly ever hits. The
- * lab reads along on all links of the instances, so it can pause the holder just as the answer to
- * its read arrives. Each function resolves with null if its moment does not come.
+ * Faults that wait for a certain request to a node or an instance. Each function resolves with null
+ * if its moment does not come.
  */
 import { setTimeout as delay } from 'node:timers/promises';
 
 import type { Exchange, Tap } from '../network/link.ts';
-import type { Holders, LeasedHolding } from '../service/holders.ts';
 import type { Instance } from '../service/instance.ts';
-import type { Chance, Fault, Lab, Mark } from '../types.ts';
+import type { Fault, Mark } from '../types.ts';
 import { holdsWithin } from '../until.ts';
 import { others } from './cut.ts';
+import type { Scope } from './scope.ts';
 
-/** Time for which a holder may read nothing, before it is paused at a random moment. */
-const READ_WAIT_MS = 500;
-/** A longer TTL would make the run last for minutes. */
-const MAX_TTL_MS = 60_000;
-/** A new leader counts each lease anew, and a busy one is late. */
-const EXPIRY_SLACK_MS = 10_000;
-const SUCCESSOR_WAIT_MS = 2000;
-const SUCCESSOR_WORK_MS = 200;
-const LEASE_POLL_MS = 100;
-const ASK_TIMEOUT_MS = 2000;
 /** Below the election timeout, and above the time that a client needs to try the other nodes. */
 const LAG_MS = 500;
-
-/** Parts of the lab that an aimed fault uses. */
-export interface Scope {
-  readonly lab: Lab;
-  readonly instances: readonly Instance[];
-  readonly holders: Holders;
-  /** Taps of all links. */
-  readonly taps: Set<Tap>;
-}
-
-export interface HolderAim {
-  /** Name of the lock, election or shard space. Default: any. */
-  readonly name?: string | undefined;
-  /** Prefers the moment after a read from the cluster to a random moment. */
-  readonly isAfterRead: boolean;
-  readonly timeoutMs: number;
-  readonly chance: Chance;
-}
-
-/** Resolves when the lease of the paused holder has expired, and a successor has worked. */
-export async function pauseHolder(scope: Scope, aim: HolderAim): Promise<Fault | null> {
-  const { lab, instances, holders } = scope;
-  const { name, isAfterRead, timeoutMs, chance } = aim;
-  const deadline = performance.now() + timeoutMs;
-  const awake = (holding: LeasedHolding): Instance | undefined =>
-    instances.find((each) => each.name === holding.instance && each.alive && !each.paused);
-  for (let waitsForRead = isAfterRead; performance.now() < deadline && !lab.signal.aborted; waitsForRead = false) {
-    let holding = waitsForRead ? await pauseAfterRead(scope, name) : undefined;
-    if (holding === undefined) {
-      await delay(chance.between(1, 5));
-      const candidates = holders.current(name).filter((each) => awake(each) !== undefined);
-      if (candidates.length === 0) continue;
-      holding = chance.pick(candidates);
-      awake(holding)!.pause();
-    }
-    const startedAt = performance.now();
-    const instance = instances.find((each) => each.name === holding.instance)!;
-    if (await outlast(scope, holding)) {
-      return {
-        what: `${instance.name} was paused while it held ${holding.what}, until that had expired`,
-        targets: [instance.name],
-        startedAt,
-        heal: async () => instance.resume(),
-      };
-    }
-    instance.resume();
-  }
-  return null;
-}
-
-/** Pauses the next holder that gets an answer to a read, before it can see the answer. */
-async function pauseAfterRead(
-  { lab, instances, holders, taps }: Scope,
-  name?: string,
-): Promise<LeasedHolding | undefined> {
-  let found: LeasedHolding | undefined;
-  const tap: Tap = ({ link, method, status }) => {
-    if (method !== 'GET' || status === null) return;
-    const instance = instances.find((each) => each.name === link.from && !each.paused);
-    found = holders.current(name).findLast((each) => each.instance === instance?.name);
-    if (found === undefined) return;
-    taps.delete(tap);
-    instance!.pause();
-  };
-  taps.add(tap);
-  await holdsWithin(READ_WAIT_MS, lab.signal, () => found !== undefined);
-  taps.delete(tap);
-  return found;
-}
-
-/** Waits for the expiry. Returns false if the holder had released, or holds for too long. */
-async function outlast({ lab, holders }: Scope, holding: LeasedHolding): Promise<boolean> {
-  const granted = holders.all.length;
-  // A release that was sent just before the pause arrives during this call.
-  const ttlMs = await ttlOf(lab, holding.lease);
-  if (ttlMs === 0) holders.end(holding, false);
-  if (ttlMs === null || ttlMs > MAX_TTL_MS || holding.to < Infinity) return false;
-  await holdsWithin(ttlMs + EXPIRY_SLACK_MS, lab.signal, async () => {
-    await delay(LEASE_POLL_MS);
-    if (holding.to === Infinity && (await ttlOf(lab, holding.lease)) === 0) holders.end(holding, true);
-    return holding.to < Infinity;
-  });
-  if (!holding.hasExpired) return false;
-  // The successor of a leader or of an owner of shards does not release, and gets the whole time.
-  const isSuccessor = ({ name, instance }: LeasedHolding): boolean =>
-    name === holding.name && instance !== holding.instance;
-  await holdsWithin(SUCCESSOR_WAIT_MS, lab.signal, () =>
-    holders.all.slice(granted).some((each) => isSuccessor(each) && each.to < Infinity),
-  );
-  await delay(SUCCESSOR_WORK_MS);
-  return true;
-}
-
-/** Returns 0 if the lease has ended, and null if the cluster does not answer. */
-async function ttlOf(lab: Lab, lease: string): Promise<number | null> {
-  for (const { url } of lab.nodes.filter(({ alive, paused }) => alive && !paused)) {
-    try {
-      const response = await fetch(`${url}/v1/leases/${lease}`, { signal: AbortSignal.timeout(ASK_TIMEOUT_MS) });
-      const { ttlMs, code } = (await response.json()) as { readonly ttlMs?: number; readonly code?: string };
-      if (code === 'ERR_LEASE_NOT_FOUND') return 0;
-      if (ttlMs !== undefined) return ttlMs;
-    } catch {
-      // Another fault affects this node, so the next one is asked.
-    }
-  }
-  return null;
-}
 
 /**
  * Loses the first successful answer to each kind of write. `servers`: names of the instances whose
@@ -175,6 +56,7 @@ function kindOf({ method, path }: Exchange): string {
  * this fault delays a follower that the instance does not use, and lets reads fail everywhere else.
  */
 export async function lagNode({ lab, taps }: Scope, instance: Instance, timeoutMs: number): Promise<Fault | null> {
+  if (lab.nodes.length === 1) return null;
   let inUse: string | null = null;
   const watch: Tap = ({ link, method, status }) => {
     if (link.from === instance.name && method !== 'GET' && status !== null) inUse = link.to;

@@ -30,6 +30,11 @@ export class FaultLog {
     return this.#entries.some(({ healedAt }) => healedAt === Infinity);
   }
 
+  /** Whether a fault is active whose healing has not begun. */
+  get hasLasting(): boolean {
+    return this.#entries.some(({ healAt }) => healAt === Infinity);
+  }
+
   /** Returns the fault with a `heal` that notes its times, and that may be called again. */
   add(nemesis: string, startedAt: number, fault: Fault): Fault {
     let healing: Promise<void> | null = null;

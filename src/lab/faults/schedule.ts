@@ -27,6 +27,8 @@ export interface Pacing {
   readonly gapMs: Range;
   /** Chance that a second fault overlaps the first. */
   readonly pairChance: number;
+  /** Runs before a nemesis begins to aim. */
+  readonly beforeFault?: () => void;
   /** Runs after the pause that follows a fault. */
   readonly afterFault?: () => Promise<void>;
 }
@@ -49,6 +51,8 @@ export class Schedule {
   readonly #options: ScheduleOptions;
   /** Nemeses in random order, which have not had their turn in this round. */
   #pending: ListedNemesis[] = [];
+  /** Time that each nemesis has taken in this round. */
+  readonly #spentMs = new Map<ListedNemesis, number>();
 
   constructor(options: ScheduleOptions) {
     this.#options = options;
@@ -69,17 +73,23 @@ export class Schedule {
       const left = Math.max(holds[0], leftMs() - gaps[0]);
       const holdMs = (): number => Math.min(left, chance.between(...holds));
       const [firstMs, secondMs, laterMs] = [holdMs(), holdMs(), chance.between(0, 3000)];
+      const startedAt = performance.now();
+      this.#options.beforeFault?.();
       await Promise.all([
         this.#once(first, firstMs),
         ...(second === null ? [] : [this.#wait(Math.min(laterMs, left)).then(() => this.#once(second, secondMs))]),
       ]);
       await this.#wait(Math.min(chance.between(...gaps), leftMs()));
       if (!signal.aborted) await this.#options.afterFault?.();
+      const spentMs = (this.#spentMs.get(first) ?? 0) + performance.now() - startedAt;
+      this.#spentMs.set(first, spentMs);
+      if (first.continues?.(spentMs) === true) this.#pending.push(first);
     }
     if (totalMs !== null) await this.#wait(leftMs());
   }
 
   #beginRound(): void {
+    this.#spentMs.clear();
     this.#pending = this.#options.nemeses.flatMap((listed) => Array.from({ length: listed.turns ?? 1 }, () => listed));
   }
 
@@ -99,7 +109,8 @@ export class Schedule {
     if (count !== undefined) count[fault === null ? 'passed' : 'injected']++;
     if (fault === null) {
       // The nemesis could do nothing now, so it gets another turn.
-      if ((count?.passed ?? 0) < MAX_TURNS) this.#pending.push(listed);
+      const isDone = listed.continues !== undefined && count?.injected !== 0;
+      if (!isDone && (count?.passed ?? 0) < MAX_TURNS) this.#pending.push(listed);
       return;
     }
     lab.log(`${nemesis.name}: ${fault.what}`);
@@ -127,9 +138,22 @@ export class Schedule {
     );
     if (candidates.length === 0) return null;
     const firsts = candidates.filter(({ isFirst }) => isFirst === true);
-    const chosen = this.#options.chance.pick(firsts.length > 0 ? firsts : candidates);
+    const chosen = this.#options.chance.pick(firsts.length > 0 ? this.#withLeastTime(firsts) : candidates);
     this.#pending.splice(this.#pending.indexOf(chosen), 1);
     return chosen;
+  }
+
+  /**
+   * Each nemesis with an open number of turns gets as much time as all those with a fixed number
+   * together. So a quick fault, such as a lost answer, does not wait behind many long pauses.
+   */
+  #withLeastTime(candidates: readonly ListedNemesis[]): ListedNemesis[] {
+    const commonMs = [...this.#spentMs].reduce(
+      (sum, [{ continues }, ms]) => sum + (continues === undefined ? ms : 0),
+      0,
+    );
+    const times = candidates.map((each) => (each.continues === undefined ? commonMs : (this.#spentMs.get(each) ?? 0)));
+    return candidates.filter((_, at) => times[at] === Math.min(...times));
   }
 
   #problem(what: string, error: unknown): void {

@@ -1,7 +1,8 @@
 /**
  * Link is a TCP proxy with a port of its own for one caller and one server, such as an instance and
  * a node. It can be cut and slowed. It also reads along, so that a fault can be aimed at a request
- * or an answer of HTTP/1.1. It passes on other protocols unread.
+ * or an answer of HTTP/1.1. On the link to a backend, which may speak any protocol, a request is
+ * all that the caller has sent since the last answer.
  */
 import { once } from 'node:events';
 import net, { type AddressInfo, type Socket } from 'node:net';
@@ -32,6 +33,9 @@ export interface Exchange {
 /** Called when an exchange has grown, before the new bytes are passed on. */
 export type Tap = (exchange: Exchange) => void;
 
+/** Called before the first bytes of an answer are passed on. `previous`: the request before. */
+export type RawTap = (request: string, previous: string, drop: () => void) => void;
+
 export interface LinkState {
   /** Holds back the bytes to the server, and those to the caller. */
   readonly blocksRequests: boolean;
@@ -45,13 +49,18 @@ export interface LinkOptions {
   readonly to: string;
   /** Port of the server. */
   readonly port: number;
+  /** Loopback address of the server, and of the link. Default 127.0.0.1. */
+  readonly host?: string;
   readonly chance: Chance;
-  readonly taps: ReadonlySet<Tap>;
+  /** Readers of HTTP, or one reader of any protocol. */
+  readonly taps: ReadonlySet<Tap> | RawTap;
 }
 
 export class Link {
   readonly from: string;
   readonly to: string;
+  /** Whether the caller has ever connected. */
+  wasUsed = false;
   readonly #options: LinkOptions;
   readonly #server = net.createServer({ allowHalfOpen: true, pauseOnConnect: true, noDelay: true });
   readonly #sockets = new Set<Socket>();
@@ -67,13 +76,18 @@ export class Link {
 
   static async open(options: LinkOptions): Promise<Link> {
     const link = new Link(options);
-    await once(link.#server.listen(0, '127.0.0.1'), 'listening');
+    await once(link.#server.listen(0, options.host ?? '127.0.0.1'), 'listening');
     return link;
   }
 
-  /** Address for the caller. */
+  /** Port for the caller. */
+  get port(): number {
+    return (this.#server.address() as AddressInfo).port;
+  }
+
+  /** Address for the caller of a node or an instance. */
   get url(): string {
-    return `http://127.0.0.1:${(this.#server.address() as AddressInfo).port}`;
+    return `http://127.0.0.1:${this.port}`;
   }
 
   set(change: Partial<LinkState>): void {
@@ -87,19 +101,26 @@ export class Link {
   }
 
   #accept(socket: Socket): void {
-    const { port, chance, taps } = this.#options;
+    const { host, port, chance, taps } = this.#options;
+    this.wasUsed = true;
     socket.on('error', () => undefined);
-    const onward = relay(socket, port, chance, (pipes) => {
+    const joined = (pipes: readonly [Pipe, Pipe]): (() => void) => {
       this.#connections.add(pipes);
       this.#treat(pipes);
       return () => this.#connections.delete(pipes);
-    });
+    };
+    const onward = relay(socket, port, chance, joined, host);
     for (const each of [socket, onward]) this.#sockets.add(each.once('close', () => this.#sockets.delete(each)));
     const drop = (): void => {
       socket.destroy();
       onward.destroy();
     };
     // The pipes listen only after the connect, so these listeners get each chunk before them.
+    if (typeof taps === 'function') readRaw(socket, onward, taps, drop);
+    else this.#readHttp(socket, onward, taps, drop);
+  }
+
+  #readHttp(socket: Socket, onward: Socket, taps: ReadonlySet<Tap>, drop: () => void): void {
     let exchange: Exchange | null = null;
     socket.on('data', (bytes: Buffer) => {
       const text = bytes.toString('latin1', 0, READ_BYTES);
@@ -124,4 +145,14 @@ export class Link {
     there.set(this.#state.blocksRequests, this.#state.shape);
     back.set(this.#state.blocksAnswers, this.#state.shape);
   }
+}
+
+function readRaw(socket: Socket, onward: Socket, tap: RawTap, drop: () => void): void {
+  let [request, previous] = ['', ''];
+  socket.on('data', (bytes: Buffer) => (request += bytes.toString('latin1', 0, READ_BYTES - request.length)));
+  onward.on('data', () => {
+    if (request === '') return;
+    tap(request, previous, drop);
+    [request, previous] = ['', request];
+  });
 }

@@ -29,8 +29,9 @@ export function relay(
   port: number,
   chance: Pick<Chance, 'float' | 'chance'>,
   joined: (pipes: readonly [Pipe, Pipe]) => () => void,
+  host = '127.0.0.1',
 ): Socket {
-  const onward = net.connect({ host: '127.0.0.1', port, allowHalfOpen: true, noDelay: true });
+  const onward = net.connect({ host, port, allowHalfOpen: true, noDelay: true });
   onward.pause();
   onward.on('error', () => undefined);
   const refused = (): void => void socket.resetAndDestroy();

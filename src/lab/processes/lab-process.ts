@@ -6,6 +6,9 @@ import { spawn, type ChildProcess } from 'node:child_process';
 import { appendFileSync, closeSync, existsSync, openSync, readFileSync } from 'node:fs';
 
 import { killAfterDeath } from './after-death.ts';
+import { isGroupRunning, signalGroup } from './process-group.ts';
+
+const GROUP_POLL_MS = 50;
 
 /** End of a process. Both fields are null if the program could not be started. */
 export interface Exit {
@@ -85,7 +88,7 @@ export abstract class LabProcess {
     return this.#wasAskedToEnd;
   }
 
-  /** Sends the signal, and resolves when the process has ended. */
+  /** Sends the signal, and resolves when the process has ended, with its group if it has one. */
   async kill(signal: NodeJS.Signals = 'SIGKILL'): Promise<Exit> {
     this.#wasAskedToEnd ||= this.alive;
     this.#signal(signal);
@@ -150,15 +153,21 @@ export abstract class LabProcess {
     this.#child = child;
     const dismiss = killAfterDeath(this.#isGroup ? -pid : pid);
     this.#exit = new Promise((resolve) => {
-      child.once('exit', (code, signal) => {
-        // As in a container, the other processes end with the first one.
+      const ended = (code: number | null, signal: NodeJS.Signals | null): void => {
+        // `npm start` exits at SIGTERM at once, while the service behind it is still shutting down.
+        if (this.#isGroup && this.#wasAskedToEnd && isGroupRunning(pid)) {
+          setTimeout(ended, GROUP_POLL_MS, code, signal);
+          return;
+        }
+        // Otherwise, as in a container, the other processes end with the first one.
         if (this.#isGroup) this.#signal('SIGKILL');
         dismiss();
         this.#child = null;
         this.#isPaused = false;
         resolve((this.#lastExit = { code, signal }));
         for (const listener of this.listeners) listener();
-      });
+      };
+      child.once('exit', ended);
     });
     for (const listener of this.listeners) listener();
     return child;
@@ -166,15 +175,7 @@ export abstract class LabProcess {
 
   #signal(signal: NodeJS.Signals): void {
     if (this.#child === null) return;
-    if (!this.#isGroup) {
-      this.#child.kill(signal);
-      return;
-    }
-    try {
-      process.kill(-this.pid, signal);
-    } catch (error) {
-      // The group is empty. macOS says EPERM if only zombies are left.
-      if (!/^(?:ESRCH|EPERM)$/u.test((error as NodeJS.ErrnoException).code ?? '')) throw error;
-    }
+    if (this.#isGroup) signalGroup(this.pid, signal);
+    else this.#child.kill(signal);
   }
 }

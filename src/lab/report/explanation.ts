@@ -9,6 +9,23 @@ export interface Explanation {
   readonly culprits: readonly Operation[];
 }
 
+/** The cause of a failed invariant or assertion, and the time that the picture should show. */
+export interface Blame {
+  readonly sentence: string;
+  readonly span?: readonly [fromMs: number, toMs: number];
+}
+
+/** `faults`: those since the invariant last passed. `moments`: texts of their marks. */
+export function blameFaults(faults: readonly FaultRecord[], moments: readonly string[]): Blame {
+  if (faults.length === 0) return { sentence: 'No fault was injected since it last passed.' };
+  const what = faults.map((fault) => `${fault.nemesis}: ${fault.what}`).join('; ');
+  const hit = [...new Set(moments)].filter((text) => !what.includes(text)).slice(0, 5);
+  return {
+    sentence: `It had passed before ${what}${hit.length === 0 ? '' : ` (${hit.join('; ')})`}.`,
+    span: [Math.min(...faults.map(({ startMs }) => startMs)), Math.max(...faults.map(({ healedMs }) => healedMs))],
+  };
+}
+
 export function explain(part: FailedPart, model: string, init: unknown): Explanation {
   const onKey = part.key === null || part.key === '' ? '' : ` on ${valueText(part.key)}`;
   const broken = model === 'counter' ? brokenSum(part.operations, typeof init === 'number' ? init : 0, onKey) : null;

@@ -33,6 +33,8 @@ export interface Lanes {
   /** An operation with an `instance` is drawn in the lane of that instance. */
   readonly operations: readonly (Operation & { readonly instance?: string | null })[];
   readonly culprits: readonly Operation[];
+  /** Time to show if there are no culprits, such as that of the fault that broke an invariant. */
+  readonly focus?: readonly [fromMs: number, toMs: number] | undefined;
 }
 
 /** Kinds of bars, in the order of their rows, each with the name of its row and its meaning. */
@@ -82,7 +84,7 @@ export function drawLanes(lanes: Lanes): string {
   const [fromMs, toMs] = windowOf(lanes);
   const x = (ms: number): number => LEFT + Math.min(1, Math.max(0, (ms - fromMs) / (toMs - fromMs))) * (RIGHT - LEFT);
   const bars = barsOf(lanes).filter((bar) => bar.toMs >= fromMs && bar.fromMs <= toMs);
-  const isZoomed = lanes.culprits.length > 0;
+  const isZoomed = lanes.culprits.length > 0 || lanes.focus !== undefined;
   const parts: string[] = [];
   let y = LANE_GAP / 2;
   for (const lane of new Set([...lanes.names, ...bars.map((bar) => bar.lane)])) {
@@ -120,9 +122,9 @@ export function drawLanes(lanes: Lanes): string {
   ].join('\n');
 }
 
-function windowOf({ culprits, loadMs }: Lanes): [fromMs: number, toMs: number] {
-  if (culprits.length === 0) return [0, Math.max(1, loadMs)];
-  const [fromMs, toMs] = spanOf(culprits);
+function windowOf({ culprits, focus, loadMs }: Lanes): [fromMs: number, toMs: number] {
+  if (culprits.length === 0 && focus === undefined) return [0, Math.max(1, loadMs)];
+  const [fromMs, toMs] = focus ?? spanOf(culprits);
   const marginMs = Math.max(MIN_MARGIN_MS, (toMs - fromMs) / 8);
   return [Math.max(0, fromMs - marginMs), toMs + marginMs];
 }

@@ -11,10 +11,10 @@ import { Random } from '../../testing/random.ts';
 import { FaultLog, type FaultRecord } from '../faults/fault-log.ts';
 import { Schedule, type Pacing } from '../faults/schedule.ts';
 import type { LabProcess } from '../processes/lab-process.ts';
-import { causeOf, explain, type Explanation } from '../report/explanation.ts';
+import { causeOf, explain, type Blame, type Explanation } from '../report/explanation.ts';
 import type { Holding } from '../report/lanes.ts';
 import { renderReport } from '../report/report.ts';
-import { Violation, type Lab, type ListedNemesis, type Mark } from '../types.ts';
+import { Inconclusive, Violation, type Lab, type ListedNemesis, type Mark } from '../types.ts';
 import { Load, type LoadOptions, type WorkloadRecord } from './load.ts';
 import type { NemesisResult, RunResult, RunVerdict, WorkloadResult } from './result.ts';
 
@@ -36,6 +36,8 @@ export interface Closing<More> {
   readonly holdings?: readonly Holding[];
   /** Moments to show beside those of the faults. */
   readonly marks?: readonly Mark[];
+  /** Cause of a violation that no model has found. */
+  readonly blame?: Blame | undefined;
   /** Further lines for the report. */
   readonly notes: readonly string[];
   /** Further fields of the result. */
@@ -93,15 +95,24 @@ export class Run {
     });
   }
 
+  /** Counts of the nemeses of the schedule, once that has ended. */
+  get nemeses(): readonly NemesisResult[] {
+    return this.#nemeses;
+  }
+
   /** Cause of the first of `errors`. */
   get firstError(): unknown {
     return this.#firstError;
   }
 
-  /** Records a broken promise or a failure of the test. */
+  /** Records a broken promise, a wait in vain, or a failure of the test. */
   failed(error: unknown): void {
     if (error instanceof Violation) {
       this.violations.push(error.message);
+      return;
+    }
+    if (error instanceof Inconclusive) {
+      this.voids.push(error.message);
       return;
     }
     this.#firstError ??= error;
@@ -123,10 +134,13 @@ export class Run {
       signal: this.signal,
       failed: (error) => this.failed(error),
     });
-    await schedule.run();
-    this.#nemeses = nemeses.map(({ nemesis: { name, about } }) => {
-      return { name, about, skipped: null, ...schedule.counts.get(name)! };
-    });
+    try {
+      await schedule.run();
+    } finally {
+      this.#nemeses = nemeses.map(({ nemesis: { name, about } }) => {
+        return { name, about, skipped: null, ...schedule.counts.get(name)! };
+      });
+    }
   }
 
   faultRecords(): FaultRecord[] {
@@ -150,7 +164,8 @@ export class Run {
     const { timeline, startedAt } = this.load;
     const faults = this.faultRecords();
     const culprits = this.#wrong?.culprits ?? [];
-    const cause = causeOf(culprits, faults);
+    const blame = this.#wrong === null ? closing.blame : undefined;
+    const cause = blame?.sentence ?? causeOf(culprits, faults);
     const result = {
       verdict: this.#verdict(),
       summary: this.#summary(faults.length),
@@ -173,7 +188,7 @@ export class Run {
     const operations = this.#wrong?.operations ?? this.load.records().flatMap(({ history }) => history.operations);
     const marks = [...this.#faults.marks(), ...(closing.marks ?? [])];
     const names = processes.map(({ name }) => name);
-    const lanes = { startedAt, loadMs, names, faults, marks, holdings, operations, culprits };
+    const lanes = { startedAt, loadMs, names, faults, marks, holdings, operations, culprits, focus: blame?.span };
     writeFileSync(path.join(out, 'verdict.json'), `${JSON.stringify(result, null, 2)}\n`);
     writeFileSync(
       path.join(out, 'report.html'),

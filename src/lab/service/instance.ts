@@ -2,8 +2,6 @@
  * Instance is one process of a user's service. Like a supervisor, it starts the program again if
  * that exits by itself, which a service may do when it has lost a lock.
  */
-import { once } from 'node:events';
-import net from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 
 import { showDuration } from '../../base/duration-text.ts';
@@ -11,6 +9,7 @@ import { KvorumError } from '../../errors.ts';
 import type { Link } from '../network/link.ts';
 import { LabProcess, type Exit } from '../processes/lab-process.ts';
 import type { Mark } from '../types.ts';
+import { isListening } from './backends.ts';
 
 const POLL_MS = 25;
 const PROBE_TIMEOUT_MS = 2000;
@@ -29,6 +28,8 @@ export interface InstanceSpec {
   readonly front: Link;
   /** Its links to the nodes, in the order of its endpoints. */
   readonly links: readonly Link[];
+  /** Its links to the backends. */
+  readonly backends: readonly Link[];
   readonly ready: string | false | undefined;
   readonly startTimeoutMs: number;
   readonly stopTimeoutMs: number;
@@ -39,6 +40,7 @@ export interface InstanceSpec {
 export class Instance extends LabProcess {
   readonly front: Link;
   readonly links: readonly Link[];
+  readonly backends: readonly Link[];
   /** Exits that the lab did not ask for. */
   readonly crashes: Mark[] = [];
   readonly #spec: InstanceSpec;
@@ -54,6 +56,7 @@ export class Instance extends LabProcess {
     this.#spec = spec;
     this.front = spec.front;
     this.links = spec.links;
+    this.backends = spec.backends;
     const endpoints = spec.links.map(({ url }) => url).join(',');
     Object.assign(this.env, { HOST: '127.0.0.1', INSTANCE: spec.name }, spec.env);
     Object.assign(this.env, { PORT: String(spec.port), KVORUM_ENDPOINTS: endpoints });
@@ -62,6 +65,11 @@ export class Instance extends LabProcess {
   /** Whether a load balancer would send requests to it. */
   get isServing(): boolean {
     return this.#isReady && this.alive && !this.wasAskedToEnd;
+  }
+
+  /** `performance.now()` at its last start. */
+  get startedAt(): number {
+    return this.#startedAt;
   }
 
   start(): void {
@@ -122,13 +130,9 @@ export class Instance extends LabProcess {
   async #answers(): Promise<boolean> {
     const { port, ready } = this.#spec;
     if (ready === false) return performance.now() - this.#startedAt >= SETTLE_MS;
+    if (ready === undefined) return await isListening('127.0.0.1', port);
     const signal = AbortSignal.timeout(PROBE_TIMEOUT_MS);
     try {
-      if (ready === undefined) {
-        const socket = net.connect({ host: '127.0.0.1', port });
-        await once(socket, 'connect', { signal }).finally(() => socket.destroy());
-        return true;
-      }
       const response = await fetch(`http://127.0.0.1:${port}${ready}`, { signal });
       await response.body?.cancel();
       return response.ok;

@@ -1,45 +1,41 @@
 /**
  * One run on a user's service. A fault begins only when the service has recovered from the last
  * one, so that each fault meets a working system, and a violation has one cause. The run ends at
- * the first violation. It is `ok` only if the service has worked before and after every fault.
+ * the first violation. It is `ok` only if the service has worked before and after every fault, and
+ * if the run could have failed.
  */
 import { cpSync, mkdirSync, mkdtempSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 
-import { showDuration } from '../../base/duration-text.ts';
-import { check } from '../../checker/index.ts';
-import { messageOf } from '../../errors.ts';
-import type { Scope } from '../faults/aimed-faults.ts';
-import type { FaultLog } from '../faults/fault-log.ts';
-import type { LabClient, LabResult, LabRunOptions } from '../lab-api.ts';
+import type { Scope } from '../faults/scope.ts';
+import type { LabResult } from '../lab-api.ts';
+import type { NemesisResult } from '../run/result.ts';
 import { probeAll, Run } from '../run/run.ts';
 import type { ListedNemesis } from '../types.ts';
 import { holdsWithin, unlessAborted } from '../until.ts';
-import { ServiceClients } from './service-clients.ts';
+import { hasJudgedAnswers, tallyText } from './evidence.ts';
+import { Judge } from './judge.ts';
+import { Recovery } from './recovery.ts';
+import { ServiceClients, type ClientPlan } from './service-clients.ts';
 
 /** Long enough for an election, and for the expiry of a short lease. */
 const HOLD_MS = [1000, 2000] as const;
 const GAP_MS = [200, 400] as const;
-const WARM_UP_MS = 500;
+/** Longest wait for `MIN_OPERATIONS` before the first fault. */
+const WARM_UP_MS = 3000;
 /** A run with fewer successful operations proves nothing. */
 const MIN_OPERATIONS = 20;
-/** The check after each fault stops the links of the instances, so it must be short. */
-const EARLY_CHECK = { operations: 2000, steps: 100_000 };
+/** Visits to earlier keys. All keys after each fault would take too long. */
+const REVISIT = { afterFault: { keys: 2, timeoutMs: 1000 }, atEnd: { keys: Infinity, timeoutMs: 10_000 } };
+const MAX_TALLIES = 10;
 
 /** Options of a run, checked and with their defaults. */
-export interface RunPlan {
-  readonly options: LabRunOptions;
-  readonly act: (client: LabClient) => Promise<unknown>;
+export interface RunPlan extends ClientPlan {
   readonly nemeses: readonly ListedNemesis[];
   readonly totalMs: number | null;
-  readonly timeoutMs: number;
-  readonly clients: number;
   readonly rate: number;
   readonly seed: number;
-  readonly faults: FaultLog;
-  /** Returns a key that no earlier run of the lab has used. */
-  readonly nextKey: () => string;
 }
 
 export class ServiceRun {
@@ -47,32 +43,33 @@ export class ServiceRun {
   readonly #plan: RunPlan;
   readonly #clients: ServiceClients;
   readonly #run: Run;
+  readonly #recovery: Recovery;
+  readonly #judge: Judge;
   readonly #directory: string;
-  /** Number of operations at the last early check. */
-  #checked = 0;
-  #hasFoundViolation = false;
+  /** Number of faults at the last judgement. */
+  #judgedFaults = 0;
 
   constructor(scope: Scope, plan: RunPlan) {
     this.#scope = scope;
     this.#plan = plan;
-    this.#clients = new ServiceClients(plan.options, plan.act, plan.timeoutMs, plan.nextKey);
+    this.#clients = new ServiceClients(plan);
     this.#directory = mkdtempSync(path.join(scope.lab.directory, 'run-'));
-    this.#run = new Run(scope.lab, { ...plan, workloads: [this.#clients], out: this.#directory });
+    this.#run = new Run(scope.lab, { ...plan, faults: scope.faults, workloads: [this.#clients], out: this.#directory });
+    this.#recovery = new Recovery(scope, this.#clients, plan.timeoutMs, this.#run.signal);
+    this.#judge = new Judge({ scope, plan, run: this.#run, clients: this.#clients, recovery: this.#recovery });
   }
 
   async complete(): Promise<LabResult> {
-    const [run, { lab, instances, holders }, { options, seed }] = [this.#run, this.#scope, this.#plan];
+    const [run, judge, { lab }] = [this.#run, this.#judge, this.#scope];
     const { usable, skipped } = await probeAll(this.#plan.nemeses);
+    const revision = await this.#revision();
     run.load.start();
-    try {
+    await this.#attempt(async () => {
       await this.#injectFaults(usable);
       await this.#awaitEnough();
-    } catch (error) {
-      run.failed(error);
-      run.abort();
-    }
+    });
     // The answers under way may belong to the violation, so the clients get time to end.
-    if (!run.signal.aborted || this.#hasFoundViolation) {
+    if (!run.signal.aborted || judge.hasModelRefused) {
       let hasStopped = false;
       void run.load.stop().then(() => (hasStopped = true));
       await holdsWithin(this.#plan.timeoutMs, lab.signal, () => hasStopped);
@@ -80,97 +77,73 @@ export class ServiceRun {
     await run.load.abandon();
     const loadMs = run.load.nowMs();
     await run.load.close();
+    if (!run.signal.aborted) await this.#attempt(() => judge.atEnd());
     lab.signal.throwIfAborted();
     if (run.errors.length > 0) throw run.firstError;
     run.checkHistories();
-    if (!run.signal.aborted) await this.#checkEnd();
-    if (this.#hasFoundViolation && run.violations.length === 0) {
+    if (judge.hasModelRefused && run.violations.length === 0) {
       run.voids.push('the model refused a part of the history, but not the whole');
     }
-    const wantsFaults = typeof options.faults === 'function' || this.#plan.nemeses.length > 0;
-    if (wantsFaults && !run.signal.aborted && run.faultRecords().length === 0) run.voids.push('no fault was injected');
-    const marks = instances.flatMap(({ crashes }) => crashes).filter(({ at }) => at >= run.load.startedAt);
-    const notes = [...new Set(marks.map(({ text }) => `${text}, and was started again.`))];
-    const processes = [...instances, ...lab.nodes];
-    const result = run.finish({ loadMs, skipped, processes, holdings: holders.all, marks, notes, more: {} });
-    const verdict = result.verdict as LabResult['verdict'];
-    const report = this.#keepReport(verdict);
-    const details = verdict === 'void' ? run.voids[0]!.split('\n').slice(1) : [];
-    const last = `Seed ${seed}.${report === null ? '' : ` Report: ${report}`}`;
-    const unused = result.nemeses.filter(({ injected }) => injected === 0);
-    return {
-      verdict,
-      summary: [result.summary, result.cause, ...details, ...notes, last].filter((line) => line !== '').join('\n'),
-      report,
-      seed,
-      operations: this.#clients.operations,
-      faults: result.faults,
-      skipped: Object.fromEntries(
-        unused.map(({ name, skipped: why, passed }) => [
-          name,
-          why ?? (passed > 0 ? 'nothing to aim at' : 'the run ended before its turn'),
-        ]),
-      ),
-    };
+    if (!run.signal.aborted && run.violations.length === 0) run.voids.push(...(await this.#gaps(revision)));
+    return this.#result(loadMs, skipped);
+  }
+
+  /** Ends the run if the work throws. */
+  async #attempt(work: () => Promise<void>): Promise<void> {
+    try {
+      await work();
+    } catch (error) {
+      // After an abort, the error is only its echo.
+      if (!this.#run.signal.aborted) this.#run.failed(error);
+      this.#run.abort();
+    }
   }
 
   async #injectFaults(nemeses: readonly ListedNemesis[]): Promise<void> {
-    const [run, { options, faults, totalMs }] = [this.#run, this.#plan];
-    await this.#awaitService('at the start');
+    const [run, judge, { options, totalMs }] = [this.#run, this.#judge, this.#plan];
+    await this.#recovery.complete('at the start');
+    judge.beginCalm();
+    const warm = this.#clients.operations.length + MIN_OPERATIONS;
+    await holdsWithin(WARM_UP_MS, run.signal, () => this.#clients.operations.length >= warm);
+    await judge.now();
+    run.signal.throwIfAborted();
     if (typeof options.faults === 'function') {
+      // The function may also do harm of which the lab knows nothing.
+      judge.endCalm();
       try {
-        if (!run.signal.aborted) await unlessAborted(options.faults(), run.signal);
+        await unlessAborted(options.faults(), run.signal);
       } finally {
-        await faults.healAll();
+        await this.#scope.faults.healAll();
       }
       await this.#afterFault();
-      return;
+    } else {
+      await run.schedule(nemeses, {
+        totalMs,
+        quietMs: 0,
+        holdMs: HOLD_MS,
+        gapMs: GAP_MS,
+        pairChance: 0,
+        beforeFault: () => judge.endCalm(),
+        afterFault: () => this.#afterFault(),
+      });
+      if (totalMs !== null) await this.#afterFault();
     }
-    const afterFault = (): Promise<void> => this.#afterFault();
-    await run.schedule(nemeses, {
-      totalMs,
-      quietMs: WARM_UP_MS,
-      holdMs: HOLD_MS,
-      gapMs: GAP_MS,
-      pairChance: 0,
-      afterFault,
-    });
-    if (totalMs !== null) await this.#afterFault();
+    await this.#clients.revisit(REVISIT.atEnd, run.signal);
+    await judge.now();
   }
 
   async #afterFault(): Promise<void> {
     const run = this.#run;
-    if (run.errors.length > 0) run.abort();
-    const last = run.faultRecords().at(-1);
-    await this.#awaitService(last === undefined ? 'without any fault' : `after ${last.what}`);
-    if (run.signal.aborted) return;
-    this.#hasFoundViolation = this.#isWrongAlready();
-    if (this.#hasFoundViolation) return run.abort();
-    this.#clients.changeKey();
-    // A fault must not hit a holder of the old key, for which no successor would come.
-    const { pending } = this.#clients;
-    const old = [...pending];
-    await holdsWithin(this.#plan.timeoutMs, run.signal, () => !old.some((operation) => pending.has(operation)));
-  }
-
-  /** Waits until all instances serve, and each client has succeeded with a new operation. */
-  async #awaitService(when: string): Promise<void> {
-    const [run, { instances }, { clients, timeoutMs }] = [this.#run, this.#scope, this.#plan];
-    const since = performance.now();
-    const waiting = (): number => clients - [...this.#clients.succeededAt.values()].filter((at) => at >= since).length;
-    const down = (): string[] => instances.filter(({ isServing }) => !isServing).map(({ name }) => name);
-    if (await holdsWithin(timeoutMs, run.signal, () => waiting() === 0 && down().length === 0)) return;
-    if (run.signal.aborted) return;
-    const what =
-      down().length > 0
-        ? `${down().join(' and ')} did not serve`
-        : `${waiting()} of ${clients} clients had no successful operation`;
-    const error =
-      this.#clients.lastError ??
-      (this.#clients.pending.size > 0 ? 'no answer' : 'the function has recorded no operation');
-    const logs = instances.filter((each) => each.logs() !== '').map((each) => each.logTail(5));
-    run.voids.push([`${what} for ${showDuration(timeoutMs)} ${when}`, `Last error: ${error}`, ...logs].join('\n'));
-    run.abort();
+    if (run.errors.length + run.voids.length > 0) run.abort();
+    run.signal.throwIfAborted();
+    const faults = run.faultRecords();
+    await this.#recovery.complete(faults.length === 0 ? 'without any fault' : `after ${faults.at(-1)!.what}`);
+    if (faults.length === this.#judgedFaults) return this.#judge.beginCalm();
+    this.#judgedFaults = faults.length;
+    await this.#clients.revisit(REVISIT.afterFault, run.signal);
+    await this.#judge.now();
+    this.#judge.beginCalm();
+    await this.#clients.moveToNewKey(run.signal);
   }
 
   async #awaitEnough(): Promise<void> {
@@ -180,25 +153,70 @@ export class ServiceRun {
     if (!signal.aborted) voids.push(`only ${count()} operations succeeded`);
   }
 
-  /** Checks the keys that were used since the last call. The final check has the last word. */
-  #isWrongAlready(): boolean {
-    const { operations, pending, model, init } = this.#clients;
-    const keys = new Set(operations.slice(this.#checked).map(({ key }) => key));
-    this.#checked = operations.length;
-    const history = [...operations, ...pending].filter(({ key }) => !model.byKey || keys.has(key));
-    if (history.length > EARLY_CHECK.operations) return false;
-    return check(history, { model, init, budget: { maxSteps: EARLY_CHECK.steps } }).verdict === 'bad';
+  async #revision(): Promise<number> {
+    return Math.max(0, ...(await this.#scope.lab.views()).map(({ revision }) => revision));
   }
 
-  async #checkEnd(): Promise<void> {
-    const { signal } = this.#scope.lab;
-    try {
-      const answer = await unlessAborted(this.#plan.options.check?.(this.#clients.operations), signal);
-      if (answer === false) this.#run.violations.push('The final check returned false.');
-    } catch (error) {
-      signal.throwIfAborted();
-      this.#run.violations.push(`The final check failed: ${messageOf(error)}`);
+  /** Returns the reasons why the run could not have failed. `revision`: that of its start. */
+  async #gaps(revision: number): Promise<string[]> {
+    const [run, { instances }, { options, nemeses }] = [this.#run, this.#scope, this.#plan];
+    const { model, init, check, invariant, faults } = options;
+    const gaps: string[] = [];
+    for (const nemesis of faults === undefined ? [] : run.nemeses) {
+      if (nemesis.injected === 0)
+        gaps.push(`${nemesis.name} was not injected: ${whyUnused(nemesis)}\nIt means: ${nemesis.about}.`);
     }
+    const wantsFaults = typeof faults === 'function' || nemeses.length > 0;
+    if (wantsFaults && run.faultRecords().length === 0) gaps.push('no fault was injected');
+    for (const [op, { succeeded, lastError }] of this.#clients.tallies) {
+      if (succeeded === 0) gaps.push(`no operation ${op} succeeded\nLast error: ${lastError}`);
+    }
+    if (
+      typeof model === 'string' &&
+      (check ?? invariant) === undefined &&
+      !hasJudgedAnswers(this.#clients.operations, model, init)
+    ) {
+      gaps.push(`the model ${model} could judge no answer\nReturn the answers from record, or also record reads.`);
+    }
+    // A client of etcd, or of `lab.endpoints`, bypasses the links, but its writes show.
+    const hasConnected = instances.length === 0 || instances.some(({ links }) => links.some(({ wasUsed }) => wasUsed));
+    if (!hasConnected && (await this.#revision()) <= revision) {
+      gaps.push('no instance used the cluster of the lab\nLet the service connect to KVORUM_ENDPOINTS.');
+    }
+    return gaps;
+  }
+
+  #result(loadMs: number, skipped: readonly NemesisResult[]): LabResult {
+    const [run, { lab, instances, holders }, { seed, nemeses }] = [this.#run, this.#scope, this.#plan];
+    const marks = instances.flatMap(({ crashes }) => crashes).filter(({ at }) => at >= run.load.startedAt);
+    const unused = [...run.nemeses, ...skipped].filter(({ injected }) => injected === 0);
+    const backends = new Set(instances.flatMap((each) => each.backends.map(({ to }) => to)));
+    const coverage = [
+      ...(backends.size === 0 ? [] : [`Backends: ${[...backends].join(', ')}.`]),
+      ...nemeses.flatMap(({ nemesis, progress }) => (progress === undefined ? [] : [`${nemesis.name} ${progress()}.`])),
+      ...unused.map((each) => `${each.name} was not injected: ${whyUnused(each)}.`),
+    ];
+    const notes = [
+      ...new Set(marks.map(({ text }) => `${text}, and was started again.`)),
+      ...[...this.#clients.tallies].slice(0, MAX_TALLIES).map(([op, tally]) => tallyText(op, tally)),
+      ...(run.violations.length + run.voids.length === 0 ? coverage : []),
+    ];
+    const [processes, { blame }] = [[...instances, ...lab.nodes], this.#judge];
+    const result = run.finish({ loadMs, skipped, processes, holdings: holders.all, marks, blame, notes, more: {} });
+    const verdict = result.verdict as LabResult['verdict'];
+    const report = this.#keepReport(verdict);
+    const isOfModel = result.workloads.some((workload) => workload.verdict === 'bad');
+    const [, ...details] = isOfModel ? [] : (run.violations[0] ?? run.voids[0] ?? '').split('\n');
+    const last = `Seed ${seed}.${report === null ? '' : ` Report: ${report}`}`;
+    return {
+      verdict,
+      summary: [result.summary, result.cause, ...details, ...notes, last].filter((line) => line !== '').join('\n'),
+      report,
+      seed,
+      operations: this.#clients.operations,
+      faults: result.faults,
+      skipped: Object.fromEntries(unused.map((each) => [each.name, whyUnused(each)])),
+    };
   }
 
   #keepReport(verdict: LabResult['verdict']): string | null {
@@ -209,4 +227,8 @@ export class ServiceRun {
     cpSync(this.#directory, kept, { recursive: true });
     return path.join(kept, 'report.html');
   }
+}
+
+function whyUnused({ skipped, passed }: NemesisResult): string {
+  return skipped ?? (passed > 0 ? 'nothing to aim at' : 'the run ended before its turn');
 }

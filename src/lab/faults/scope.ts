@@ -1,0 +1,26 @@
+/** Parts of the lab that its faults and runs share. */
+import type { Tap } from '../network/link.ts';
+import type { RequestKinds, SortedRequest } from '../network/request-kinds.ts';
+import type { NodeLab } from '../node-lab.ts';
+import type { Holders } from '../service/holders.ts';
+import type { Instance } from '../service/instance.ts';
+import type { FaultLog } from './fault-log.ts';
+
+/** The first bytes of an answer of a backend, which the instance has not got yet. */
+export interface BackendAnswer extends SortedRequest {
+  /** Name of the instance. */
+  readonly from: string;
+  /** Breaks the connection. */
+  drop(): void;
+}
+
+export interface Scope {
+  readonly lab: NodeLab;
+  readonly instances: readonly Instance[];
+  readonly holders: Holders;
+  readonly faults: FaultLog;
+  /** Taps of the links to nodes and instances. */
+  readonly taps: Set<Tap>;
+  readonly backendTaps: Set<(answer: BackendAnswer) => void>;
+  readonly requestKinds: RequestKinds;
+}
