@@ -38,7 +38,12 @@ async function build(): Promise<void> {
     input: join(root, 'console', 'main.tsx'),
     platform: 'browser',
     optimization: { inlineConst: { mode: 'all', pass: 3 } },
-    tsconfig: join(root, 'console', 'tsconfig.json'),
+    tsconfig: false,
+    // Children as arguments are shorter than the property `children` of the automatic runtime.
+    transform: {
+      jsx: { runtime: 'classic', pragma: 'createElement', pragmaFrag: 'Fragment' },
+      inject: { createElement: ['preact', 'createElement'], Fragment: ['preact', 'Fragment'] },
+    },
     // The script of the flows then imports the shared modules from the main script.
     preserveEntrySignatures: false,
     treeshake: {
