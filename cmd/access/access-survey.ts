@@ -1,5 +1,6 @@
 /** Sums up what each member has counted under the access policy, for `kvorum access show`. */
 import type { AccessAnswer, AccessRefusal, OldSecretUse } from '../../src/api/access.ts';
+import { membersOf } from '../../src/node/health/problems.ts';
 import { callJson, type Connection } from '../requests/client.ts';
 import { memberViews, newestOf } from '../output/cluster-view.ts';
 
@@ -15,7 +16,7 @@ export async function surveyAccess(connection: Connection): Promise<AccessSurvey
   // This call has the usual retries and errors.
   const first = await ask(connection);
   const { views } = await memberViews(connection);
-  const members = newestOf(views.map(({ cluster }) => cluster))!.members.filter(({ role }) => role !== 'agent');
+  const members = membersOf(newestOf(views.map(({ cluster }) => cluster))!);
   const results = await Promise.all(
     members.map(async ({ name }) => {
       const endpoint = views.find(({ cluster }) => cluster.name === name)?.endpoint;

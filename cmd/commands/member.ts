@@ -6,6 +6,7 @@ import type { MemberInfo } from '../../src/client/index.ts';
 import { EXIT, UsageError, type ExitCode } from '../exit.ts';
 import { encodeName } from '../parsing/keys.ts';
 import { option, type Options, type Values } from '../parsing/options.ts';
+import { shownRole } from '../output/member-role.ts';
 import { printable, table, printAnswer } from '../output/output.ts';
 import { flag, nodeName, oneOf, peerId, reachableAddress } from '../parsing/parse.ts';
 
@@ -37,6 +38,7 @@ const list: CommandDeclaration<typeof LIST_OPTIONS> = {
   summary: 'show the members of the cluster',
   description:
     'Show the members, as seen by the leader if it is among the endpoints, otherwise by the most up-to-date node.\n' +
+    'ROLE is spare for a learner that --voters may give a vote, and gone for a learner that it will remove.\n' +
     'MATCH is the last log entry that a member has; only the leader knows it for other members.\n' +
     'HEALTH is suspect if a member has not answered recently, unreachable if it has left or was declared dead.',
   args: [],
@@ -72,7 +74,7 @@ async function watchList(values: Values<typeof LIST_OPTIONS>): Promise<ExitCode>
   });
 }
 
-type Listed = Pick<MemberInfo, 'name' | 'id' | 'addresses' | 'http' | 'matchIndex'> & {
+type Listed = Pick<MemberInfo, 'name' | 'id' | 'addresses' | 'http' | 'matchIndex' | 'isSpare' | 'isGone'> & {
   readonly role: string;
   readonly health: string;
 };
@@ -80,8 +82,10 @@ type Listed = Pick<MemberInfo, 'name' | 'id' | 'addresses' | 'http' | 'matchInde
 function listed(members: readonly Listed[]): string {
   return table(
     ['NAME', 'ID', 'ROLE', 'ADDRESS', 'HTTP', 'HEALTH', 'MATCH'],
-    members.map(({ name, id, role, addresses, http, health, matchIndex }) =>
-      [name, id, role, addresses.join(',') || '-', http ?? '-', health, String(matchIndex ?? '-')].map(printable),
+    members.map(({ name, id, addresses, http, health, matchIndex, ...member }) =>
+      [name, id, shownRole(member), addresses.join(',') || '-', http ?? '-', health, String(matchIndex ?? '-')].map(
+        printable,
+      ),
     ),
   );
 }

@@ -7,6 +7,7 @@ import type { Connection } from '../requests/client.ts';
 import type { Cluster, Member } from '../output/cluster-view.ts';
 import type { CommandDeclaration } from '../command.ts';
 import { CLIENT_OPTIONS, connectionOf } from '../requests/connection.ts';
+import { shownRole } from '../output/member-role.ts';
 import { EXIT } from '../exit.ts';
 import type { Options } from '../parsing/options.ts';
 import { errorOfAll, isRefusal } from '../requests/unreachable.ts';
@@ -56,15 +57,15 @@ export const status: CommandDeclaration<typeof OPTIONS> = {
     if (newest === undefined) throw errorOfAll(views.map(({ error }) => error));
     const nodes = views.map(({ node }) => (node.name === null ? named(node, newest) : node));
     for (const member of newest.members) {
-      if (!nodes.some((node) => node.name === member.name)) nodes.push(notAsked(member));
+      if (member.isGone !== true && !nodes.some((node) => node.name === member.name)) nodes.push(notAsked(member));
     }
     const leader = clusters.find((cluster) => cluster.term === newest.term && cluster.leader !== null)?.leader ?? null;
     if (values.output === 'json') {
-      const { clusterId, term, revision, members } = newest;
-      await writeJson({ clusterId, leader, term, revision, nodes, members });
+      const { clusterId, term, revision, members, wantedVoters } = newest;
+      await writeJson({ clusterId, leader, term, revision, nodes, members, wantedVoters });
     } else {
       const head = `cluster ${newest.clusterId}, leader ${leader ?? 'unknown'}, term ${newest.term}`;
-      await write(`${head}${rolesOf(newest.members)}\n\n`);
+      await write(`${head}${rolesOf(newest)}\n\n`);
       await write(
         table(
           ['NAME', 'ENDPOINT', 'ROLE', 'LEADER', 'TERM', 'REVISION', 'APPLIED', 'HEALTH'],
@@ -103,7 +104,7 @@ async function view(
     const node: NodeStatus = {
       name: cluster.name,
       endpoint: endpoint.origin,
-      role: leads ? 'leader' : own?.role === 'voter' ? 'follower' : (own?.role ?? null),
+      role: leads ? 'leader' : own?.role === 'voter' ? 'follower' : own === undefined ? null : shownRole(own),
       leader: cluster.leader,
       term: cluster.term,
       revision: cluster.revision,
@@ -143,17 +144,17 @@ function sicknessOf(member: Member | undefined): string | null {
 
 /**
  * Counts members by role, because only voters count for the majority. Empty if all members have the
- * same role.
+ * same role, unless the cluster chooses its voters.
  */
-function rolesOf(members: readonly Member[]): string {
+function rolesOf({ members, wantedVoters }: Cluster): string {
   const counts = new Map<string, number>();
-  for (const { role } of members) counts.set(role, (counts.get(role) ?? 0) + 1);
-  if (counts.size < 2) return '';
-  const parts = ['voter', 'learner', 'agent'].map((role) => [role, counts.get(role) ?? 0] as const);
+  for (const role of members.map(shownRole)) counts.set(role, (counts.get(role) ?? 0) + 1);
+  if (counts.size < 2 && wantedVoters === undefined) return '';
+  const parts = ['voter', 'spare', 'learner', 'agent'].map((role) => [role, counts.get(role) ?? 0] as const);
   const shown = parts
     .filter(([, count]) => count > 0)
     .map(([role, count]) => `${count} ${role}${count > 1 ? 's' : ''}`);
-  return `: ${shown.join(', ')}`;
+  return `: ${shown.join(', ')}${wantedVoters === undefined ? '' : `; ${wantedVoters} voters wanted`}`;
 }
 
 /** Names an endpoint that did not answer, as other nodes know it. */
@@ -181,7 +182,7 @@ function notAsked(member: Member): NodeStatus {
   return {
     name: member.name,
     endpoint: member.http ?? member.https ?? null,
-    role: member.role,
+    role: shownRole(member),
     leader: null,
     term: null,
     revision: null,

@@ -3,7 +3,7 @@ import { KvorumError } from '../../src/errors.ts';
 import type { DiskCheckReport } from '../../src/api/disk-check.ts';
 import { adviceToReplace, isOnlyVoter } from '../../src/node/health/member-checks.ts';
 import { Metrics } from '../../src/node/health/metrics-text.ts';
-import { judgementsOf, limitedTo } from '../../src/node/health/problems.ts';
+import { judgementsOf, limitedTo, type ClusterView } from '../../src/node/health/problems.ts';
 import { attempt, type Connection } from '../requests/client.ts';
 import { download } from '../requests/download.ts';
 import { showMeasuredBytes } from '../parsing/parse.ts';
@@ -26,7 +26,6 @@ export async function checkFiles(
   const { members } = newestView(nodes);
   const roleOf = (name: string): string | undefined => members.find((member) => member.name === name)?.role;
   const withData = nodes.filter(({ cluster }) => roleOf(cluster.name) !== 'agent');
-  const isAlone = isOnlyVoter(newestView(nodes));
   const parts = new Map(withData.map(({ cluster }) => [cluster.name, 0]));
   const results = await Promise.all(
     withData.map(async (node): Promise<Finding | DiskCheckReport> => {
@@ -39,7 +38,7 @@ export async function checkFiles(
         const { damage } = report;
         if (damage.length === 0) return report;
         const message = `${name}: ${damage[0]}${damage.length > 1 ? `; ${damage.length - 1} more` : ''}`;
-        return { check: CHECK, level: 'fail', message, help: await adviceFor(connection, node, isAlone) };
+        return { check: CHECK, level: 'fail', message, help: await adviceFor(connection, node, newestView(nodes)) };
       } catch (error) {
         return unchecked(name, error);
       }
@@ -75,13 +74,17 @@ async function checkNode(
 }
 
 /** The metrics of the node say whether the damage is in its log, or in its state. */
-async function adviceFor(connection: Connection, { cluster, endpoint }: NodeReport, isAlone: boolean): Promise<string> {
+async function adviceFor(
+  connection: Connection,
+  { cluster, endpoint }: NodeReport,
+  view: ClusterView,
+): Promise<string> {
   const answer = await attempt(connection, endpoint, { method: 'GET', path: '/metrics' }).catch(() => null);
   if (answer?.status !== 200) return DAMAGED;
   // An earlier release has no such metric, and repairs nothing.
   if (new Metrics(answer.body.toString('utf8')).max('kvorum_log_damaged') !== 0)
-    return adviceToReplace(cluster.name, isAlone, manual);
-  if (isAlone) return `without another member, it serves only the records that it can verify: ${DAMAGED}`;
+    return adviceToReplace(cluster.name, view, manual);
+  if (isOnlyVoter(view)) return `without another member, it serves only the records that it can verify: ${DAMAGED}`;
   return 'the member repairs itself from another one: repeat `kvorum doctor`, and look for errors of its disk (`dmesg`)';
 }
 

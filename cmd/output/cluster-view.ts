@@ -19,6 +19,8 @@ export interface Member {
   readonly featureLevel?: number | null;
   readonly protocols?: readonly [oldest: number, newest: number] | null;
   readonly sickness?: Sickness;
+  readonly isSpare?: true;
+  readonly isGone?: true;
 }
 
 /** Answer of `GET /v1/cluster`. */
@@ -31,6 +33,7 @@ export interface Cluster {
   readonly revision: number;
   readonly members: readonly Member[];
   readonly featureLevel?: number;
+  readonly wantedVoters?: number;
 }
 
 export interface View {
@@ -117,7 +120,9 @@ export async function memberViews(connection: Connection): Promise<MemberViews> 
   const views = viewsOf(given);
   const { members } = newestOf(views.map(({ cluster }) => cluster))!;
   const isSecure = connection.endpoints.every(({ protocol }) => protocol === 'https:');
-  const found = members.flatMap(({ name, http, https = null }) => {
+  const found = members.flatMap(({ name, http, https = null, isGone }) => {
+    // Its address may belong to another service by now, which must not get the token.
+    if (isGone === true) return [];
     const url = isSecure ? (https ?? http) : (http ?? https);
     return url === null || views.some(({ cluster }) => cluster.name === name) ? [] : [{ name, url: new URL(url) }];
   });

@@ -48,7 +48,7 @@ export function MemberTable({ cluster, members }: Props): JSX.Element {
 }
 
 function Row({ member, isLeader }: { readonly member: Member; readonly isLeader: boolean }): JSX.Element {
-  const { name, health, role } = member;
+  const { name, health } = member;
   const { lag = null, share = null } = progress.value.get(name) ?? {};
   const stats = health === 'unreachable' ? null : (series.value.get(name) ?? null);
   const syncMs = stats?.seconds.slice(-SHOWN_SECONDS).findLast((step) => step.syncMs !== null)?.syncMs ?? null;
@@ -57,7 +57,7 @@ function Row({ member, isLeader }: { readonly member: Member; readonly isLeader:
     <tr>
       <td>
         <a class="member" href={addressOf('members', name)}>
-          <Dot health={health} role={role} />
+          <Dot {...member} />
           <span class="cut link">{name}</span>
         </a>
       </td>
@@ -81,13 +81,14 @@ function Row({ member, isLeader }: { readonly member: Member; readonly isLeader:
 /** Time for which the last sync is shown: an idle cluster rarely writes. */
 const SHOWN_SECONDS = 60;
 
-export function Dot({ health, role }: Pick<Member, 'health' | 'role'>): JSX.Element {
-  const kind = health === 'unreachable' ? 'unreachable' : role === 'learner' ? 'learner' : '';
+export function Dot({ health, role, isGone }: Member): JSX.Element {
+  const kind = health === 'unreachable' && !isGone ? 'unreachable' : role === 'learner' ? 'learner' : '';
   return <span class={`dot ${kind}`} />;
 }
 
 function RoleText({ member, isLeader }: { readonly member: Member; readonly isLeader: boolean }): JSX.Element {
   const { name, health, role, sickness } = member;
+  if (member.isGone) return <span class="faint">Gone</span>;
   if (health === 'unreachable') return <Unreachable name={name} />;
   if (health === 'suspect') return <span class="chip warn">Suspect</span>;
   if (sickness !== undefined) {
@@ -97,7 +98,7 @@ function RoleText({ member, isLeader }: { readonly member: Member; readonly isLe
   const leftMs = role === 'learner' ? (progress.value.get(name)?.leftMs ?? null) : null;
   return (
     <span class="soft">
-      {ROLES[role]}
+      {roleOf(member)}
       {leftMs !== null && `, ${duration(Math.max(1000, leftMs))} left`}
     </span>
   );
@@ -110,4 +111,8 @@ function Unreachable({ name }: { readonly name: string }): JSX.Element {
   return <span class="chip warn">Unreachable{isKnown && ` for ${duration(now - event.timeMs)}`}</span>;
 }
 
-export const ROLES = { voter: 'Follower', learner: 'Learner', agent: 'Agent' } as const;
+const ROLES = { voter: 'Follower', learner: 'Learner', agent: 'Agent' } as const;
+
+export function roleOf({ role, isSpare, isGone }: Member): string {
+  return isGone ? 'Gone' : isSpare ? 'Spare' : ROLES[role];
+}

@@ -40,7 +40,7 @@ export function lineOf({ kind, subject, detail }: ClusterEvent): EventLine {
     return {
       ...plain,
       text: MEMBER_TEXTS[change] ?? (change === 'joined' ? `joined as ${text('role') ?? 'member'}` : change),
-      note: by === null ? null : `reported by ${by}`,
+      note: by === null ? text('reason') : `reported by ${by}`,
       href: addressOf('members', subject),
       tone: change === 'unreachable' ? 'warn' : 'plain',
     };

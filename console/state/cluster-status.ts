@@ -24,7 +24,7 @@ export interface ClusterStatus {
 export function statusOf(cluster: Cluster, catchingUp: readonly string[] = []): ClusterStatus {
   const quorum = quorumOf(cluster.members);
   const unreachable = cluster.members
-    .filter(({ role, health }) => role !== 'agent' && health === 'unreachable')
+    .filter(({ role, health, isGone }) => role !== 'agent' && !isGone && health === 'unreachable')
     .map(({ name }) => name);
   const common = { unreachable, catchingUp, quorum };
   if (cluster.leader === null || quorum.reachable < quorum.needed) {
@@ -61,10 +61,10 @@ export function quorumText(quorum: Quorum): string {
   return `${quorum.reachable} of ${quorum.voters} voters reachable, quorum of ${quorum.needed}, ${end}`;
 }
 
-/** Members in the order of the table: leader, voters, learners; by name, `n2` before `n10`. */
+/** Members in the order of the table: leader, voters, learners, the rest; `n2` before `n10`. */
 export function inOrder(members: readonly Member[], leader: string | null): readonly Member[] {
-  const rank = ({ name, role }: Member): number =>
-    name === leader ? 0 : role === 'voter' ? 1 : role === 'learner' ? 2 : 3;
+  const rank = ({ name, role, isGone }: Member): number =>
+    name === leader ? 0 : role === 'voter' ? 1 : role === 'learner' && !isGone ? 2 : 3;
   return members.toSorted((a, b) => rank(a) - rank(b) || byName(a.name, b.name));
 }
 

@@ -58,7 +58,9 @@ export const progress = computed<ReadonlyMap<string, Progress>>(() => {
 
 export const status = computed(() => {
   if (cluster.value === null) return null;
-  const learners = cluster.value.members.filter(({ role, health }) => role === 'learner' && health !== 'unreachable');
+  const learners = cluster.value.members.filter(
+    ({ role, health, isGone }) => role === 'learner' && !isGone && health !== 'unreachable',
+  );
   const late = learners.filter(({ name }) => (progress.value.get(name)?.lag ?? 0) > 0);
   return statusOf(
     cluster.value,

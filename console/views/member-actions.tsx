@@ -40,7 +40,7 @@ export function MemberActions({ cluster, member }: Props): JSX.Element | null {
           </p>
         </ChangeButton>
       )}
-      {role === 'learner' && (
+      {role === 'learner' && !member.isSpare && !member.isGone && (
         <ChangeButton
           title="Promote"
           command={command('promote')}

@@ -6,7 +6,7 @@ import { cluster, progress, series, statsAt } from '../tab/live.ts';
 import { Card, Empty, Loading, Name, Time } from '../parts/basics.tsx';
 import { Chart } from '../parts/chart.tsx';
 import { Fact, Facts, ItemHeading } from '../parts/facts.tsx';
-import { Dot, MemberTable, ROLES } from '../parts/member-table.tsx';
+import { Dot, MemberTable, roleOf } from '../parts/member-table.tsx';
 import { useLoad } from '../parts/use-load.ts';
 import { axisOf, elections, RangeSwitch, rate } from '../parts/metrics.tsx';
 import { addressOf } from '../state/address.ts';
@@ -65,7 +65,7 @@ function AgentTable({ agents }: { readonly agents: readonly Member[] }): JSX.Ele
           <tr key={agent.id}>
             <td>
               <a class="member" href={addressOf('members', agent.name)}>
-                <Dot health={agent.health} role={agent.role} />
+                <Dot {...agent} />
                 <span class="link">{agent.name}</span>
               </a>
             </td>
@@ -99,7 +99,7 @@ function OneMember({ cluster: shown, name }: { readonly cluster: Cluster; readon
       <div class="grid">
         <section class="card span-12">
           <Facts>
-            <Fact name="Role">{isLeader ? 'Leader' : ROLES[member.role]}</Fact>
+            <Fact name="Role">{isLeader ? 'Leader' : roleOf(member)}</Fact>
             <Reports cluster={shown} member={member} />
             {!isLeader && lag !== null && <Fact name="Lag">{count(lag)}</Fact>}
             {typeof stats?.roundTripMs === 'number' && <Fact name="Round trip">{latency(stats.roundTripMs)}</Fact>}
@@ -158,7 +158,7 @@ function Reports({ cluster: shown, member }: ReportsProps): JSX.Element {
         <Fact name="Reported by other members">
           {others.map(({ health, by }) => (
             <span key={health} class="member report">
-              <Dot health={health} role={member.role} /> {HEALTH[health]}
+              <Dot {...member} health={health} /> {HEALTH[health]}
               <small class="faint">{by.join(', ')}</small>
             </span>
           ))}

@@ -64,7 +64,10 @@ export function Overview(): JSX.Element {
         <CellsCard />
         {series.value.size > 0 && <Metrics />}
         <Card title="Members" more={{ text: 'All members', href: addressOf('members') }} span={8}>
-          <MemberTable cluster={shown} members={shown.members.filter(({ role }) => role !== 'agent')} />
+          <MemberTable
+            cluster={shown}
+            members={shown.members.filter(({ role, isGone }) => role !== 'agent' && !isGone)}
+          />
         </Card>
         <Card title="Recent events" more={{ text: 'All activity', href: addressOf('activity') }} span={4}>
           {events.value !== null &&
@@ -93,7 +96,7 @@ interface SentenceProps {
 }
 
 function Sentence({
-  cluster: { leader, leaderSinceMs },
+  cluster: { leader, leaderSinceMs, wantedVoters, members },
   status: { hasLeader, unreachable, catchingUp },
 }: SentenceProps) {
   const place = cellList.value === null ? '' : `This is cell ${cellList.value.index}. `;
@@ -117,6 +120,7 @@ function Sentence({
         </>
       )}
       . {first === undefined ? 'All voters are reachable.' : 'Reads and writes continue.'}
+      {wantedVoters && ` Wanted voters: ${wantedVoters}, spares: ${members.filter(({ isSpare }) => isSpare).length}.`}
       {first === undefined && catchingUp.map((name) => ` ${name} is catching up.`).join('')}
       {first !== undefined && (
         <>

@@ -332,7 +332,9 @@ function scheduleBackups(plan: BackupPlan, options: JoinedNodeOptions, joined: (
       const { leader } = replica.softState;
       if (!replica.caughtUp || replica.trust.mark !== null) return null;
       if (leader === identity.id) return 0;
-      const followers = replica.machine.members.filter(({ id }) => id !== leader);
+      const followers = replica.machine.members.filter(
+        ({ id, removeAtMs }) => id !== leader && removeAtMs === undefined,
+      );
       return followers.findIndex(({ id }) => id === identity.id) + 1 || null;
     },
     isEmpty: () => {

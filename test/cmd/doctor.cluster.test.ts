@@ -51,6 +51,50 @@ test('a healthy cluster has no problem', () => {
   expect(examine(healthy, NOW).filter(({ level }) => level !== 'ok')).toEqual([]);
 });
 
+describe('a cluster that chooses its voters', () => {
+  const spare = { ...member, name: 'spare', role: 'learner', isSpare: true };
+  const lost = (count: number) => three.map((one, at) => (at < 3 - count ? one : { ...one, health: 'unreachable' }));
+  const findingsOf = (members: readonly { name: string; health: string }[], metrics = {}) => {
+    const answers = members
+      .filter(({ health }) => health === 'alive')
+      .map(({ name }) => node(name, { members, metrics }));
+    return examine(
+      answers.map((each) => ({ ...each, cluster: { ...each.cluster, wantedVoters: 5 } })),
+      NOW,
+    );
+  };
+  const voters = (...given: Parameters<typeof findingsOf>) =>
+    findingsOf(...given).filter(({ check }) => check === 'voters');
+
+  test('shows the wanted voters and the spares, and may have four voters', () => {
+    const message = '4 of 4 reachable, 1 may fail; 5 wanted, 1 spare';
+    expect(voters([...three, { ...member, name: 'n4' }, spare])).toMatchObject([{ level: 'ok', message }]);
+  });
+
+  test('a gone learner changes no finding, even during a change of the secret', () => {
+    const gone = { name: 'old', role: 'learner', health: 'unreachable', version: '0.1.0', isGone: true };
+    const metrics = {
+      'secret_fingerprint{position="0"}': 1,
+      'secret_fingerprint{position="1"}': 2,
+      raft_applied_index: 9,
+    };
+    expect(findingsOf([...three, gone], metrics)).toEqual(findingsOf(three, metrics));
+  });
+
+  test('fewer than three members that can vote are a warning', () => {
+    const few = expect.objectContaining({ level: 'warn', message: expect.stringMatching(/^only 2 of the members/u) });
+    expect(voters(three.slice(0, 2))).toEqual([few]);
+    expect(voters(lost(1))).toContainEqual(few);
+    expect(voters([...lost(1), spare])).not.toContainEqual(few);
+  });
+
+  test('no advice changes the members by hand', () => {
+    for (const count of [0, 1, 2])
+      expect(JSON.stringify(findingsOf(lost(count), { log_damaged: 1 }))).not.toContain('kvorum member');
+    expect(voters(lost(2))).toMatchObject([{ level: 'fail', help: expect.stringContaining('save --stale') }]);
+  });
+});
+
 test('voters that reach only the leader are no reserve', () => {
   const without = (missing: string) => three.map((one) => (one.name === missing ? { ...one, health: 'suspect' } : one));
   const nodes = [node('n1'), node('n2', { members: without('n3') }), node('n3', { members: without('n2') })];

@@ -27,6 +27,8 @@ export interface FakeMember {
   readonly http: string | null;
   readonly https?: string;
   readonly sickness?: string;
+  readonly isSpare?: true;
+  readonly isGone?: true;
   health: 'alive' | 'suspect' | 'unreachable';
   matchIndex: number | null;
 }

@@ -155,6 +155,12 @@ test('run again, it renews certificates and the token, and changes nothing else'
   }
 });
 
+test('a further machine gets the option voters, and so becomes a spare', async () => {
+  await succeed(THREE, '--set', 'voters=3');
+  await succeed('n4=10.0.0.4');
+  for (const name of ['n1', 'n4']) expect(configOf(name)).toMatchObject({ voters: '3' });
+});
+
 test('a new member gets the options and variables of the others, and all learn its address', async () => {
   await succeed(THREE, '--set', 'quota=8GiB', '--set', 'keep-history=1h');
   // As Notepad saves it.

@@ -24,6 +24,7 @@ test.each([
     joining: false,
     clusterId: '7',
     stall: null,
+    votes: null,
     replica,
   };
   const { ready, checks } = readinessOf(state as unknown as NodeState);
@@ -57,4 +58,12 @@ test('a dead member that serves only HTTPS has one row, with its name', async ()
     const { stdout } = await inProcess(['status', '--endpoints', endpoints, '-o', 'json']);
     expect(JSON.parse(stdout)).toMatchObject({ nodes: [{ name: 'n1' }, { name: 'n2', endpoint: https }] });
   }
+});
+
+test('a spare is named so, and a gone learner is only in the list of members', async () => {
+  const shown = async (second: Partial<FakeMember>, ...args: string[]): Promise<string> =>
+    (await inProcess([...args, '--endpoints', (await fakeWith({}, { role: 'learner', ...second })).url])).stdout;
+  expect(await shown({ isSpare: true }, 'status')).toMatch(/: 1 voter, 1 spare\n[^]*^n2 .* spare /mu);
+  expect(await shown({ isGone: true }, 'status')).not.toContain('n2');
+  expect(await shown({ isGone: true }, 'member', 'list')).toMatch(/^n2 .* gone /mu);
 });

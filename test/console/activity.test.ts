@@ -15,6 +15,7 @@ test.each([
   [event('leader', '', { change: 'lost', term: 8 }), ' No leader'],
   [event('member', 'n6', { change: 'joined', role: 'learner' }), 'n6 joined as learner'],
   [event('member', 'n6', { change: 'promoted' }), 'n6 promoted to voter'],
+  [event('member', 'n2', { change: 'demoted', reason: 'n2 is silent' }), 'n2 demoted to learner (n2 is silent)'],
   [event('member', 'n4', { change: 'unreachable', by: 'n1' }), 'n4 unreachable (reported by n1)'],
   [event('member', 'n4', { change: 'reachable' }), 'n4 reachable again'],
   [event('service', 'pay/a', { change: 'registered', version: '1.5.0' }), 'pay/a registered (version 1.5.0)'],

@@ -63,3 +63,10 @@ test('the leader comes first, then names in the order of their numbers', () => {
   const learner = member('n0', { role: 'learner' });
   expect(inOrder([learner, ...members], 'n2').map(({ name }) => name)).toEqual(['n2', 'n1', 'n10', 'n0']);
 });
+
+test('a gone learner is no problem, and comes last', () => {
+  const gone = member('a', { role: 'learner', health: 'unreachable', isGone: true });
+  const members = [gone, member('b', { role: 'learner', isSpare: true }), ...five(0)];
+  expect(statusOf(cluster(members))).toMatchObject({ heading: 'Cluster healthy', unreachable: [] });
+  expect(inOrder(members, 'n1').at(-1)).toBe(gone);
+});

@@ -208,8 +208,16 @@ function namesOf({ members }: ClusterStats): string {
 }
 
 /** Text by which two states are compared. Progress and measured values are in the topic `stats`. */
-function textOfCluster({ name, leader, term, featureLevel, leaderSinceMs, members }: ClusterInfo): string {
-  return JSON.stringify([name, leader, term, featureLevel, leaderSinceMs, textOfMembers(members)]);
+function textOfCluster({
+  name,
+  leader,
+  term,
+  featureLevel,
+  leaderSinceMs,
+  wantedVoters,
+  members,
+}: ClusterInfo): string {
+  return JSON.stringify([name, leader, term, featureLevel, leaderSinceMs, wantedVoters, textOfMembers(members)]);
 }
 
 function keyStateJson(key: Key, entry: KvEntry | null, revision: number): string {

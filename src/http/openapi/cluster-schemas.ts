@@ -63,6 +63,12 @@ export const Member = Type.Object({
       description: 'Why another voter would lead much better; absent for a healthy member, and known only to voters',
     }),
   ),
+  isSpare: Type.Optional(
+    Type.Boolean({ description: 'With --voters: a learner that gets a vote when a voter is lost' }),
+  ),
+  isGone: Type.Optional(
+    Type.Boolean({ description: 'With --voters: a learner that has left or is silent, and will be removed' }),
+  ),
 });
 
 export const MemberList = Type.Object({
@@ -81,6 +87,9 @@ export const Cluster = Type.Object({
   ),
   leaderSinceMs: Type.Optional(
     nullable(Type.Integer({ description: 'Begin of the leadership, milliseconds since the epoch; null: no leader' })),
+  ),
+  wantedVoters: Type.Optional(
+    Type.Integer({ description: 'Number of voters that the leader keeps; absent until all members have --voters' }),
   ),
 });
 

@@ -152,7 +152,8 @@ const ClusterEvent = Type.Object({
       change: Type.String({
         description:
           'Of a leader: elected (term; tookMs: time without a leader), lost (term: no leader for a second). Of a ' +
-          'member: joined (role), promoted, demoted, removed, stopped, unreachable (by: the node that declared it ' +
+          'member: joined (role), promoted, demoted and removed (reason, if --voters has caused it), ' +
+          'stopped, unreachable (by: the node that declared it ' +
           'dead), reachable. Of a service, each with service and instance: registered and updated (version, ' +
           'status), status (status, note, before), deregistered. Of an exclusive lock: granted (type: lock or ' +
           'election; token, lease, owner)',

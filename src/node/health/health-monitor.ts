@@ -110,11 +110,12 @@ export class HealthMonitor implements MemberPart {
   async #judge(): Promise<readonly Judgement[]> {
     const { env, id: ownId, members, registry } = this.#options;
     const own = { metrics: new Metrics<Vital>(await readVitals(registry)), clockOffset: 0, atMs: env.now() };
+    const cluster = this.#options.cluster();
+    const gone = new Set(cluster.members.flatMap(({ name, isGone }) => (isGone === true ? [name] : [])));
     const others = members().flatMap(({ id, name }) => {
-      const report = id === ownId ? undefined : this.#reports.get(id);
+      const report = id === ownId || gone.has(name) ? undefined : this.#reports.get(id);
       return report === undefined || env.now() - report.atMs > FRESH_MS ? [] : [{ ...report, name }];
     });
-    const cluster = this.#options.cluster();
     const self = { ...own, name: this.#options.name, unreached: unreachedOf(cluster) };
     const nodes = [self, ...others].toSorted((a, b) => (a.name < b.name ? -1 : 1));
     // The check `voters` names the voters that are down.

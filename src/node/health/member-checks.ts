@@ -43,10 +43,7 @@ export const checkVoters: Check = ({ cluster, nodes, manual }) => {
   const problem = left < 0 ? fail : warn;
   const effect = left < 0 ? 'there is no majority' : `${left} more may fail`;
   if (down.length > 0) {
-    const help =
-      left < 0
-        ? `start them; if their data is lost, ${manual('Loss of the majority', 'backup.md')}`
-        : `start the node; if its data is lost, ${adviceToReplace(down[0]!.name, false, manual)}`;
+    const help = left < 0 ? adviceWithoutMajority(cluster, manual) : adviceForLostVoter(down[0]!.name, cluster, manual);
     const subjects = down.map(({ name }) => name);
     problems.push({ ...problem(`${names(down)}: unreachable; ${effect}`, help, 'KvorumVoterUnreachable'), subjects });
   }
@@ -57,7 +54,14 @@ export const checkVoters: Check = ({ cluster, nodes, manual }) => {
     const message = `${names(unlinked)}: not linked to enough other voters; the next failure may cost the majority`;
     problems.push(warn(message, 'each voter must be able to dial the others: check `--advertise` and the firewalls'));
   }
-  if (voters.length > 1 && voters.length % 2 === 0) {
+  const { wantedVoters } = cluster;
+  const spares = cluster.members.filter(({ isSpare, health }) => isSpare === true && health !== 'unreachable').length;
+  const able = voters.length - down.length + spares;
+  if (wantedVoters !== undefined && able < 3 && left >= 0) {
+    const message = `only ${able} of the members can vote: the next failure costs the majority`;
+    problems.push(warn(message, 'run at least three instances; the new ones get their votes by themselves'));
+  }
+  if (wantedVoters === undefined && voters.length > 1 && voters.length % 2 === 0) {
     const message = `${voters.length} voters survive no more failures than ${voters.length - 1}`;
     // The demotion of a fit voter is refused if the others are no majority without it.
     const { name } =
@@ -65,8 +69,25 @@ export const checkVoters: Check = ({ cluster, nodes, manual }) => {
     // No member can be changed without a majority.
     if (left >= 0) problems.push(warn(message, `add a voter, or make one a learner: \`kvorum member demote ${name}\``));
   }
-  return problems.length > 0 ? problems : `${voters.length} of ${voters.length} reachable, ${survives} may fail`;
+  if (problems.length > 0) return problems;
+  const reserve =
+    wantedVoters === undefined ? '' : `; ${wantedVoters} wanted, ${spares} spare${spares === 1 ? '' : 's'}`;
+  return `${voters.length} of ${voters.length} reachable, ${survives} may fail${reserve}`;
 };
+
+function adviceForLostVoter(name: string, cluster: ClusterView, manual: Facts['manual']): string {
+  return cluster.wantedVoters === undefined
+    ? `start the node; if its data is lost, ${adviceToReplace(name, cluster, manual)}`
+    : 'its vote moves to a spare by itself; if there is no spare, start the node or a new instance';
+}
+
+function adviceWithoutMajority({ wantedVoters }: ClusterView, manual: Facts['manual']): string {
+  const rescue =
+    wantedVoters === undefined
+      ? ''
+      : 'run `kvorum snapshot save --stale survivor.kvorum` before you stop any instance: ';
+  return `start them; if their data is lost, ${rescue}${manual('Loss of the majority', 'backup.md')}`;
+}
 
 /**
  * Returns the voters that are down, stalled, and without enough links. A sick or damaged voter
@@ -156,7 +177,7 @@ export const checkReplicas: Check = ({ cluster, nodes, manual }) => {
   const isRepairing = nodes.some(({ metrics }) => metrics?.max('kvorum_replica_untrusted') === 1);
   const log = ({ name, metrics }: MemberVitals): Problem | null =>
     metrics?.max('kvorum_log_damaged') === 1
-      ? fail('its log is damaged', adviceToReplace(name, isOnlyVoter(cluster), manual), 'KvorumLogDamaged')
+      ? fail('its log is damaged', adviceToReplace(name, cluster, manual), 'KvorumLogDamaged')
       : null;
   const state = (node: MemberVitals): Problem | null => {
     // A member of an earlier release has no mark, and does not repair itself.
@@ -164,7 +185,7 @@ export const checkReplicas: Check = ({ cluster, nodes, manual }) => {
     const stall = stallOf(node);
     if (stall !== null && awaitsRepair(node)) {
       const help = `it repairs itself while a healthy member runs; if this lasts, ${damaged}`;
-      const advice = untrusted === null ? adviceToReplace(node.name, false, manual) : help;
+      const advice = untrusted === null ? adviceToReplace(node.name, cluster, manual) : help;
       return fail(STALL_REASONS[stall], advice, 'KvorumRepairOverdue');
     }
     if (untrusted === 1) {
@@ -181,7 +202,8 @@ export const checkReplicas: Check = ({ cluster, nodes, manual }) => {
   const repairs = ({ metrics }: MemberVitals): Problem | null => {
     const count = metrics?.max('kvorum_replica_recent_repairs') ?? 0;
     if (count < 2) return null;
-    const help = `its disk or memory is failing, so move it to another machine: ${manual('Replacing a member', 'members.md')}`;
+    const steps = cluster.wantedVoters === undefined ? `: ${manual('Replacing a member', 'members.md')}` : '';
+    const help = `its disk or memory is failing, so move it to another machine${steps}`;
     return warn(`has repaired its state ${count} times in a day`, help, 'KvorumRepeatedRepairs');
   };
   return each(nodes, 'the states that were compared are equal', log, state, repairs);
@@ -201,10 +223,14 @@ export const checkVersions: Check = ({ cluster }) => {
 };
 
 /** Returns the advice for damage that a member cannot repair, such as that of its log. */
-export function adviceToReplace(name: string, isAlone: boolean, manual: Facts['manual']): string {
-  return isAlone
-    ? `save what can be read: \`kvorum snapshot save rescued.kvorum\`; then restore that, or the last backup: ${manual('Restoring a cluster', 'backup.md')}`
-    : `run \`kvorum member remove ${name}\`, and let it join with an empty data directory: ${manual('Replacing a member', 'members.md')}`;
+export function adviceToReplace(name: string, cluster: ClusterView, manual: Facts['manual']): string {
+  const isVoter = cluster.members.some((member) => member.name === name && member.role === 'voter');
+  if (isVoter && isOnlyVoter(cluster)) {
+    return `save what can be read: \`kvorum snapshot save rescued.kvorum\`; then restore that, or the last backup: ${manual('Restoring a cluster', 'backup.md')}`;
+  }
+  if (cluster.wantedVoters !== undefined)
+    return `replace the instance ${name}, or restart it with an empty data directory`;
+  return `run \`kvorum member remove ${name}\`, and let it join with an empty data directory: ${manual('Replacing a member', 'members.md')}`;
 }
 
 export function isOnlyVoter({ members }: ClusterView): boolean {

@@ -13,6 +13,8 @@ export interface MemberView {
   /** Null if gossip does not know the member. */
   readonly incarnation?: number | null;
   readonly sickness?: Sickness | undefined;
+  readonly isSpare?: true;
+  readonly isGone?: true;
 }
 
 export interface ClusterView {
@@ -20,6 +22,7 @@ export interface ClusterView {
   readonly term: number;
   readonly members: readonly MemberView[];
   readonly featureLevel?: number | undefined;
+  readonly wantedVoters?: number | undefined;
 }
 
 export interface Facts {
@@ -96,9 +99,12 @@ export function fail(message: string, help: string, alert?: string): Problem {
   return { ...warn(message, help, alert), level: 'fail' };
 }
 
-/** Returns the voters and learners: those of the configuration, whatever gossip remembers. */
+/**
+ * Returns the voters and learners: those of the configuration, whatever gossip remembers. A learner
+ * that is gone does not count, because every deploy leaves such learners behind.
+ */
 export function membersOf<T extends MemberView>({ members }: { readonly members: readonly T[] }): readonly T[] {
-  return members.filter(({ role }) => role !== 'agent');
+  return members.filter(({ role, isGone }) => role !== 'agent' && isGone !== true);
 }
 
 /** Returns the names of the members that the node with this view does not see alive. */
