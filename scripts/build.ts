@@ -8,6 +8,7 @@ import { join } from 'node:path';
 
 import { bundleClient, copyClientTypes } from './client-bundle.ts';
 import { publishedDeclarations, reachableDeclarations } from './declarations.ts';
+import { buildExample } from './example-build.ts';
 import { bundleLab } from './lab-bundle.ts';
 import { bundleLibrary, PUBLIC_ENTRIES } from './library-bundle.ts';
 
@@ -23,6 +24,7 @@ const reachable = reachableDeclarations(PUBLIC_ENTRIES.map((name) => join(dist, 
 for (const file of declarations) if (!reachable.has(file)) rmSync(file);
 await bundleLibrary(join(dist, 'src'));
 await bundleLab();
+await buildExample();
 await bundleClient(join(dist, 'client'), 'cjs', true);
 copyClientTypes(join(dist, 'client'));
 for (const script of ['bundle-command.ts', 'build-console.ts']) {

@@ -42,8 +42,10 @@ for (const { file, expectedName, imports } of misnamed) {
   console.error(`${file}:1  test-kind  rename it to ${expectedName}: ${reason}`);
 }
 
-// The shop must run on the oldest supported Node.js, like the product.
-const tooNew = [...readSources('examples/shop/**/*.ts')].filter(([, source]) => /^ *(?:await )?using \w/m.test(source));
+// These examples must run on the oldest supported Node.js, like the product.
+const tooNew = [...readSources('examples/{peers,shop}/**/*.ts')].filter(([, source]) =>
+  /^ *(?:await )?using \w/m.test(source),
+);
 for (const [file] of tooNew) console.error(`${file}:1  no-using  \`using\` is a syntax error on Node 22`);
 
 if ([violations, faults, misnamed, tooNew].some(({ length }) => length > 0)) process.exitCode = 1;

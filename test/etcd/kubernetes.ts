@@ -25,6 +25,7 @@ import type { NodeProcess } from '../support/processes/node-process.ts';
 import { freePorts } from '../support/processes/ports.ts';
 import { ClientProcess } from './clients/client-process.ts';
 import { ControlPlane, type StoreAccess } from './kubernetes/control-plane.ts';
+import { checkPeersManifest } from './kubernetes/peers-manifest.ts';
 import { preflightComplaints } from './kubernetes/preflight.ts';
 import { checkRollouts } from './kubernetes/rollout.ts';
 
@@ -174,6 +175,7 @@ async function run(bin: string, directory: string, kills: number, stops: (() => 
   const plane = await ControlPlane.start(bin, directory, store);
   stops.push(() => plane.stop());
   await check("only the API server's certificate reads its keys", () => checkRefusals(servers, store, foreign));
+  await check('the manifest of examples/peers is accepted', () => checkPeersManifest(plane, bin, directory));
   await check('a ConfigMap of 1 MiB is stored', async () => {
     await plane.must('POST', MAPS, configMap('large', 'x'.repeat(1024 * 1024)));
   });

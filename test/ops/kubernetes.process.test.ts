@@ -53,7 +53,8 @@ function check(given: readonly object[]): string {
 
 test('Kubernetes knows all fields of the manifests', MODELS, () => {
   expect(resources.map(({ kind }) => kind)).toContain('StatefulSet');
-  expect(check([...resources, ...resourcesOf(printCells('2').stdout)])).toBe('');
+  const example = resourcesOf(readFileSync(path.join(ROOT, 'examples/peers/kubernetes.yaml'), 'utf8'));
+  expect(check([...resources, ...example, ...resourcesOf(printCells('2').stdout)])).toBe('');
 });
 
 test('a field that does not exist is found', MODELS, () => {

@@ -10,7 +10,7 @@
  * both packages (samples.ts).
  *
  * With `--quick`, as in `.ci/run`, it only packs, installs with npm, runs on this Node, and runs
- * publint and attw. With the argument `samples` or `types`, it only packs and runs that step.
+ * publint and attw. With the argument `peers`, `samples` or `types`, it only runs that step.
  */
 import { spawnSync } from 'node:child_process';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -44,7 +44,8 @@ try {
 }
 
 async function check(isQuick: boolean, only: string | undefined): Promise<void> {
-  if (![undefined, 'samples', 'types'].includes(only)) throw new Error(`${only} is no step: give samples or types`);
+  if (![undefined, 'peers', 'samples', 'types'].includes(only))
+    throw new Error(`${only} is no step: give peers, samples or types`);
   step('pack');
   const packed = JSON.parse(run('npm', ['pack', '--json', '--pack-destination', folder], root)) as
     | { filename: string; size: number; unpackedSize: number; files: { path: string }[] }[]
@@ -57,7 +58,9 @@ async function check(isQuick: boolean, only: string | undefined): Promise<void> 
     .filter(
       (path) =>
         /node_modules|^docs\/(?:adr|internals)\//.test(path) ||
-        !/^(?:dist\/(?:src|client|cmd|console)\/|(?:docs|examples|ops)\/|package\.json$|[A-Z]+(?:\.md)?$)/.test(path),
+        !/^(?:dist\/(?:src|client|cmd|console|examples)\/|(?:docs|examples|ops)\/|package\.json$|[A-Z]+(?:\.md)?$)/.test(
+          path,
+        ),
     );
   if (strays.length > 0) throw new Error(`the package has files that it should not: ${strays.join(', ')}`);
   for (const needed of [
@@ -80,6 +83,7 @@ async function check(isQuick: boolean, only: string | undefined): Promise<void> 
   step('install in an empty project');
   const project = makeProject('project');
   run('npm', ['install', '--no-audit', '--no-fund', tarball], project);
+  if (only === 'peers') return checkPeers(project);
 
   writePrograms(project);
   tryOn(process.execPath, project);
@@ -97,6 +101,7 @@ async function check(isQuick: boolean, only: string | undefined): Promise<void> 
   refuseOn(installNode(REFUSED_NODE), project);
 
   tryOnOtherRuntimes(project);
+  checkPeers(project);
 
   checkTypes(tarball, clientTarball);
   await checkSamples(tarball, clientTarball);
@@ -114,6 +119,12 @@ async function check(isQuick: boolean, only: string | undefined): Promise<void> 
     `package ${mib(pack.size)} packed, ${mib(pack.unpackedSize)} unpacked; ` +
       `installed with its dependencies: ${mib(installed.bytes)}, ${installed.packages} packages`,
   );
+}
+
+function checkPeers(project: string): void {
+  step('examples/peers');
+  const said = run(process.execPath, ['node_modules/kvorum/dist/examples/peers/demo.js'], project);
+  if (!said.includes('The books are right')) throw new Error(`the demo said: ${said}`);
 }
 
 /** Installs a version of Node, and returns the path of its program. */

@@ -1,0 +1,44 @@
+/** The instances of examples/peers, as real processes. test/suites/peers has the long drills. */
+import { rmSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
+import { expect, onTestFinished, test } from 'vitest';
+
+import { Customers } from '../../examples/peers/customers.ts';
+import { apiOf, Deployment, loopback } from '../../examples/peers/deployment.ts';
+import { nextBackup } from '../../src/node/backup/repository/catalog.ts';
+import { spawnBound } from '../support/processes/bound-child.ts';
+import { freePorts } from '../support/processes/ports.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
+
+test('three instances are founded and all replaced, and each order is paid once', { timeout: 240_000 }, async () => {
+  const backups = testDirectory();
+  const earlier = path.join(backups, nextBackup([], { clusterId: '7', timeMs: Date.now(), isManual: false }).name);
+  writeFileSync(earlier, 'the backup of a lost cluster');
+  const deployment = new Deployment({
+    directory: testDirectory(),
+    network: loopback(async () => (await freePorts(1))[0]!),
+    program: path.join(import.meta.dirname, '../../examples/peers/instance.ts'),
+    env: { BACKUP_TO: backups },
+    spawn: spawnBound,
+  });
+  const customers = new Customers(deployment);
+  onTestFinished(async () => {
+    await Promise.all([customers.stop(), deployment.end(deployment.pods, 'SIGKILL')]);
+  });
+  await deployment.start(3);
+  await expect(deployment.found()).rejects.toThrow('has backups');
+  rmSync(earlier);
+  await deployment.found();
+  await deployment.ready();
+  customers.start();
+
+  await deployment.deploy(3);
+
+  await customers.checkBooks();
+  const { members, wantedVoters } = await deployment.client.cluster();
+  const voters = members.filter(({ role }) => role === 'voter');
+  expect(new Set(voters.map(({ name }) => name))).toEqual(new Set(deployment.pods.map(({ name }) => name)));
+  expect(wantedVoters).toBe(5);
+  const status = await deployment.kvorum('status', '--endpoints', apiOf(deployment.pods[0]!));
+  expect(status).toMatch(/: 3 voters.*; 5 voters wanted\n/);
+});

@@ -1,0 +1,71 @@
+/** A cluster of an earlier release turns `voters` on by rolling restarts, under load. */
+import assert from 'node:assert/strict';
+import { setTimeout as sleep } from 'node:timers/promises';
+
+import { connect } from '../../../src/client/index.ts';
+import { Cluster } from '../../integration/cluster.ts';
+import { until } from '../../integration/until.ts';
+import { releasedVersion } from '../../support/processes/released-version.ts';
+import { builtProgram } from '../load/built-program.ts';
+import { longestPause } from './write-probe.ts';
+
+/** Last release without the option. */
+const RELEASE = '7570615';
+/** Longer than the silence after which a vote moves. */
+const SILENCE_MS = 40_000;
+
+export async function upgrade(): Promise<void> {
+  await using ends = new AsyncDisposableStack();
+  const released = ends.adopt(releasedVersion(RELEASE), (version) => version.remove());
+  const cluster = ends.adopt(await Cluster.create({ nodes: 5 }), (each) => each.destroy());
+  const { nodes } = cluster;
+  for (const node of nodes) node.entry = released.entry;
+  await cluster.startAll();
+  const client = ends.adopt(connect([...cluster.urls], { timeout: '60s' }), (each) => each.close());
+  const voters = async (): Promise<string[]> =>
+    (await client.cluster()).members.flatMap(({ name, role }) => (role === 'voter' ? [name] : []));
+  const restart = async (name: string, entry: string, ...args: readonly string[]): Promise<void> => {
+    const node = cluster.node(name);
+    if (node.alive) await node.kill('SIGTERM');
+    node.entry = entry;
+    node.start(args);
+    await node.ready();
+  };
+  const counter = client.counter('writes');
+  let writes = 0;
+  const step = async (title: string, action: () => Promise<void>): Promise<void> => {
+    const pauseMs = await longestPause(async () => assert.equal(await counter.add(1), ++writes), action);
+    console.log(`  ${title}: longest pause ${pauseMs} ms`);
+  };
+  const wait = { timeoutMs: 120_000, pollMs: 500, explain: () => cluster.logTails() };
+
+  await step('one member with --voters 3, and back to the release', async () => {
+    await restart('n1', builtProgram(), '--voters', '3');
+    await restart('n1', released.entry);
+    assert.equal((await voters()).length, 5);
+  });
+  await step('rolling restarts with --voters 3 leave three voters and two spares', async () => {
+    for (const { name } of nodes) await restart(name, builtProgram(), '--voters', '3');
+    await until(async () => (await voters()).length === 3, { what: 'three voters', ...wait });
+    assert.equal((await client.cluster()).members.filter(({ isSpare }) => isSpare).length, 2);
+  });
+  await step('a spare takes the vote of the killed leader', async () => {
+    const leader = await cluster.leader();
+    await leader.kill();
+    await until(async () => !(await voters()).includes(leader.name), { what: 'the move of the vote', ...wait });
+    assert.equal((await voters()).length, 3);
+    await restart(leader.name, builtProgram(), '--voters', '3');
+  });
+  await step('after rolling restarts without the option, a silent voter keeps its vote', async () => {
+    for (const { name } of nodes) await restart(name, builtProgram());
+    await until(async () => (await client.cluster()).wantedVoters === undefined, { what: 'the end of it', ...wait });
+    const before = await voters();
+    await cluster.node(before[0]!).kill();
+    await sleep(SILENCE_MS);
+    assert.deepEqual(await voters(), before);
+  });
+  await step('the release opens the data again', async () => {
+    const downFirst = nodes.toSorted((a, b) => Number(a.alive) - Number(b.alive));
+    for (const { name } of downFirst) await restart(name, released.entry);
+  });
+}
