@@ -29,9 +29,8 @@ const LIBRARY = '../../src/index.ts';
 const CLIENT_BASE =
   /src[\\/](?:client[\\/][\w-]+|api[\\/]call-table[\\/]client-limits|base[\\/](?:bisect|name-addresses|duration-\w+|environment|hosts|count|utf8|warning))\.ts$/u;
 
-/** Modules that every command loads, and that later parts such as `kvorum init` import, too. */
-const COMMAND_BASE =
-  /[\\/]cmd[\\/](?:requests[\\/]connection|commands[\\/]start|output[\\/](?:output|advised-command)|parsing[\\/]question)\.ts$/u;
+/** With all that they import, these modules are what a command such as `kvorum get` needs. */
+const COMMAND_BASE = /[\\/]cmd[\\/](?:program|requests[\\/]client)\.ts$/u;
 
 const common = {
   platform: 'node',
@@ -39,6 +38,7 @@ const common = {
   // The main file of this package loads its parts in a way that no bundler follows.
   resolve: { alias: { 'jsonc-parser': 'jsonc-parser/lib/esm/main.js' } },
   tsconfig: false,
+  checks: { ineffectiveDynamicImport: false, pluginTimings: false },
 } satisfies InputOptions;
 
 rmSync(folder, { recursive: true, force: true });
@@ -89,7 +89,6 @@ async function bundleNode(): Promise<RolldownOutput['output']> {
   const { output } = await build({
     ...common,
     input: { start: ENTRY },
-    checks: { ineffectiveDynamicImport: false },
     plugins: [nodeScript()],
     output: {
       dir: folder,

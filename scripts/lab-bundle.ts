@@ -1,5 +1,5 @@
 /**
- * Bundles the built lab as CommonJS, for `require('kvorum/lab')` in loaders without ES modules,
+ * Bundles the lab as CommonJS, for `require('kvorum/lab')` in loaders without ES modules,
  * such as Jest's. The bundle lies in lab/, because the paths of package-files.ts are relative.
  */
 import { writeFileSync } from 'node:fs';
@@ -11,7 +11,7 @@ const LAB = join(import.meta.dirname, '..', 'dist', 'src', 'lab');
 
 export async function bundleLab(): Promise<void> {
   await build({
-    input: join(LAB, 'index.js'),
+    input: join(import.meta.dirname, '..', 'src', 'lab', 'index.ts'),
     platform: 'node',
     tsconfig: false,
     output: { file: join(LAB, 'index.cjs'), format: 'cjs', comments: false, strict: true },

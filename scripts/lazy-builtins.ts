@@ -9,13 +9,22 @@ const IMPORT = /^import (?:([\w$]+),? )?(?:(\{.*\}) )?(?:from )?"(node:[\w/]+)";
 
 /** Replaces the static imports whose module matches `names`. */
 export function lazyBuiltins(names: RegExp): Plugin {
-  const replace = (line: string, whole: string | undefined, named: string | undefined, name: string): string => {
+  const replace = (
+    code: string,
+    line: string,
+    whole: string | undefined,
+    named: string | undefined,
+    name: string,
+  ): string => {
     if (!names.test(name)) return line;
     const bindings = [whole, named?.replaceAll(' as ', ': ')].filter((binding) => binding !== undefined);
+    // The bundler keeps the import of a function even if it has dropped all its callers.
+    const locals = bindings.join().match(/[\w$]+/gu) ?? [];
+    if (locals.every((local) => code.indexOf(local) === code.lastIndexOf(local))) return '';
     // A Node.js without the function must get as far as the message that it is too old.
     return bindings
       .map((binding) => `const ${binding} = globalThis.process.getBuiltinModule?.("${name}") ?? {};`)
       .join('\n');
   };
-  return { name: 'lazy-builtins', renderChunk: (code) => code.replaceAll(IMPORT, replace) };
+  return { name: 'lazy-builtins', renderChunk: (code) => code.replaceAll(IMPORT, replace.bind(null, code)) };
 }

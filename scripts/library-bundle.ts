@@ -47,6 +47,8 @@ export async function bundleLibrary(folder: string): Promise<void> {
       polyfillRequire: false,
       minifyInternalExports: false,
       chunkFileNames: fileNameOf,
+      // Nearly every program loads the client, which would otherwise be split into 30 small parts.
+      codeSplitting: { groups: [{ name: 'client', test: (id) => id === sourceOf('client/connect') }] },
     },
   });
   finishBundle(folder, output);

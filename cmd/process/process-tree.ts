@@ -3,7 +3,6 @@
  * the programs that it runs go on.
  */
 import { spawn, type ChildProcess, type StdioOptions } from 'node:child_process';
-import { randomUUID } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 
@@ -42,7 +41,7 @@ export class ProcessTree {
   readonly child: ChildProcess;
   /** Exit code of the command itself, or 128 + n if signal n ended it. */
   readonly exited: Promise<ExitCode>;
-  readonly #mark = `${MARK}=${randomUUID()}`;
+  readonly #mark = `${MARK}=${crypto.randomUUID()}`;
   readonly #hasOwnGroup: boolean;
   /** Start time of the command. None of its descendants is older. */
   readonly #startedAt: number;

@@ -5,7 +5,6 @@
  * rules for retries decide whether the next endpoint is called. Unlike a service, a command opens
  * no session, and fails at once when it has tried each endpoint.
  */
-import { randomUUID } from 'node:crypto';
 import type { IncomingHttpHeaders } from 'node:http';
 import { isIP } from 'node:net';
 
@@ -98,7 +97,8 @@ export async function callJson(
   request: Omit<Request, 'body' | 'headers'> & { readonly json?: unknown },
 ): Promise<unknown> {
   const { json, ...rest } = request;
-  const once = request.once ?? (request.method === 'GET' || request.repeatable === true ? undefined : randomUUID());
+  const once =
+    request.once ?? (request.method === 'GET' || request.repeatable === true ? undefined : crypto.randomUUID());
   const body =
     json === undefined
       ? {}
