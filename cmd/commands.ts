@@ -11,8 +11,10 @@ import { del } from './commands/del.ts';
 import { dht } from './commands/dht.ts';
 import { doctor } from './commands/doctor.ts';
 import { elect } from './commands/elect.ts';
+import { exportKeys } from './commands/export.ts';
 import { found } from './commands/found.ts';
 import { get } from './commands/get.ts';
+import { importKeys } from './commands/import.ts';
 import { init } from './commands/init.ts';
 import { kit } from './commands/kit.ts';
 import { lease } from './commands/lease.ts';
@@ -37,7 +39,7 @@ import { watch } from './commands/watch.ts';
 
 export const COMMANDS: readonly CommandSection[] = [
   { heading: 'Nodes:', commands: [local, init, start, found] },
-  { heading: 'Data:', commands: [put, get, del, undo, ls, watch, txn, compact] },
+  { heading: 'Data:', commands: [put, get, del, undo, ls, watch, txn, exportKeys, importKeys, compact] },
   { heading: 'Coordination:', commands: [lock, sem, elect, barrier, counter, lease] },
   { heading: 'Services:', commands: [service, shards, kit] },
   {

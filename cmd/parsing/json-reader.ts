@@ -2,7 +2,7 @@
  * Reads JSON that people write: config files, policies, transactions, values of options. Comments
  * and trailing commas are allowed. Text that would lose a key or digits is refused.
  */
-import { parseTree, printParseErrorCode, type Node, type ParseError } from 'jsonc-parser';
+import { printParseErrorCode, visit, type JSONVisitor, type ParseError } from 'jsonc-parser';
 
 import { trimText } from '../../src/base/outside-text.ts';
 
@@ -26,6 +26,11 @@ const CAUSES: Readonly<Record<ReturnType<typeof printParseErrorCode>, string>> =
   '<unknown ParseErrorCode>': 'the text is malformed',
 };
 
+export interface JsonOptions {
+  /** Accepts numbers that lose digits. */
+  readonly allowsRounding?: boolean;
+}
+
 /** Throws the error for a mistake at an offset of the text. */
 type Fail = (offset: number, cause: string) => never;
 
@@ -33,7 +38,7 @@ type Fail = (offset: number, cause: string) => never;
  * Parses a file in UTF-8, or in UTF-16 if its byte order mark says so. Throws a SyntaxError for any
  * other encoding, because replacement characters would change names.
  */
-export function parseJsonFile(bytes: Uint8Array): unknown {
+export function parseJsonFile(bytes: Uint8Array, options?: JsonOptions): unknown {
   const [first, second] = bytes;
   const encoding =
     first === 0xff && second === 0xfe ? 'utf-16le' : first === 0xfe && second === 0xff ? 'utf-16be' : 'utf-8';
@@ -47,42 +52,48 @@ export function parseJsonFile(bytes: Uint8Array): unknown {
       cause,
     });
   }
-  return parseJsonText(text);
+  return parseJsonText(text, options);
 }
 
 /** Throws a SyntaxError with the line, the column and the cause of the first mistake. */
-export function parseJsonText(raw: string): unknown {
+export function parseJsonText(raw: string, options?: JsonOptions): unknown {
   const { text } = trimText(raw);
   const removed = raw.slice(0, Math.max(0, raw.indexOf(text)));
   const fail: Fail = (offset, cause) => {
     throw new SyntaxError(`${placeOf(removed + text, removed.length + offset)}: ${cause}`);
   };
   if (text === '') fail(0, 'the text is empty');
-  const errors: ParseError[] = [];
-  const root = parseTree(text, errors, { allowTrailingComma: true });
-  const [mistake] = errors;
-  if (mistake !== undefined) fail(mistake.offset, causeOf(mistake, text));
-  return valueOf(root!, text, fail);
+  return valueOf(text, options?.allowsRounding === true, fail);
 }
 
-function valueOf(node: Node, text: string, fail: Fail): unknown {
-  const { type, offset, length, children = [] } = node;
-  if (type === 'array') return children.map((child) => valueOf(child, text, fail));
-  if (type === 'object') {
-    const values = new Map<string, unknown>();
-    for (const property of children) {
-      const [name, value] = property.children as [Node, Node];
-      const key = name.value as string;
-      if (values.has(key)) fail(name.offset, `the key ${JSON.stringify(key)} is twice in one object`);
-      values.set(key, valueOf(value, text, fail));
-    }
-    return Object.fromEntries(values);
-  }
-  if (type === 'number') {
-    const digits = text.slice(offset, offset + length);
-    if (!isExact(digits)) fail(offset, `the number ${digits} is too large to be exact; put it in quotes`);
-  }
-  return node.value;
+/** Builds the value while it reads. A syntax tree of a large file would need gigabytes. */
+function valueOf(text: string, allowsRounding: boolean, fail: Fail): unknown {
+  /** The arrays and objects that have begun. The first one receives the whole value. */
+  const open = [{ keys: new Set<string>(), values: [] as unknown[] }];
+  const begin = (): void => void open.push({ keys: new Set(), values: [] });
+  const add = (value: unknown): void => void open.at(-1)!.values.push(value);
+  const visitor: JSONVisitor = {
+    onArrayBegin: begin,
+    onObjectBegin: begin,
+    onArrayEnd: () => add(open.pop()!.values),
+    onObjectEnd: () => {
+      const { keys, values } = open.pop()!;
+      add(Object.fromEntries(Array.from(keys, (key, at) => [key, values[at]])));
+    },
+    onObjectProperty: (key, offset) => {
+      const { keys } = open.at(-1)!;
+      if (keys.has(key)) fail(offset, `the key ${JSON.stringify(key)} is twice in one object`);
+      keys.add(key);
+    },
+    onLiteralValue: (value: unknown, offset, length) => {
+      const digits = typeof value === 'number' && !allowsRounding ? text.slice(offset, offset + length) : '0';
+      if (!isExact(digits)) fail(offset, `the number ${digits} is too large to be exact; put it in quotes`);
+      add(value);
+    },
+    onError: (error, offset, length) => fail(offset, causeOf({ error, offset, length }, text)),
+  };
+  visit(text, visitor, { allowTrailingComma: true });
+  return open[0]!.values[0];
 }
 
 /** Ids of nodes and leases have more digits than a number keeps. */

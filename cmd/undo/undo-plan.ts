@@ -36,8 +36,8 @@ export interface Plan {
 
 const EXAMPLES = 10;
 /** Content types that a transaction accepts. An embedded node stores any text. */
-const WRITABLE_TYPE = /^[\x20-\x7e]{1,256}$/u;
-const DEFAULT_TYPE = 'application/octet-stream';
+export const WRITABLE_TYPE = /^[\x20-\x7e]{1,256}$/u;
+export const DEFAULT_TYPE = 'application/octet-stream';
 
 /** Returns whether an undo never writes this key, nor any key that begins with it. */
 export function isOwnedKey(key: ByteKey): boolean {
@@ -60,7 +60,7 @@ function isSame(past: KeyState, present: KeyState): boolean {
   return past.value === present.value && [past.contentType, writableType(past)].includes(present.contentType);
 }
 
-function writableType({ contentType }: KeyState): string {
+export function writableType({ contentType }: KeyState): string {
   return WRITABLE_TYPE.test(contentType) ? contentType : DEFAULT_TYPE;
 }
 

@@ -1,0 +1,33 @@
+/** `kvorum export [PREFIX]` */
+import type { CommandDeclaration } from '../command.ts';
+import { EXIT } from '../exit.ts';
+import type { Options } from '../parsing/options.ts';
+import { CLIENT_OPTIONS, KEY_ENCODING_OPTION } from '../requests/connection.ts';
+import { limitYoungGeneration } from '../v8/young-generation.ts';
+import { READ_OPTIONS } from './get.ts';
+
+const OPTIONS = { revision: READ_OPTIONS.revision, ...KEY_ENCODING_OPTION, ...CLIENT_OPTIONS } satisfies Options;
+
+export const exportKeys: CommandDeclaration<typeof OPTIONS> = {
+  name: 'export',
+  summary: 'write keys and values as JSON',
+  description:
+    'Write the keys and values of one revision to standard output, as JSON with one key in each line.\n' +
+    'Binary keys and values are in base64. Keys of leases, of the kit and of the cluster are skipped.\n' +
+    'The counts and the revision go to standard error, so that equal keys give equal files.',
+  args: [['[PREFIX]', 'only keys that begin with this']],
+  options: OPTIONS,
+  examples: [['kvorum export config/ > config.json', 'for git, or for `kvorum import`']],
+  run: async ({ args: [start = ''], values }) => {
+    const { keyOf } = await import('../parsing/keys.ts');
+    const { withClient } = await import('../requests/cluster-client.ts');
+    const { runExport } = await import('../transfer/export-run.ts');
+    const prefix = start === '' ? '' : keyOf(start, values.keyEncoding);
+    limitYoungGeneration();
+    const result = await withClient(values, (client) => runExport(client, prefix, values.revision));
+    const skipped = result.skipped === 0 ? '' : `, skipped ${result.skipped} of leases, the kit or the cluster`;
+    const text = `exported ${result.exported} at revision ${result.revision}${skipped}`;
+    console.error(values.output === 'json' ? JSON.stringify(result) : text);
+    return EXIT.ok;
+  },
+};
