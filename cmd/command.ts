@@ -47,6 +47,8 @@ export interface CommandDeclaration<O extends Options> {
   readonly isNode?: true;
   /** The command takes a command line after `--`, which it runs. */
   readonly takesCommand?: true;
+  /** Options with which such a command runs nothing and holds nothing. */
+  readonly queryOptions?: readonly string[];
   /** The process exits when the command has finished, even if connections are still open. */
   readonly endsAtOnce?: true;
   readonly run: (invocation: Invocation<O>) => Promise<ExitCode>;
@@ -147,6 +149,9 @@ export function buildCommand<O extends Options>(
         declaration.takesCommand === true
           ? splitCommand(command.args, context.rawArguments(), declaration.args.length)
           : { args: parameters.slice(0, declaration.args.length).flat() as (string | undefined)[], words: [] };
+      if (declaration.takesCommand === true && !declaration.queryOptions?.some((key) => key in flags)) {
+        refuseEmptyCommand(args[0], words, context.rawArguments());
+      }
       resolved = resolveOptions(declaration.options, {
         flags,
         environment: context.environment,
@@ -211,4 +216,11 @@ function splitCommand(
     throw new UsageError(`too many arguments (${args.slice(most).join(' ')}): a command to run is written after --`);
   }
   return { args, words };
+}
+
+/** With an unset variable, `kvorum lock nightly -- $JOB` would hold the lock for ever. */
+function refuseEmptyCommand(name: string | undefined, words: readonly string[], raw: readonly string[]): void {
+  // A name that begins with a dash can be written only as `-- -x --`.
+  const isMissing = words.length === 0 && raw.includes('--') && name?.startsWith('-') === false;
+  if (isMissing || words[0] === '') throw new UsageError('the command after -- is missing: is a variable empty?');
 }

@@ -81,6 +81,7 @@ export const elect: CommandDeclaration<typeof OPTIONS> = {
     'the cluster.\n' +
     'Signals, and the way in which the command is stopped, are those of `kvorum lock`.',
   takesCommand: true,
+  queryOptions: ['inspect', 'observe'],
   endsAtOnce: true,
   run: async ({ args: [name = ''], values, given, command }) => {
     const { checkName } = await import('../parsing/keys.ts');

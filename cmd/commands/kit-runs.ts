@@ -91,7 +91,7 @@ export const runs: CommandDeclaration<typeof RUNS_OPTIONS> = {
       const open = isFinal(state) ? undefined : lists.find((list) => list.runs.length > 0);
       if (open !== undefined) await warnIfNoInstance(open.client, service, 'its runs wait');
       const code = await printList({ values, given }, cells, found, table);
-      if (found.hasMore && values.output === 'text') {
+      if (found.hasMore) {
         console.error(`there are more than ${values.limit} runs: see --limit, --flow and --state`);
       }
       return code;

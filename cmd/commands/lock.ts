@@ -99,6 +99,7 @@ export const lock: CommandDeclaration<typeof OPTIONS> = {
     'laptop, SIGSTOP) loses the lock and notices it only when it continues. So the protected resource\n' +
     'should reject a token that is smaller than the largest one it has seen.',
   takesCommand: true,
+  queryOptions: ['inspect', 'list', 'break'],
   endsAtOnce: true,
   run: async ({ args: [name], values, given, command }) => {
     const modes = (['inspect', 'list', 'break'] as const).filter((mode) => values[mode]);

@@ -98,13 +98,9 @@ export const ls: CommandDeclaration<typeof OPTIONS> = {
 
     let current = await page(values.cursor);
     if (!values.all) {
-      if (json) {
-        await writeJson(current);
-      } else {
-        await write(lines(current.entries));
-        if (current.nextCursor !== null) {
-          console.error(`${current.entries.length} of ${current.count} keys; --all shows all of them`);
-        }
+      await (json ? writeJson(current) : write(lines(current.entries)));
+      if (current.nextCursor !== null) {
+        console.error(`${current.entries.length} of ${current.count} keys; --all shows all of them`);
       }
       return EXIT.ok;
     }

@@ -62,6 +62,7 @@ const keys: CommandDeclaration<typeof KEYS_OPTIONS> = {
       });
     })) as JsonUsage;
     await printAnswer(values, usage, showKeys(usage));
+    if (usage.omitted > 0) console.error(`${usage.omitted} smaller prefixes are not listed: see --limit`);
     return EXIT.ok;
   },
 };

@@ -170,9 +170,13 @@ async function runCommand(holding: Holding, held: Held, signals: Signals): Promi
   signals.setHandler((signal) => {
     // Ctrl-C reaches all processes in the foreground by itself. Passed on, it would reach the
     // command twice.
-    if (hasTerminal && (signal === 'SIGINT' || signal === 'SIGQUIT')) return;
-    if (held.drain === undefined || !DRAINING_SIGNALS.has(signal)) tree.signalCommand(signal);
-    else void (drained ??= held.drain()).then(() => tree.signalCommand(signal));
+    const isOfKeyboard = signal === 'SIGINT' || signal === 'SIGQUIT';
+    if (hasTerminal && isOfKeyboard) return;
+    // A script goes on with its next line, unless Ctrl-C also ends the program that it waits for.
+    const pass = (): void =>
+      isOfKeyboard && signals.isRedirected ? tree.signalGroup(signal) : tree.signalCommand(signal);
+    if (held.drain === undefined || !DRAINING_SIGNALS.has(signal)) pass();
+    else void (drained ??= held.drain()).then(pass);
   });
   let ending: Promise<void> | undefined;
   const stop = (): void => void (ending ??= tree.end(holding.killAfterMs));
@@ -198,6 +202,7 @@ async function runCommand(holding: Holding, held: Held, signals: Signals): Promi
   // A signal ends the command only. Processes that it has started must not go on without the lock.
   if (lost || signals.endSignal !== null) stop();
   await ending;
+  tree.close();
   unwatch?.();
   return lost ? { code: EXIT.lost, lost } : { code, lost };
 }

@@ -9,6 +9,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { EXIT, type ExitCode } from '../exit.ts';
 import { listProcesses, readProcess, type ProcessInfo } from './process-list.ts';
 import { exitCodeOfSignal } from './signals.ts';
+import { Watchdog } from './watchdog.ts';
 import { killTreeOnWindows, launchOnWindows, type Environment } from './windows.ts';
 
 export interface ProcessTreeOptions {
@@ -20,6 +21,8 @@ export interface ProcessTreeOptions {
    * reach it then, and it cannot open `/dev/tty`. Windows ignores this option.
    */
   readonly hasOwnGroup: boolean;
+  /** If this process dies before `close`, the command is killed after this time. Default 0. */
+  readonly graceMs?: number | undefined;
   /** Reports that the command could not be started, or that some of its processes may go on. */
   readonly report: (message: string) => void;
 }
@@ -46,16 +49,20 @@ export class ProcessTree {
   /** Start time of the command. None of its descendants is older. */
   readonly #startedAt: number;
   readonly #report: (message: string) => void;
+  /** Null on Windows, where Node.js lets its children end with it. */
+  readonly #watchdog: Watchdog | null;
   #hasExited = false;
   #isKilled = false;
 
-  constructor({ command, environment, stdio, hasOwnGroup, report }: ProcessTreeOptions) {
+  constructor({ command, environment, stdio, hasOwnGroup, graceMs = 0, report }: ProcessTreeOptions) {
     const [program = '', ...args] = command;
     const launch = IS_WINDOWS
       ? launchOnWindows(command, environment)
       : { program, args, environment, isVerbatim: false };
     this.#hasOwnGroup = hasOwnGroup && !IS_WINDOWS;
     this.#report = report;
+    // First, so that the command never runs without it.
+    this.#watchdog = IS_WINDOWS ? null : new Watchdog(this.#mark, report);
     this.child = spawn(launch.program, launch.args, {
       stdio,
       env: { ...launch.environment, [MARK]: this.#mark.slice(MARK.length + 1) },
@@ -63,7 +70,29 @@ export class ProcessTree {
       windowsVerbatimArguments: launch.isVerbatim,
     });
     this.#startedAt = this.child.pid === undefined ? 0 : (readProcess(this.child.pid)?.startedAt ?? 0);
+    this.setGrace(graceMs);
     this.exited = this.#waitForExit(program);
+  }
+
+  /** Changes the option `graceMs`. */
+  setGrace(graceMs: number): void {
+    const { pid } = this.child;
+    this.#watchdog?.order({
+      graceMs,
+      pid: this.#hasExited ? undefined : pid,
+      group: this.#hasOwnGroup ? pid : undefined,
+    });
+  }
+
+  /** Lets the processes that still run outlive this process. */
+  close(): void {
+    this.#watchdog?.close();
+  }
+
+  /** Sends a signal to the group of the command, as a terminal does. */
+  signalGroup(signal: NodeJS.Signals): void {
+    if (this.#hasOwnGroup && this.child.pid !== undefined) send(-this.child.pid, signal);
+    else this.signalCommand(signal);
   }
 
   /**
@@ -167,6 +196,7 @@ export class ProcessTree {
       });
     });
     this.#hasExited = true;
+    this.setGrace(0);
     return code;
   }
 }

@@ -19,6 +19,8 @@ export interface WorkerOptions {
   readonly environment: Readonly<Record<string, string | undefined>>;
   /** From the end of standard input to SIGTERM, and from there to SIGKILL. */
   readonly killAfterMs: number;
+  /** Time from the death of this process, which ends the worker's input, to SIGKILL. */
+  readonly graceMs?: number;
   /** Watches the deadline of the current lease. Returns a function that ends the watch. */
   readonly watchLease?: (actions: Pick<StopOptions, 'stop' | 'kill'>) => () => void;
   /** Receives the output of the worker, except for releases. */
@@ -69,6 +71,7 @@ export class ShardWorker {
       stdio: ['pipe', 'pipe', 'inherit'],
       // Ctrl-C in a terminal does not end the worker before its shards have drained.
       hasOwnGroup: true,
+      graceMs: options.graceMs,
       report: options.report,
     });
     const { child } = this.#tree;
@@ -115,6 +118,7 @@ export class ShardWorker {
   lose(reason: string): void {
     if (this.#hasExited) return;
     this.#hasLost = true;
+    this.#tree.setGrace(0);
     this.#stop(reason);
   }
 
@@ -191,6 +195,7 @@ export class ShardWorker {
     // Processes that the worker has left behind might still work on its shards, which are about to
     // get other owners.
     this.#tree.signal('SIGKILL');
+    this.#tree.close();
     const works = [...this.#works.values()];
     this.#works.clear();
     for (const { ended } of works) ended.resolve();

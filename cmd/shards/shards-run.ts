@@ -359,6 +359,8 @@ class Supervisor {
         ...(address !== undefined && { KVORUM_ADDRESS: address }),
       },
       killAfterMs: killAfter,
+      // With less of its lease left, the worker is being stopped already.
+      graceMs: Math.min(killAfter, Math.floor(ttl / 10)),
       watchLease: (actions) => {
         const current = instance.lease;
         const limits = { ttlMs: ttl, delayMs: 0, killAfterMs: killAfter, timeoutMs: timeout };

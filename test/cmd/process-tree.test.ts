@@ -29,6 +29,7 @@ function start(script: string, hasOwnGroup: boolean): Running {
   });
   onTestFinished(() => {
     tree.signal('SIGKILL');
+    tree.close();
     rmSync(directory, { recursive: true });
   });
   const pids = (): number[] => {

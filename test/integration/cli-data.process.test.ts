@@ -200,7 +200,7 @@ test('barriers and counters', async () => {
     what: 'one is there',
   });
   waiting.kill('SIGINT');
-  expect(await waiting.code).toBe(130);
+  expect([await waiting.code, waiting.child.signalCode]).toEqual([null, 'SIGINT']);
 
   expect((await shell.run('counter', 'c')).stdout).toBe('0\n');
   expect((await shell.run('counter', 'c', '--add', '5')).stdout).toBe('5\n');

@@ -175,7 +175,7 @@ test('exit codes: of the command, of a signal, of a held lock, of an unreachable
   const waiting = shell.begin('lock', 'a', '--wait', 'forever', '--', 'true');
   await until(async () => (await shell.inspect('a')).queue.length === 1, { what: 'a queue' });
   waiting.kill('SIGINT');
-  expect([await waiting.code, waiting.stderr]).toEqual([130, '']);
+  expect([await waiting.code, waiting.child.signalCode, waiting.stderr]).toEqual([null, 'SIGINT', '']);
   await until(async () => (await shell.inspect('a')).queue.length === 0, { what: 'no queue' });
 
   holder.kill('SIGINT');

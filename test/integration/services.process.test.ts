@@ -69,7 +69,6 @@ test('a program is registered while it runs, is checked, is visible on all nodes
 
   const check = ['--check-http', '/healthz', '--check-interval', '200ms', '--check-failures', '2'];
   const register = ['service', 'register', 'payments', '--ttl', '5s', '--address', address];
-  // The command outlives its killed parent, and ends when the test removes the file.
   const script = `echo "$KVORUM_SERVICE $KVORUM_INSTANCE $KVORUM_ADDRESS" >> ${notes.file}; while [ -e ${notes.file} ]; do sleep 0.05; done`;
   const first = shell.begin(...register, ...check, '--instance', 'a', '--', 'sh', '-c', `exec sh -c '${script}'`);
   await notes.says(`payments a ${address}`);
