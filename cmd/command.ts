@@ -14,7 +14,7 @@ import {
   type Values,
 } from './parsing/options.ts';
 import { text } from './parsing/parse.ts';
-import { explainNoResource } from './requests/unreachable.ts';
+import { explainCertificate, explainNoResource } from './requests/unreachable.ts';
 
 export interface Invocation<O extends Options> {
   readonly args: readonly string[];
@@ -24,6 +24,7 @@ export interface Invocation<O extends Options> {
   readonly overridden: Resolved<O>['overridden'];
   /** Command line after `--`, if the command takes one. */
   readonly command: readonly string[];
+  readonly knownKeys: ReadonlySet<string>;
   readonly saveCodeCache?: Context['saveCodeCache'];
 }
 
@@ -160,18 +161,20 @@ export function buildCommand<O extends Options>(
         workingDirectory: context.workingDirectory,
       });
       warnOfCells(resolved, context);
+      await warnOfAdminToken(resolved);
       process.exitCode = await declaration.run({
         args: args.filter((arg) => arg !== undefined),
         values: resolved.values,
         given: resolved.given,
         overridden: resolved.overridden,
         command: words,
+        knownKeys: context.knownKeys,
         saveCodeCache: context.saveCodeCache,
       });
     } catch (thrown) {
       const values: Readonly<Record<string, unknown>> = resolved?.values ?? { output: flags['output'] };
       const { output, logLevel: level, endpoints = [] } = values;
-      const error = explainNoResource(thrown, endpoints as readonly URL[]);
+      const error = explainCertificate(explainNoResource(thrown, endpoints as readonly URL[]));
       const isNode = declaration.isNode === true;
       reportError(error, { json: output === 'json' && !isNode, stack: level === 'debug', advice: isNode });
       if (error instanceof UsageError && (output !== 'json' || isNode)) {
@@ -194,6 +197,14 @@ function warnOfCells({ values, given }: Resolved<Options>, { environment }: Cont
     'kvorum: warning: this command ignores KVORUM_CELLS and calls the default endpoints. ' +
       'Choose a cell with --endpoints "$(kvorum cells of NAME)"',
   );
+}
+
+/** With `-o json`, standard error is for the object of an error. */
+async function warnOfAdminToken({ values }: Resolved<Options>): Promise<void> {
+  const file = String(values['httpTokenFile']);
+  if (!/[\\/]root\.token$/u.test(file) || values['output'] === 'json') return;
+  const warning = (await import('./init/token-warning.ts')).tokenWarning(file, Date.now());
+  if (warning !== null) console.error(`kvorum: warning: ${warning}`);
 }
 
 /**

@@ -58,7 +58,7 @@ export const found: CommandDeclaration<typeof OPTIONS> = {
     if (file?.trim() === '')
       throw new UsageError('FILE is empty: name a snapshot, or leave it out for an empty cluster');
     const { findSnapshot } = await import('../snapshot/snapshot-address.ts');
-    const input = file === undefined ? null : await findSnapshot(file, values.time);
+    const input = file === undefined ? null : await findSnapshot(file, values);
     const { foundCluster } = await import('../start/founder.ts');
     const { clusterId, voters, restored } = await foundCluster({ join, secret, timeoutMs, input, above, endTokens });
     const origin =

@@ -43,7 +43,7 @@ export const init: CommandDeclaration<typeof OPTIONS> = {
   summary: 'write the files of a production cluster',
   description:
     'Write the secret, a CA, an access policy, the config and token of the admin, and a folder for each member with its\n' +
-    'config, certificate, systemd unit and install script. It calls no node.\n' +
+    'config, certificate, systemd unit and install script. It calls no node, and refuses options that a member would refuse.\n' +
     "Run again, it adds members, and renews the certificates and the admin's token. It keeps your changes of the files.",
   args: [['[MEMBERS...]', 'NAME=HOST, or NAME=HOST:PEER_PORT:HTTPS_PORT for other ports than 7201 and 7143']],
   options: OPTIONS,
@@ -55,12 +55,12 @@ export const init: CommandDeclaration<typeof OPTIONS> = {
     ['kvorum init --new secret', 'step 1 of a change of the secret'],
     ['kvorum init --drop-old secret', 'step 2'],
   ],
-  run: async ({ args, values }) => {
+  run: async ({ args, values, knownKeys }) => {
     if (values.new !== undefined && values.dropOld !== undefined) {
       throw new UsageError('give --new or --drop-old, not both: the machines need the files of each step');
     }
     const { runInit } = await import('../init/init-run.ts');
-    const { text, ...answer } = await runInit({ ...values, members: args });
+    const { text, ...answer } = await runInit({ ...values, members: args, knownKeys });
     await printAnswer(values, answer, text);
     return EXIT.ok;
   },

@@ -173,6 +173,7 @@ export async function readValue(value: string | undefined, file: string | undefi
   }
   const input = await readStandardInput('the value', MAX_INPUT_BYTES);
   // In cron, `kvorum put KEY $UNSET` reads no bytes. A script may mean that, so it is no error.
-  if (input.length === 0) console.error('kvorum: warning: standard input is empty, and so is the value; if you mean that, give ""');
+  if (input.length === 0)
+    console.error('kvorum: warning: standard input is empty, and so is the value; if you mean that, give ""');
   return input;
 }

@@ -6,7 +6,8 @@ import { KEY_ENCODING_OPTION } from '../requests/connection.ts';
 import { EXIT } from '../exit.ts';
 import { option, type Options } from '../parsing/options.ts';
 import { printableKey, printableValue, write, type JsonEntry } from '../output/output.ts';
-import { flag, type TimeOrAge } from '../parsing/parse.ts';
+import { flag } from '../parsing/parse.ts';
+import type { PlaceOptions } from '../snapshot/snapshot-address.ts';
 import { BACKUP_TIME_OPTION, FILE, OUTPUT_OPTION, fromFile, refuseEtcdSnapshot } from '../snapshot/snapshot-input.ts';
 
 const GET_OPTIONS = { ...BACKUP_TIME_OPTION, ...KEY_ENCODING_OPTION, ...OUTPUT_OPTION } satisfies Options;
@@ -21,13 +22,13 @@ interface Found {
 /** Calls `use` with the keys of the file that `wants` accepts. */
 async function withKeys<T>(
   given: string,
-  time: TimeOrAge | undefined,
+  values: PlaceOptions,
   wants: (key: ByteKey) => boolean,
   use: (found: Found) => T | Promise<T>,
 ): Promise<T> {
   const { SnapshotKeys } = await import('../../src/node/backup/snapshot-keys.ts');
   const { findSnapshot, withLocalFile } = await import('../snapshot/snapshot-address.ts');
-  const input = await findSnapshot(given, time);
+  const input = await findSnapshot(given, values);
   return await withLocalFile(input, async (path) => {
     await refuseEtcdSnapshot(path);
     const found = await fromFile(input.address, () => SnapshotKeys.open(path, wants));
@@ -56,7 +57,7 @@ export const get: CommandDeclaration<typeof GET_OPTIONS> = {
     const wanted = byteKeyOf(name, values.keyEncoding);
     const entry = await withKeys(
       given,
-      values.time,
+      values,
       (key) => key === wanted,
       ({ address, keys: [key], read }) => {
         if (key !== undefined) return read(key);
@@ -98,7 +99,7 @@ export const ls: CommandDeclaration<typeof LS_OPTIONS> = {
     const isJson = values.output === 'json';
     await withKeys(
       given,
-      values.time,
+      values,
       (key) => key.startsWith(prefix),
       async ({ revision, keys, read }) => {
         if (isJson) await write(`{"revision":${revision},"count":${keys.length},"entries":[`);

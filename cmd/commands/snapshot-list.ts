@@ -15,7 +15,7 @@ export const list: CommandDeclaration<typeof OUTPUT_OPTION> = {
   examples: [['kvorum snapshot list s3://backups/kvorum', '']],
   notes: 'Commands that read a backup take its FILE, or the PLACE with --time.',
   run: async ({ args: [given = ''], values }) => {
-    const found = await (await import('../snapshot/snapshot-address.ts')).findBackups(given);
+    const found = await (await import('../snapshot/snapshot-address.ts')).findBackups(given, values);
     const backups = found.map(({ timeMs, isManual, isVerified, clusterId, address }) => ({
       time: new Date(timeMs).toISOString().replace('.000', ''),
       kind: isManual ? 'manual' : isVerified ? 'scheduled' : 'unverified',

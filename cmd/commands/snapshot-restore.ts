@@ -106,7 +106,7 @@ export const restore: CommandDeclaration<typeof OPTIONS> = {
   ],
   run: async ({ args: [given = ''], values }) => {
     const { name, listen, above = null, endTokens } = values;
-    const input = await (await import('../snapshot/snapshot-address.ts')).findSnapshot(given, values.time);
+    const input = await (await import('../snapshot/snapshot-address.ts')).findSnapshot(given, values);
     const { address: file } = input;
     const dataDir = values.dataDir ?? filePath(`.kvorum/${name}`, { base: process.cwd() });
     const { restoreSnapshot } = await import('../../src/node/backup/restore.ts');

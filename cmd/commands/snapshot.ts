@@ -55,7 +55,7 @@ const save: CommandDeclaration<typeof SAVE_OPTIONS> = {
   run: async ({ args: [given = ''], values }) => {
     const connection = connectionOf(values);
     const { findOutput } = await import('../snapshot/snapshot-address.ts');
-    const checked = await saveFromAny(connection, await findOutput(given, values.stale), values.stale);
+    const checked = await saveFromAny(connection, await findOutput(given, values), values.stale);
     if (checked.file === null) {
       console.error(`kvorum: saved ${shown(checked)}`);
       if (!values.stale) console.error('kvorum: it counts as a backup after `kvorum snapshot confirm`');
@@ -195,7 +195,7 @@ const verify: CommandDeclaration<typeof VERIFY_OPTIONS> = {
     ['age -d -i KEY backup.age | kvorum snapshot verify -', ''],
   ],
   run: async ({ args: [given = ''], values }) => {
-    const input = await (await import('../snapshot/snapshot-address.ts')).findSnapshot(given, values.time);
+    const input = await (await import('../snapshot/snapshot-address.ts')).findSnapshot(given, values);
     const { address: path } = input;
     const { withEtcdSnapshot } = await import('../snapshot/etcd-snapshot.ts');
     const etcd = input.path === null ? null : await fromFile(path, () => withEtcdSnapshot(path, checkEtcd));

@@ -1,10 +1,19 @@
 /** `kvorum start`: one node in the foreground. */
-import { readFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import module from 'node:module';
 
-import type { HttpOptions, KvorumNode, Limits, NodeOptions, StoreOptions, Timing } from '../../src/api/kvorum-node.ts';
+import type {
+  HttpOptions,
+  KvorumNode,
+  Limits,
+  Logger,
+  NodeOptions,
+  StoreOptions,
+  Timing,
+} from '../../src/api/kvorum-node.ts';
 import { readVariable } from '../../src/base/outside-text.ts';
 import { KvorumError, messageOf } from '../../src/errors.ts';
+import { PEER_PORT_OPENED } from '../../src/node/platform/peer-port-channel.ts';
 import { BACKUP_OPTIONS, backupOptions } from '../start/backup-options.ts';
 import { CONFIG_OPTION, type CommandDeclaration, type Invocation } from '../command.ts';
 import { EXIT, exitCodeOfNode, reportError, UsageError, type ExitCode } from '../exit.ts';
@@ -130,6 +139,14 @@ const OPTIONS = {
     description: 'stop when standard input ends, so that the node does not outlive its parent process',
     parse: flag,
     fallback: false,
+    group: PROCESS,
+  }),
+  startedFile: option({
+    flags: '--started-file <file>',
+    description:
+      'file that is written when the node has accepted its options and opened its ports, even without a majority',
+    parse: filePath,
+    fallback: undefined,
     group: PROCESS,
   }),
   logLevel: option({
@@ -364,6 +381,7 @@ async function runNode({ values, given, overridden, saveCodeCache }: Invocation<
     process.exit(EXIT.failure);
   };
   process.on('uncaughtException', crash).on('unhandledRejection', crash);
+  if (values.startedFile !== undefined) writeWhenStarted(values.startedFile, logger);
 
   const { startNode } = await import('../../src/index.ts');
   let node: KvorumNode;
@@ -397,7 +415,7 @@ async function runNode({ values, given, overridden, saveCodeCache }: Invocation<
  * Rewrites an error about timing options that do not fit together. The node calls them by the names
  * of `startNode()`, and does not know their sources.
  */
-function explainTiming(error: unknown, given: ReadonlyMap<string, string>): unknown {
+export function explainTiming(error: unknown, given: ReadonlyMap<string, string>): unknown {
   if (!KvorumError.is(error, 'ERR_CONFIG') || !error.message.startsWith('timing.')) return error;
   const sources: string[] = [];
   const rule = error.message.replaceAll(/timing\.(\w+)Ms/gu, (_, key: 'heartbeat' | 'electionTimeout' | 'tick') => {
@@ -410,7 +428,7 @@ function explainTiming(error: unknown, given: ReadonlyMap<string, string>): unkn
 }
 
 /** @throws KvorumError ERR_CONFIG */
-function nodeOptions(values: StartValues): NodeOptions {
+export function nodeOptions(values: StartValues, environment = process.env): NodeOptions {
   const { initialCluster, name = values.voters === undefined || values.join === undefined ? 'n1' : undefined } = values;
   const isFirst = initialCluster !== undefined && name !== undefined && Object.hasOwn(initialCluster, name);
   if (initialCluster !== undefined && !isFirst && values.join === undefined) {
@@ -418,11 +436,11 @@ function nodeOptions(values: StartValues): NodeOptions {
       `--initial-cluster does not name this node, ${name} (see --name); to join it, give --join too`,
     );
   }
-  const secret = changing(values.secretFile, (file) => readSecret(file, process.env));
+  const secret = changing(values.secretFile, (file) => readSecret(file, environment));
   if (secret === undefined && isFirst && values.replace === undefined && Object.keys(initialCluster).length > 1) {
     throw new UsageError('a cluster of several members needs a secret: --secret-file FILE or KVORUM_SECRET');
   }
-  const token = changing(values.httpTokenFile, (file) => readTokens(file, process.env), TOKEN_LOOK_MS);
+  const token = changing(values.httpTokenFile, (file) => readTokens(file, environment), TOKEN_LOOK_MS);
   const tls = tlsOptions(values);
   if (values.http === 'off' && tls === undefined && values.httpAdvertise !== undefined) {
     throw new UsageError('--http-advertise needs the HTTP API, which is off');
@@ -440,7 +458,7 @@ function nodeOptions(values: StartValues): NodeOptions {
       audit: values.audit,
       keepLead: values.keepLead || undefined,
     }),
-    ...joinOptions(values, process.env),
+    ...joinOptions(values, environment),
     ...backupOptions(values),
     http: values.http === 'off' && tls === undefined ? false : httpOptions(values, tls, token),
     limits: defined<Partial<Limits>>({
@@ -519,6 +537,16 @@ function httpOptions(values: StartValues, tls: HttpOptions['tls'], token: HttpOp
 /** Removes undefined members. An absent option and an undefined option differ for a node. */
 function defined<T extends object>(options: { readonly [K in keyof T]: T[K] | undefined }): T {
   return Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined)) as T;
+}
+
+function writeWhenStarted(file: string, logger: Logger): void {
+  PEER_PORT_OPENED.subscribe(() => {
+    try {
+      writeFileSync(file, `${process.pid}\n`);
+    } catch (error) {
+      logger.warn({}, `--started-file not written: ${messageOf(error)}`);
+    }
+  });
 }
 
 /** Calls back when the node knows a leader and has caught up. */

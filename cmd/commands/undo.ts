@@ -148,7 +148,7 @@ async function withPast<T>(values: Values<typeof OPTIONS>, use: (past: Past) => 
   }
   const { findSnapshot, withLocalFile } = await import('../snapshot/snapshot-address.ts');
   const { refuseEtcdSnapshot } = await import('../snapshot/snapshot-input.ts');
-  const input = await findSnapshot(snapshot!, time);
+  const input = await findSnapshot(snapshot!, values);
   return await withLocalFile(input, async (file) => {
     await refuseEtcdSnapshot(file);
     return await use({ snapshot: file, address: input.address });

@@ -18,6 +18,7 @@ export const FILES = {
   clientConfig: 'client.json',
   adminToken: 'root.token',
   environment: 'kvorum.env',
+  sharedOptions: 'shared-options.json',
 } as const;
 
 /** A folder with this file is that of a member. */
@@ -123,7 +124,7 @@ export class ClusterFolder {
 }
 
 /** /etc and the folder of a member have a secret too, but no config of the admin. */
-function isClusterFolder(folder: string): boolean {
+export function isClusterFolder(folder: string): boolean {
   return [FILES.secret, FILES.clientConfig].every((file) => existsSync(path.join(folder, file)));
 }
 

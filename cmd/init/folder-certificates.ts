@@ -9,7 +9,7 @@ import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { UsageError } from '../exit.ts';
 import { FILES, type ClusterFolder } from './cluster-folder.ts';
 import type { MemberConfig } from './member-configs.ts';
-import { algorithmOf, createCa, hostsOf, issueCertificate, type Ca } from './x509.ts';
+import { algorithmOf, createCa, hostsOf, issueCertificate, MEMBER_MS, type Ca } from './x509.ts';
 
 export type Step = 'new' | 'drop-old' | null;
 
@@ -30,10 +30,12 @@ export async function stageCertificates(
   // A repeated `--new ca` would replace ca.key.old, the key of the CA that is still in use.
   const isNew = trusted.length === 0 || (step === 'new' && ofOldCa.length === 0);
   const ca = isNew ? await stageNewCa(folder, trusted, nowMs) : present;
-  if (ca !== null && ca.certificate.validToDate.getTime() <= nowMs) {
+  const chain = ca === null ? [] : chainOf(ca.certificate, trusted);
+  // Callers refuse a certificate as soon as one of its issuers has ended.
+  const endMs = Math.min(nowMs + MEMBER_MS, ...chain.map((issuer) => endOf(issuer, trusted)));
+  if (endMs <= nowMs) {
     throw folder.error(FILES.caCertificates, 'the CA has expired: make another one with --new ca');
   }
-  const chain = ca === null ? [] : chainOf(ca.certificate, trusted);
   if (step === 'drop-old') {
     if (ca === null) throw folder.error(FILES.caKey, 'is missing, so nothing tells which CA is the new one');
     if (ofOldCa.length > 0) {
@@ -54,7 +56,7 @@ export async function stageCertificates(
       notes.push(`${certificateFile} is ${before === undefined ? 'missing' : 'not renewed'}: ${reason}`);
     } else if (before === undefined || step === null) {
       const kept = before === undefined ? [] : hostsOf(before);
-      const { certificate, key } = await issueCertificate(ca, name, [...new Set([...hosts, ...kept])], nowMs);
+      const { certificate, key } = await issueCertificate(ca, name, [...new Set([...hosts, ...kept])], nowMs, endMs);
       // With the CA in its file, the member warns of the expiry of both.
       folder.stage(certificateFile, [certificate, ...chain].join(''));
       folder.stage(keyFile, key);
@@ -64,13 +66,19 @@ export async function stageCertificates(
   return [
     ...(isNew ? [`made a CA for 10 years`] : []),
     ...(step === 'drop-old' ? [`${FILES.caCertificates} has only the new CA`] : []),
-    ...(issued.length > 0 ? [`made certificates for a year: ${issued.join(', ')}`] : []),
+    ...(issued.length > 0 ? [describeIssued(issued.join(', '), nowMs, endMs)] : []),
     ...(step === 'new' && !isNew ? [`${FILES.caCertificates} has a new CA already`] : []),
     ...(ofOldCa.length > 0 && issued.length > 0
       ? [`the new CA has signed them: install them only when all callers have ${FILES.caCertificates}`]
       : []),
     ...notes,
   ];
+}
+
+function describeIssued(names: string, nowMs: number, endMs: number): string {
+  if (endMs === nowMs + MEMBER_MS) return `made certificates for a year: ${names}`;
+  const day = new Date(endMs).toISOString().slice(0, 10);
+  return `warning: the new certificates of ${names} end with their CA, on ${day}: make another CA with --new ca`;
 }
 
 /** Returns null without a key. An operator may keep it elsewhere, or buy certificates. */
@@ -94,6 +102,12 @@ async function stageNewCa(folder: ClusterFolder, trusted: readonly X509Certifica
   folder.stage(FILES.caCertificates, [certificate, ...trusted].join(''));
   folder.stage(FILES.caKey, key);
   return { certificate: new X509Certificate(certificate), key: createPrivateKey(key) };
+}
+
+/** A CA that was renewed with the same key lasts as long as its last certificate. */
+function endOf(ca: X509Certificate, others: readonly X509Certificate[]): number {
+  const renewals = others.filter(({ publicKey }) => publicKey.equals(ca.publicKey));
+  return Math.max(...[ca, ...renewals].map(({ validToDate }) => validToDate.getTime()));
 }
 
 /** Returns a CA and its issuers, as far as they are among `others`. */

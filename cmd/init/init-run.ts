@@ -5,12 +5,14 @@ import path from 'node:path';
 
 import { parsePolicy } from '../../src/machine/access/policy.ts';
 import { UsageError } from '../exit.ts';
+import { envFileText, parseEnvFile, type EnvFile } from '../parsing/env-file.ts';
 import { parseJsonText } from '../parsing/json-reader.ts';
 import { ClusterFolder, FILES } from './cluster-folder.ts';
 import { stageCertificates, type Step } from './folder-certificates.ts';
 import { stageAdminToken, stageSecrets } from './folder-secrets.ts';
 import { parseMembers, peerAddressOf } from './member-addresses.ts';
 import { parseKeys, stageConfigs, withKeys, type MemberConfig } from './member-configs.ts';
+import { checkStart } from './start-check.ts';
 
 const FIRST_POLICY = `// Who may do what. Callers without a token can neither read nor write.
 // After a change: kvorum access apply access.json
@@ -19,7 +21,7 @@ const FIRST_POLICY = `// Who may do what. Callers without a token can neither re
   "principals": {
     "root": { "roles": ["admin"] },
     "prometheus": { "roles": ["monitor"] },
-    // "orders": { "write": ["orders/"] },
+    // "orders": { "write": ["orders", "kit/s/orders/"] },
   }
 }
 `;
@@ -38,6 +40,8 @@ export interface InitOptions {
   readonly set: readonly string[];
   readonly new: 'secret' | 'ca' | undefined;
   readonly dropOld: 'secret' | 'ca' | undefined;
+  /** Keys that a config may have. */
+  readonly knownKeys: ReadonlySet<string>;
 }
 
 export interface InitResult {
@@ -73,15 +77,27 @@ export async function runInit(options: InitOptions): Promise<InitResult> {
   const policyOf = (text: string) => parsePolicy(parseJsonText(text));
   const policy = folder.parse(FILES.policy, policyOf) ?? policyOf(FIRST_POLICY);
   folder.stage(FILES.policy, policyText);
+  const environment = readEnvironment(folder, FILES.environment);
+  for (const member of members) {
+    // Without a file for all, install.sh takes the member's own.
+    const { variables = {} } =
+      environment ?? readEnvironment(folder, `${member.address.name}/${FILES.environment}`) ?? {};
+    checkStart(folder, member, { variables, secret: secrets.text, knownKeys: options.knownKeys });
+  }
   const notes = [
     describeMembers(members, isFirstRun),
     ...secrets.notes,
     ...(await stageCertificates(folder, members, stepOf('ca'), nowMs)),
     stageAdminToken(folder, secrets, policy, nowMs),
     ...(policy.enforce ? [] : [`warning: ${FILES.policy} is not enforced, so the cluster is open to every caller`]),
+    ...(environment?.warnings ?? []).map((warning) => `warning: ${FILES.environment}: ${warning}`),
     ...warningsOfCount(members.length),
   ];
-  stageCopies(folder, members, { 'kvorum.secret': secrets.text, 'kvorum.access.json': policyText });
+  stageCopies(folder, members, {
+    'kvorum.secret': secrets.text,
+    'kvorum.access.json': policyText,
+    ...(environment && { [FILES.environment]: envFileText(environment.variables) }),
+  });
   folder.commit();
 
   const lines = [
@@ -102,15 +118,18 @@ export async function runInit(options: InitOptions): Promise<InitResult> {
   };
 }
 
+function readEnvironment(folder: ClusterFolder, file: string): EnvFile | null {
+  const bytes = folder.readBytes(file);
+  return bytes && parseEnvFile(bytes);
+}
+
 /** Stages the files that are the same for all members. */
 function stageCopies(folder: ClusterFolder, members: readonly MemberConfig[], own: Record<string, string>): void {
   // A bundle and its sources are in different folders of the package.
   const ops = path.join(path.dirname(findPackageJSON(import.meta.url) ?? ''), 'ops');
-  const environment = folder.read(FILES.environment);
   const files = [
     ...Object.entries(own),
     ...Object.entries(SHIPPED).map(([file, source]) => [file, readFileSync(path.join(ops, source), 'utf8')] as const),
-    ...(environment === null ? [] : [[FILES.environment, environment] as const]),
   ];
   for (const { address } of members) for (const [file, text] of files) folder.stage(`${address.name}/${file}`, text);
 }

@@ -19,7 +19,7 @@ import { endpointOfNode } from '../requests/node-config.ts';
 import { configText, type Options } from '../parsing/options.ts';
 import { printable } from '../output/output.ts';
 import { hostPort, members as parseCluster, showHostPort } from '../parsing/parse.ts';
-import { MEMBER_CONFIG, type ClusterFolder } from './cluster-folder.ts';
+import { FILES, MEMBER_CONFIG, type ClusterFolder } from './cluster-folder.ts';
 import { checkMembers, HTTPS_PORT, PEER_PORT, peerAddressOf } from './member-addresses.ts';
 import type { GivenAddress, MemberAddress } from './member-addresses.ts';
 
@@ -39,11 +39,14 @@ const DEFAULTS = { http: 'off', auditLog: '/var/log/kvorum/audit.log' };
 const OWN_KEYS = ['name', 'https', 'listen', 'advertise', 'httpAdvertise', 'metadata', 'role', 'replace'];
 const FIXED_KEYS = [...Object.keys(PATHS), ...OWN_KEYS, 'initialCluster', 'join', 'config'];
 
+const SHARED_HEAD = '// kvorum init notes the options for new members here. Change them with --set.\n';
+
 const CONTEXT = { base: '.' };
 
 export interface MemberConfig {
   readonly address: MemberAddress;
   readonly isNew: boolean;
+  readonly keys: Keys;
   /** URL of the HTTPS API. */
   readonly endpoint: string;
   /** Hosts that its certificate must name. */
@@ -64,13 +67,15 @@ export function stageConfigs(
 ): readonly MemberConfig[] {
   const set = Object.fromEntries(settings.map(parseSetting));
   const stored = new Map(folder.memberNames().map((name) => [name, readConfig(folder, name)]));
+  const noted = folder.parse(FILES.sharedOptions, parseKeys);
   const addresses = new Map(Array.from(stored, ([name, { address }]) => [name, address]));
   for (const member of given) {
     const present = addresses.get(member.name);
     const address = { peerPort: PEER_PORT, httpsPort: HTTPS_PORT, ...present, ...member };
     // The operator may mean a second cluster with the same names.
     if (present !== undefined && !isDeepStrictEqual(address, present)) {
-      const advice = 'for another cluster, choose a folder with --dir; to move this member, delete its folder first';
+      const note = noted === null ? 'run `kvorum init` alone, which notes its options, and then ' : '';
+      const advice = `for another cluster, choose a folder with --dir; to move this member, ${note}delete its folder`;
       throw folder.error(member.name, `is the member at ${peerAddressOf(present)}:${present.httpsPort}: ${advice}`);
     }
     addresses.set(member.name, address);
@@ -82,7 +87,9 @@ export function stageConfigs(
     initialCluster: all.map((member) => `${member.name}=${peerAddressOf(member)}`).join(','),
     join: all.map(peerAddressOf).join(','),
   };
-  const shared = stored.size === 0 ? DEFAULTS : sharedKeys([...stored.values()]);
+  const shared = stored.size === 0 ? (noted ?? DEFAULTS) : sharedKeys([...stored.values()], noted ?? {});
+  // The options must outlast the folders of all members, which are deleted for new addresses.
+  folder.stage(FILES.sharedOptions, `${SHARED_HEAD}${JSON.stringify({ ...shared, ...set }, null, 2)}\n`);
   return all.map((address) => {
     const { name, host, httpsPort } = address;
     const before = stored.get(name);
@@ -97,7 +104,7 @@ export function stageConfigs(
     const written = parseJsonText(text) as Keys;
     const endpoint = endpointOfNode((key) => (key === 'http' ? 'off' : (configText(written[key]) ?? undefined)))!;
     const endpointHost = URL.parse(endpoint)?.hostname.replaceAll(/^\[|\]$/gu, '') || host;
-    return { address, isNew: before === undefined, endpoint, hosts: [endpointHost, host] };
+    return { address, isNew: before === undefined, keys: written, endpoint, hosts: [endpointHost, host] };
   });
 }
 
@@ -144,11 +151,13 @@ function readConfig(folder: ClusterFolder, name: string): Stored {
   })!;
 }
 
-/** Returns the options that all present members have, such as those for backups. */
-function sharedKeys([first, ...others]: readonly Stored[]): Keys {
-  const isShared = ([key, value]: [string, unknown]): boolean =>
-    !FIXED_KEYS.includes(key) && others.every(({ keys }) => isDeepStrictEqual(keys[key], value));
-  return { http: DEFAULTS.http, ...Object.fromEntries(Object.entries(first!.keys).filter(isShared)) };
+/** Returns the options that all present members have, and the `noted` ones that some still have. */
+function sharedKeys(members: readonly Stored[], noted: Keys): Keys {
+  const countOf = ([key, value]: [string, unknown]): number =>
+    FIXED_KEYS.includes(key) ? 0 : members.filter(({ keys }) => isDeepStrictEqual(keys[key], value)).length;
+  const ofSome = Object.entries(noted).filter((entry) => countOf(entry) > 0);
+  const ofAll = Object.entries(members[0]!.keys).filter((entry) => countOf(entry) === members.length);
+  return { http: DEFAULTS.http, ...Object.fromEntries([...ofSome, ...ofAll]) };
 }
 
 /** Parses `quota=8GiB`. The key may also be written as its flag, `keep-history`. */

@@ -8,8 +8,8 @@ import { isIP } from 'node:net';
 import * as x509 from '@peculiar/x509';
 
 const DAY_MS = 86_400_000;
-const CA_DAYS = 3650;
-const MEMBER_DAYS = 365;
+const CA_MS = 3650 * DAY_MS;
+export const MEMBER_MS = 365 * DAY_MS;
 /** A certificate is valid from before its creation, since a caller's clock may be behind. */
 const BACKDATE_MS = 2 * DAY_MS;
 const CURVES: Readonly<Record<string, string>> = { prime256v1: 'P-256', secp384r1: 'P-384', secp521r1: 'P-521' };
@@ -28,15 +28,21 @@ export interface Pair {
 /** Each CA has a name of its own, by which clients and metrics tell old from new. */
 export async function createCa(nowMs: number): Promise<Pair> {
   const subject = `CN=kvorum-ca-${new Date(nowMs).toISOString().replaceAll(/[-:.]/gu, '')}`;
-  return await create(subject, null, nowMs, CA_DAYS, [
+  return await create(subject, null, nowMs, nowMs + CA_MS, [
     new x509.BasicConstraintsExtension(true, undefined, true),
     new x509.KeyUsagesExtension(x509.KeyUsageFlags.keyCertSign | x509.KeyUsageFlags.cRLSign, true),
   ]);
 }
 
 /** `hosts`: IP addresses and host names at which clients reach the member. */
-export async function issueCertificate(ca: Ca, name: string, hosts: readonly string[], nowMs: number): Promise<Pair> {
-  return await create(`CN=${name}`, ca, nowMs, MEMBER_DAYS, [
+export async function issueCertificate(
+  ca: Ca,
+  name: string,
+  hosts: readonly string[],
+  nowMs: number,
+  endMs: number,
+): Promise<Pair> {
+  return await create(`CN=${name}`, ca, nowMs, endMs, [
     new x509.BasicConstraintsExtension(false, undefined, true),
     new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, true),
     new x509.ExtendedKeyUsageExtension([x509.ExtendedKeyUsage.serverAuth]),
@@ -55,7 +61,7 @@ async function create(
   subject: string,
   ca: Ca | null,
   nowMs: number,
-  days: number,
+  endMs: number,
   extensions: readonly x509.Extension[],
 ): Promise<Pair> {
   const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
@@ -70,7 +76,7 @@ async function create(
     subject,
     issuer: issuer?.subjectName ?? subject,
     notBefore: new Date(nowMs - BACKDATE_MS),
-    notAfter: new Date(nowMs + days * DAY_MS),
+    notAfter: new Date(endMs),
     publicKey,
     signingKey: await subtle.importKey('pkcs8', pkcs8, algorithm, false, ['sign']),
     signingAlgorithm: algorithm,

@@ -70,6 +70,8 @@ export interface Sources {
   readonly environment: Readonly<Record<string, string | undefined>>;
   /** Config file from `--config` or the environment. */
   readonly configFile: string | undefined;
+  /** Content of the config file, if that is not written yet. */
+  readonly config?: object;
   /** Keys of all commands, because one config file may serve all of them. */
   readonly knownKeys: ReadonlySet<string>;
   readonly workingDirectory: string;
@@ -207,7 +209,7 @@ function readConfigFile(name: string, sources: Sources): Record<string, string> 
   };
   let content: unknown;
   try {
-    content = parseJsonFile(readFileSync(configPath(name, sources)));
+    content = sources.config ?? parseJsonFile(readFileSync(configPath(name, sources)));
   } catch (error) {
     refuse((error as Error).message, error);
   }

@@ -135,7 +135,9 @@ export class NodeRequests {
 
   #errorOf(cause: Error & { readonly code?: string }, isConnected: boolean): KvorumError {
     const { origin } = this.#endpoint;
-    const advice = /CERT|ISSUER|ALTNAME/u.test(cause.code ?? '') ? ` (${cause.message}; see --ca-file)` : '';
+    const advice = /CERT(?!_HAS_EXPIRED)|ISSUER|ALTNAME/u.test(cause.code ?? '')
+      ? ` (${cause.message}; see --ca-file)`
+      : '';
     const where = this.#address === undefined ? origin : `${origin} at ${this.#address}`;
     const what = `${where}: ${cause.code ?? cause.message}${advice}${proxyNote(origin)}`;
     return isConnected

@@ -2,13 +2,24 @@
 import { KvorumError, messageOf } from '../../src/errors.ts';
 import { EXIT, exitCodeOf } from '../exit.ts';
 
+const EXPIRED = /CERT_HAS_EXPIRED|certificate has expired/u;
+const RENEWAL = 'renew the certificates with `kvorum init` and install its files, or correct the clock of this machine';
+
 /** `reasons`: the error of each node. */
 export function noNode(reasons: readonly string[]): KvorumError {
   const hint = reasons.length === 0 ? 'no endpoint was given:' : 'is a cluster running?';
+  const advice = EXPIRED.test(reasons.join()) ? RENEWAL : `${hint} see \`kvorum local --help\``;
   return new KvorumError(
     'ERR_UNAVAILABLE',
-    `no node of --endpoints could be reached: ${reasons.join('; ')} (${hint} see \`kvorum local --help\`)`,
+    `no node of --endpoints could be reached: ${reasons.join('; ')} (${advice})`,
   );
+}
+
+/** Adds the advice of `noNode` to an error of the client library about an expired certificate. */
+export function explainCertificate(error: unknown): unknown {
+  if (!KvorumError.is(error) || !EXPIRED.test(error.message) || error.message.includes(RENEWAL)) return error;
+  const { code, message, outcome, details } = error;
+  return new KvorumError(code, `${message} (${RENEWAL})`, { outcome, details, cause: error });
 }
 
 /** Whether a node has answered, and has refused the caller. */

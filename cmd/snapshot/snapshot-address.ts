@@ -35,17 +35,25 @@ export interface SnapshotOutput {
   open(): Promise<SnapshotTarget>;
 }
 
+/** Values of `--config` and `--time`. */
+export interface PlaceOptions {
+  readonly config: string | undefined;
+  readonly time?: TimeOrAge | undefined;
+}
+
 /** A file, or the repository itself if `name` is null. */
 type Place = { readonly file: string } | { readonly repository: Repository; readonly name: string | null };
 
-async function placeOf(given: string): Promise<Place> {
+async function placeOf(given: string, config: string | undefined): Promise<Place> {
   if (hasScheme(given)) {
     const { bucket, key } = parseBucketAddress(given);
+    const { BucketRepository } = await import('../../src/node/backup/repository/bucket-repository.ts');
+    const variables = (await import('./bucket-variables.ts')).bucketVariables(config, process.env);
     const isObject = key.endsWith('.kvorum') && !given.trim().endsWith('/');
-    if (!isObject) return { repository: await openRepository({ bucket, key }), name: null };
+    if (!isObject) return { repository: new BucketRepository({ bucket, key }, variables), name: null };
     const cut = key.lastIndexOf('/');
     return {
-      repository: await openRepository({ bucket, key: key.slice(0, Math.max(0, cut)) }),
+      repository: new BucketRepository({ bucket, key: key.slice(0, Math.max(0, cut)) }, variables),
       name: key.slice(cut + 1),
     };
   }
@@ -64,8 +72,11 @@ async function backupsIn(repository: Repository): Promise<readonly ListedBackup[
 }
 
 /** Returns the backups of a repository, the oldest first. Rejects as `backupsIn`. */
-export async function findBackups(given: string): Promise<readonly (ListedBackup & { readonly address: string })[]> {
-  const place = await placeOf(given);
+export async function findBackups(
+  given: string,
+  { config }: PlaceOptions,
+): Promise<readonly (ListedBackup & { readonly address: string })[]> {
+  const place = await placeOf(given, config);
   if ('file' in place || place.name !== null) {
     throw new UsageError(`${given} is no folder and no prefix; \`kvorum snapshot ls\` lists the keys of one snapshot`);
   }
@@ -73,9 +84,9 @@ export async function findBackups(given: string): Promise<readonly (ListedBackup
   return (await backupsIn(repository)).map((backup) => ({ ...backup, address: repository.addressOf(backup.name) }));
 }
 
-/** `time`: see `BACKUP_TIME_OPTION`. Rejects as `backupsIn`, `newestBackup` and `backupAt`. */
-export async function findSnapshot(given: string, time?: TimeOrAge): Promise<SnapshotInput> {
-  const place = given === '-' ? null : await placeOf(given);
+/** Rejects as `backupsIn`, `newestBackup` and `backupAt`. */
+export async function findSnapshot(given: string, { config, time }: PlaceOptions): Promise<SnapshotInput> {
+  const place = given === '-' ? null : await placeOf(given, config);
   if (time !== undefined && (place === null || 'file' in place || place.name !== null)) {
     throw new UsageError(`--time chooses a backup in a folder or prefix, and ${given} is neither`);
   }
@@ -138,12 +149,15 @@ export async function withLocalFile<T>(input: SnapshotInput, use: (file: string)
 }
 
 /** Checks the address. The result gives the place for a snapshot of a cluster. */
-export async function findOutput(given: string, isStale = false): Promise<(clusterId: string) => SnapshotOutput> {
+export async function findOutput(
+  given: string,
+  { config, stale: isStale }: PlaceOptions & { readonly stale: boolean },
+): Promise<(clusterId: string) => SnapshotOutput> {
   if (given === '-') {
     const target = { write, finish: () => Promise.resolve(), discard: () => Promise.resolve() };
     return () => ({ address: null, open: () => Promise.resolve(target) });
   }
-  const place = await placeOf(given);
+  const place = await placeOf(given, config);
   if ('file' in place) return () => ({ address: place.file, open: () => openFileTarget(place.file) });
   if (isStale && place.name === null) {
     throw new UsageError(

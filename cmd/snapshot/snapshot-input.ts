@@ -11,7 +11,7 @@ export const FILE: readonly [string, string] = [
   'the snapshot, also as s3://BUCKET/KEY or -; a folder or prefix: its newest backup',
 ];
 
-/** Its value is the second argument of `findSnapshot`. */
+/** Option of all commands that call `findSnapshot`. */
 export const BACKUP_TIME_OPTION = {
   time: option({
     flags: '--time <time>',

@@ -2,6 +2,7 @@
 #
 #   docker build --file ops/container/Dockerfile --tag kvorum .
 #   docker run --volume kvorum:/data kvorum
+#   docker run --rm --user "$(id -u)" --volume "$PWD:$PWD" --workdir "$PWD" kvorum init n1=10.0.0.1
 #
 # Options are environment variables, see docs/configuration.md. The HTTP API listens on loopback of
 # the container. To reach it from outside, set KVORUM_HTTP=0.0.0.0:7101 and KVORUM_HTTP_TOKEN_FILE.
@@ -15,6 +16,7 @@ FROM node:24-slim
 COPY --from=build /kvorum/package.json /kvorum/LICENSE /opt/kvorum/
 COPY --from=build /kvorum/dist /opt/kvorum/dist
 COPY --from=build /kvorum/docs/*.md /opt/kvorum/docs/
+COPY --from=build /kvorum/ops /opt/kvorum/ops
 COPY --from=build /kvorum/node_modules /opt/kvorum/node_modules
 RUN ln -s /opt/kvorum/dist/cmd/kvorum.js /usr/local/bin/kvorum \
   && install --directory --owner=1000 --group=1000 --mode=700 /data

@@ -399,7 +399,7 @@ tests:
           - exp_labels: { severity: warning, job: kvorum, instance: n3, alert: KvorumCertificateExpires }
             exp_annotations:
               summary: The certificate of n3 expires soon
-              description: '`kvorum doctor` says when. Replace the files of --tls-cert and --tls-key.'
+              description: '`kvorum doctor` says when. Run `kvorum init` and install its files, or replace the files of --tls-cert and --tls-key.'
       - eval_time: 6m
         alertname: KvorumCertificateRefused
         exp_alerts:

@@ -196,7 +196,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'The certificate of {{ $labels.instance }} expires soon'
-          description: '`kvorum doctor` says when. Replace the files of --tls-cert and --tls-key.'
+          description: '`kvorum doctor` says when. Run `kvorum init` and install its files, or replace the files of --tls-cert and --tls-key.'
 
       - alert: KvorumCertificateRefused
         expr: kvorum_finding{alert="KvorumCertificateRefused"}

@@ -2,9 +2,11 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import { beforeEach, expect, test } from 'vitest';
+import { beforeEach, expect, test, vi } from 'vitest';
 
 import { parseJsonText } from '../../cmd/parsing/json-reader.ts';
+import { tokenWarning } from '../../cmd/init/token-warning.ts';
+import { noNode } from '../../cmd/requests/unreachable.ts';
 import { secretsIn } from '../../src/node/options/secrets.ts';
 import { verifyAccessToken } from '../../src/transport/handshake/access-token.ts';
 import { needs } from '../support/needs.ts';
@@ -12,6 +14,7 @@ import { testDirectory } from '../support/temporary-directory.ts';
 import { inProcess, type Ended } from './in-process.ts';
 
 const THREE = 'n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3';
+const DAY_MS = 86_400_000;
 
 let parent: string;
 beforeEach(() => {
@@ -95,6 +98,10 @@ test.each([
   [[THREE, '--set', 'quota=much'], 'the value is not a size'],
   [[THREE, '--set', 'qouta=1GiB'], 'no such option'],
   [[THREE, '--set', 'name=n1'], 'cannot be set for all members'],
+  [[THREE, '--set', 'backupEvery=30m'], 'would not start: --backup-every and --backup-keep need --backup-to'],
+  [[THREE, '--set', 'backupTo=gs://backups'], 'must be a path or s3://'],
+  [[THREE, '--set', 'backupTo=/var/lib/kvorum/backups'], 'is in the data directory'],
+  [[THREE, '--set', 'heartbeat=1s'], 'at least twice --heartbeat'],
   [[THREE, '--new', 'secret'], 'has no cluster to change'],
 ])('bad input changes nothing: %j', async (args, message) => {
   await refuse(args, message);
@@ -229,4 +236,41 @@ test('certificates of another CA, and those without the key of the CA, stay as t
   const ca = read('ca.crt');
   expect(await succeed('n4=10.0.0.4')).toContain('n4/kvorum.crt is missing: there is no ca.key');
   expect(read('ca.crt')).toBe(ca);
+});
+
+test('edits and variables are checked as at a start, without the files of the machine', async () => {
+  await succeed(THREE, '--set', 'httpTokenFile=/etc/only-there.token');
+  writeFileSync(at('kvorum.env'), 'KVORUM_QUOTA=much');
+  await refuse([], 'KVORUM_QUOTA: "much" is not a size');
+  writeFileSync(at('kvorum.env'), 'export KVORUM_BACKUP_TO=/mnt/a$b c\nnonsense');
+  expect(await succeed('--set', 'backupEvery=30m')).toContain('warning: kvorum.env: line 2 is left out');
+  expect(read('n2/kvorum.env')).toBe('KVORUM_BACKUP_TO="/mnt/a\\$b c"\n');
+  writeFileSync(at('n2/kvorum.json'), read('n2/kvorum.json').replace('{', '{ "timeout": "9s", "qouta": 1,'));
+  await refuse([], `${at('n2')}: the member would not start: config file kvorum.json: unknown key "qouta"`);
+});
+
+test('options of --set outlast new addresses of all members, even if one member had its own value', async () => {
+  await succeed(THREE, '--set', 'quota=8GiB', '--set', 'keepHistory=1h');
+  writeFileSync(at('n1/kvorum.json'), read('n1/kvorum.json').replace('8GiB', '9GiB'));
+  await succeed('--set', 'keepHistory=');
+  for (const name of ['n1', 'n2', 'n3']) rmSync(at(name), { recursive: true });
+  await succeed(THREE.replaceAll('10.0', '10.1'));
+  expect([configOf('n1')['quota'], configOf('n1')['keepHistory']]).toEqual(['8GiB', undefined]);
+});
+
+test('no certificate outlasts its CA', async () => {
+  await succeed(THREE);
+  vi.spyOn(Date, 'now').mockReturnValue(Date.now() + 3600 * DAY_MS);
+  expect(await succeed()).toContain('the new certificates of n1, n2, n3 end with their CA');
+  expect(certificateOf('n1/kvorum.crt').validTo).toBe(certificateOf('ca.crt').validTo);
+});
+
+test("the ends of the admin's token and of the certificates name kvorum init", async () => {
+  await succeed(THREE);
+  expect([60, 80, 100].map((day) => tokenWarning(at('root.token'), Date.now() + day * DAY_MS))).toEqual([
+    null,
+    expect.stringMatching(/^root.token expires on .*`kvorum init`/u),
+    expect.stringMatching(/^root.token has expired on .*`kvorum init`/u),
+  ]);
+  expect(noNode(['https://n1: CERT_HAS_EXPIRED']).message).toContain('`kvorum init`');
 });

@@ -36,6 +36,8 @@ function unpackImage(root: string): void {
   const product = path.join(root, 'opt/kvorum');
   execFileSync(process.execPath, [path.join(CHECKOUT, 'scripts/bundle-command.ts'), path.join(product, 'dist/cmd')]);
   fs.copyFileSync(path.join(CHECKOUT, 'package.json'), path.join(product, 'package.json'));
+  const [, ops = ''] = /^COPY --from=build \/kvorum\/ops (\S+)$/mu.exec(DOCKERFILE)!;
+  fs.cpSync(path.join(CHECKOUT, 'ops'), path.join(root, ops), { recursive: true });
   const lock = JSON.parse(fs.readFileSync(path.join(CHECKOUT, 'package-lock.json'), 'utf8')) as {
     readonly packages: Readonly<Record<string, { readonly dev?: boolean; readonly devOptional?: boolean }>>;
   };
@@ -49,44 +51,53 @@ function unpackImage(root: string): void {
   fs.chownSync(path.join(root, 'data'), 1000, 1000);
 }
 
-test('the image runs a node as another user than root, and stops in order', needs('linux', 'root'), async () => {
-  const root = testDirectory();
-  // Other users than root must get to the files.
-  fs.chmodSync(root, 0o755);
-  unpackImage(root);
+test(
+  'the image runs a node as another user than root, stops in order, and runs init',
+  needs('linux', 'root'),
+  async () => {
+    const root = testDirectory();
+    // Other users than root must get to the files.
+    fs.chmodSync(root, 0o755);
+    unpackImage(root);
 
-  const [httpPort] = await freePorts(1);
-  const environment = Object.fromEntries(
-    instruction('ENV')
-      .split(' ')
-      .map((pair) => pair.split('=') as [string, string]),
-  );
-  const [, command] = /ln -s (\S+)/.exec(DOCKERFILE)!;
-  const child = spawn(
-    'chroot',
-    [`--userspec=${instruction('USER')}`, root, '/usr/local/bin/node', command!, ...JSON.parse(instruction('CMD'))],
-    {
-      env: { PATH: '/usr/sbin:/usr/bin', ...environment, KVORUM_HTTP: `127.0.0.1:${httpPort}` },
-      stdio: ['ignore', 'ignore', 'pipe'],
-    },
-  );
-  onTestFinished(() => void child.kill('SIGKILL'));
-  let log = '';
-  child.stderr.on('data', (chunk: Buffer) => (log += chunk.toString()));
-  const ended = once(child, 'exit');
+    const [httpPort] = await freePorts(1);
+    const environment = Object.fromEntries(
+      instruction('ENV')
+        .split(' ')
+        .map((pair) => pair.split('=') as [string, string]),
+    );
+    const [, command] = /ln -s (\S+)/.exec(DOCKERFILE)!;
+    const child = spawn(
+      'chroot',
+      [`--userspec=${instruction('USER')}`, root, '/usr/local/bin/node', command!, ...JSON.parse(instruction('CMD'))],
+      {
+        env: { PATH: '/usr/sbin:/usr/bin', ...environment, KVORUM_HTTP: `127.0.0.1:${httpPort}` },
+        stdio: ['ignore', 'ignore', 'pipe'],
+      },
+    );
+    onTestFinished(() => void child.kill('SIGKILL'));
+    let log = '';
+    child.stderr.on('data', (chunk: Buffer) => (log += chunk.toString()));
+    const ended = once(child, 'exit');
 
-  await until(
-    () =>
-      fetch(`http://127.0.0.1:${httpPort}/readyz`).then(
-        ({ ok }) => ok,
-        () => false,
-      ),
-    {
-      what: 'a node that is ready',
-      explain: () => log,
-    },
-  );
-  expect(fs.statSync(path.join(root, 'data/kvorum.json')).uid).toBe(1000);
-  child.kill('SIGTERM');
-  expect(await ended).toEqual([0, null]);
-});
+    await until(
+      () =>
+        fetch(`http://127.0.0.1:${httpPort}/readyz`).then(
+          ({ ok }) => ok,
+          () => false,
+        ),
+      {
+        what: 'a node that is ready',
+        explain: () => log,
+      },
+    );
+    expect(fs.statSync(path.join(root, 'data/kvorum.json')).uid).toBe(1000);
+    child.kill('SIGTERM');
+    expect(await ended).toEqual([0, null]);
+
+    const init = ['/usr/local/bin/node', command!, 'init', 'n1=127.0.0.1', '--dir', '/data/cluster'];
+    const env = { PATH: '/usr/sbin:/usr/bin', ...environment };
+    execFileSync('chroot', [`--userspec=${instruction('USER')}`, root, ...init], { env });
+    expect(fs.readdirSync(path.join(root, 'data/cluster/n1'))).toContain('install.sh');
+  },
+);

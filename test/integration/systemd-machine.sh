@@ -108,16 +108,35 @@ echo "stopped: $(shown Result) $(shown ExecMainStatus)"
 # The same machine again, from `kvorum init`.
 rm /etc/kvorum.* /etc/systemd/system/kvorum.service
 find /var/lib/kvorum -mindepth 1 -delete
+cat > variables <<'FILE'
+PLAIN = a$b c\d "e" `f` #g
+QUOTED="a\$b\c" 'd\$e'
+export EXPORTED='a$b "c' # a comment
+FILE
+mkdir kvorum-cluster && cp variables kvorum-cluster/kvorum.env
 kvorum init n1=127.0.0.1 > /dev/null
 export KVORUM_CONFIG=/root/kvorum-cluster/client.json
 sh kvorum-cluster/n1/install.sh 2>&1 | tail -n 1
 until curl -sf --cacert kvorum-cluster/ca.crt https://127.0.0.1:7143/readyz > /dev/null; do sleep 0.2; done
 echo "written by the admin: $(kvorum put a 1 --timeout 30s)"
 echo "secret files: $(stat -c '%U %a' /etc/kvorum.secret /etc/kvorum.key | sort -u)"
+chosen() { grep -E '^(PLAIN|QUOTED|EXPORTED)=' | sort | paste -s -d '|'; }
+echo "variables of the member: $(tr '\0' '\n' < "/proc/$(shown MainPID)/environ" | chosen)"
+echo "variables of a shell: $(sh -ac '. /etc/kvorum.env; env' | chosen)"
+systemd-run --quiet -p Type=oneshot -p EnvironmentFile=/root/variables -p StandardOutput=file:/run/variables env
+echo "variables of systemd without init: $(chosen < /run/variables)"
+restart() {
+  systemctl reset-failed kvorum
+  echo "$1" > /etc/kvorum.env
+  systemctl restart kvorum 2> /dev/null && echo succeeds || echo fails
+}
+echo "a restart with an address of another machine: $(restart KVORUM_LISTEN=192.0.2.1:7201)"
+systemctl stop kvorum
+find /var/lib/kvorum -mindepth 1 -delete
+echo "a restart without a majority: $(restart KVORUM_INITIAL_CLUSTER=n1=127.0.0.1:7201,n2=127.0.0.2:7201), $(ls /run/kvorum)"
 systemctl stop kvorum
 find /var/lib/kvorum -mindepth 1 -delete && touch /var/lib/kvorum/thesis.txt
-systemctl start kvorum
-while [ "$(shown SubState)" = running ]; do sleep 0.2; done
+systemctl start kvorum 2> /dev/null
 echo "on the data of something else: $(shown SubState) $(shown ExecMainStatus)"
 END
 

@@ -9,6 +9,7 @@ import { needs, program } from '../support/needs.ts';
 
 const NAMESPACES = ['--mount', '--net', '--pid', '--cgroup', '--ipc', '--uts', '--fork', '--kill-child'];
 const SCRIPT = join(import.meta.dirname, 'systemd-machine.sh');
+const VARIABLES = 'PLAIN=a$b cd "e" `f` #g|QUOTED=a$b\\cd\\$e';
 
 function runMachine(...args: readonly string[]): SpawnSyncReturns<string> {
   const directory = mkdtempSync(join(tmpdir(), 'kvorum-systemd-'));
@@ -42,6 +43,11 @@ test(
       'n1 is installed and started. Its log: journalctl -u kvorum',
       'written by the admin: revision 3 (created)',
       'secret files: kvorum 600',
+      `variables of the member: EXPORTED=a$b "c|${VARIABLES}`,
+      `variables of a shell: EXPORTED=a$b "c|${VARIABLES}`,
+      `variables of systemd without init: ${VARIABLES}`,
+      'a restart with an address of another machine: fails',
+      'a restart without a majority: succeeds, started',
       'on the data of something else: failed 78',
     ]);
   },

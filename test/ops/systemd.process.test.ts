@@ -28,6 +28,8 @@ test('the template differs from the unit only by the files of each cell', () => 
   expect(template.filter((line) => line.includes('%i')).map((line) => line.split('=')[0])).toEqual([
     'Description',
     'ExecStart',
+    'RuntimeDirectory',
+    'Environment',
     'Environment',
     'StateDirectory',
     'LogsDirectory',

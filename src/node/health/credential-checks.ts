@@ -27,7 +27,7 @@ export const checkCertificates: Check = (facts) =>
       const warnAfter = node.metrics!.max('kvorum_credential_warn_after_seconds', 'kind="certificate"');
       if (warnAfter === null ? days >= CERTIFICATE_DAYS : secondsOf(node, facts) < warnAfter) return null;
       const message = `the certificate ${endOf(days * 86_400)}`;
-      const help = 'replace the file of --tls-cert; no restart is needed';
+      const help = 'run `kvorum init` and install its files, or replace the file of --tls-cert; no restart is needed';
       return (days < 0 ? fail : warn)(message, help, 'KvorumCertificateExpires');
     },
   );
@@ -44,7 +44,8 @@ export const checkCredentials: Check = (facts) => {
       const [what, remedy, section] = KINDS[end.kind]!;
       const left = end.notAfterMs / 1000 - now;
       const command = end.kind === 'token' ? `, from \`kvorum access token ${end.name}\`` : '';
-      const help = `${remedy}${command}: ${facts.manual(section, 'credentials.md')}`;
+      const ofInit = key === 'token root' ? ', or run `kvorum init` for root.token' : '';
+      const help = `${remedy}${command}${ofInit}: ${facts.manual(section, 'credentials.md')}`;
       const problem = (left <= 0 ? fail : warn)(`${what} ${end.name} ${endOf(left)}`, help, 'KvorumCredentialExpires');
       return [{ ...problem, subjects: [key] }];
     }),

@@ -9,6 +9,7 @@ import { realEnvironment } from './env.ts';
 import { MEMORY_LIMIT_BYTES } from './machine/default-budget.ts';
 import { isInMemory, registerMachineMetrics } from './machine/machine-metrics.ts';
 import { fileSharesOf } from './machine/open-files.ts';
+import { PEER_PORT_OPENED } from './peer-port-channel.ts';
 import type { Platform } from './platform.ts';
 
 const FILES = fileSharesOf();
@@ -20,7 +21,11 @@ export const realPlatform: Platform = {
   memoryLimitBytes: MEMORY_LIMIT_BYTES,
   openStore: openLevelStore,
   replaceStore: replaceLevelStore,
-  createTransport: (options) => createLibp2pTransport({ ...options, maxSockets: FILES.clients + FILES.peers }),
+  createTransport: async (options) => {
+    const transport = await createLibp2pTransport({ ...options, maxSockets: FILES.clients + FILES.peers });
+    PEER_PORT_OPENED.publish(transport.address);
+    return transport;
+  },
   createKey: () => generateKeyPair('Ed25519'),
   createCore: createRaft,
   registerMetrics: registerMachineMetrics,

@@ -57,7 +57,7 @@ export async function runManualDrill(directory: string, task: Task): Promise<str
   await undisturbed('change the secret', site, () => changeSecret(site, orders));
   await undisturbed('shrink to three', site, () => shrink(site));
 
-  const s3 = await startSeaweed();
+  const s3 = await startSeaweed('an$example with spaces');
   cleanup.defer(() => s3.stop());
   let saved: readonly number[] = [];
   await undisturbed('schedule backups', site, async () => {
@@ -67,10 +67,17 @@ export async function runManualDrill(directory: string, task: Task): Promise<str
     for (const _ of [1, 2]) await nextBackup(s3);
   });
 
+  let goodTime = '';
+  await undisturbed('back up a mistake', site, async () => {
+    goodTime = await newestBackupTime(site);
+    await site.run(`kvorum del orders/orders/${saved[0]} --timeout 30s`);
+    for (const _ of [1, 2]) await nextBackup(s3);
+  });
+
   const token = readFileSync(site.fileOf('orders', '/etc/orders/orders.token'), 'utf8');
   await task('lose all disks', site, () => loseAllDisks(site, orders));
-  await task('restore from the bucket', site, async () => {
-    await restore(site);
+  await task('restore by time', site, async () => {
+    await restore(site, goodTime);
     await votersAre(site, THREE);
     await orders.writes();
     await checkKeys(site, saved);
@@ -150,14 +157,25 @@ async function shrink(site: ProductionSite): Promise<void> {
 }
 
 async function scheduleBackups(site: ProductionSite, { variables }: SeaweedServer): Promise<void> {
-  const lines = Object.entries(variables).map(([name, value]) => `${name}=${value}\n`);
+  // systemd alone would ignore the first form, and a shell would misread the second.
+  const lines = Object.entries(variables).map(([name, value]) =>
+    name === 'AWS_ACCESS_KEY_ID' ? `export ${name}=${value} # pasted\n` : `${name} = ${value}\n`,
+  );
   writeFileSync(path.join(site.home, 'kvorum.env'), lines.join(''));
   const command = blocksOf('backup.md', 'Scheduled backups')[0]!.trimEnd();
-  await site.install(await site.run(`${command} --set backupEvery=10s --set backupKeep=3`));
+  await site.install(await site.run(`${command} --set backupEvery=10s --set backupKeep=30`));
   for (const name of THREE) {
     await site.runOn(name, 'systemctl restart kvorum');
     await site.ready();
   }
+}
+
+/** The operator's shell has no source of credentials, so the command needs those of the folder. */
+async function newestBackupTime(site: ProductionSite): Promise<string> {
+  const list = blocksOf('backup.md', 'Saving a snapshot')[0]!.trimEnd().split('\n').at(-1)!;
+  const unset = Object.keys(process.env).flatMap((name) => (name.startsWith('AWS_') ? `${name}=` : []));
+  const output = await site.run(`${unset.join(' ')} HOME=. AWS_EC2_METADATA_DISABLED=true ${list}`);
+  return output.trimEnd().split('\n').at(-1)!.split(' ')[0]!;
 }
 
 /** A backup gets its checksum file when it has been read back. */
@@ -181,11 +199,11 @@ async function loseAllDisks(site: ProductionSite, orders: RunningService): Promi
   await until(isRefused, { what: 'the empty cluster refuses the service', explain: () => orders.failures.join('\n') });
 }
 
-async function restore(site: ProductionSite): Promise<void> {
+async function restore(site: ProductionSite, time: string): Promise<void> {
   const [empty = '', command = '', start = ''] = blocksOf('backup.md', 'Restoring a cluster');
   for (const name of THREE) await site.runOn(name, empty);
   // Any member will do. Its two commands need one shell.
-  await site.runOn('n2', command.trim().replace('\n', '; '));
+  await site.runOn('n2', `${command.trim().replace('\n', '; ')} --time ${time}`);
   site.commands++;
   for (const name of THREE) await site.runOn(name, start);
   await site.ready();

@@ -8,6 +8,7 @@ import { copyFileSync, cpSync, existsSync, mkdirSync, readFileSync, rmSync, writ
 import path from 'node:path';
 import { promisify } from 'node:util';
 
+import { parseEnvFile } from '../../../cmd/parsing/env-file.ts';
 import { ProcessCluster } from '../../../src/lab/processes/process-cluster.ts';
 import { cleanEnvironment, ENTRY, kvorum, type Finished } from '../../cmd/cli.ts';
 import { readPage } from '../../docs/pages.ts';
@@ -15,7 +16,15 @@ import { NodeProcess } from '../../support/processes/node-process.ts';
 import { PORTS } from '../../support/processes/ports.ts';
 
 export const MACHINES = ['n1', 'n2', 'n3', 'n4', 'n5'] as const;
-const DIRECTORIES = ['root', 'etc/prometheus', 'etc/orders', 'etc/systemd/system', 'var/lib/kvorum', 'var/log/kvorum'];
+const DIRECTORIES = [
+  'root',
+  'etc/prometheus',
+  'etc/orders',
+  'etc/systemd/system',
+  'var/lib/kvorum',
+  'var/log/kvorum',
+  'var/run/kvorum',
+];
 
 /** Programs of a machine that must not reach the real one. `systemctl` notes its calls. */
 const STAND_INS = {
@@ -224,7 +233,10 @@ export class ProductionSite {
   /** Returns the values of a setting in the unit that is installed on a machine. */
   unitSetting(machine: string, key: string): string[] {
     const unit = readFileSync(this.fileOf(machine, '/etc/systemd/system/kvorum.service'), 'utf8');
-    const values = unit.replaceAll('%S', '/var/lib').matchAll(new RegExp(`^${key}(=.*)$`, 'gmu'));
+    const values = unit
+      .replaceAll('%S', '/var/lib')
+      .replaceAll('%t', '/var/run')
+      .matchAll(new RegExp(`^${key}(=.*)$`, 'gmu'));
     return Array.from(values, ([, value]) => this.localize(value!, machine).slice(1));
   }
 
@@ -253,11 +265,14 @@ export class ProductionSite {
   #startService(name: string): void {
     const [, options = ''] = this.unitSetting(name, 'ExecStart')[0]!.split(' kvorum start ');
     const files = this.unitSetting(name, 'EnvironmentFile').map((file) => file.replace(/^-/u, ''));
-    const env = variablesIn([
-      // The tests have a cache of their own.
-      ...this.unitSetting(name, 'Environment').filter((line) => !line.startsWith('NODE_COMPILE_CACHE=')),
-      ...files.filter((file) => existsSync(file)).flatMap((file) => linesOf(readFileSync(file, 'utf8'))),
-    ]);
+    // The tests have a cache of their own.
+    const env = variablesIn(
+      this.unitSetting(name, 'Environment').filter((line) => !line.startsWith('NODE_COMPILE_CACHE=')),
+    );
+    for (const file of files.filter((each) => existsSync(each))) {
+      const withoutExports = readFileSync(file, 'utf8').replaceAll(/^export .*/gmu, '');
+      Object.assign(env, parseEnvFile(Buffer.from(withoutExports)).variables);
+    }
     const member =
       this.members.find((each) => each.name === name) ??
       this.#cluster.add({

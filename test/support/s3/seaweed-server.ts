@@ -33,10 +33,10 @@ export interface SeaweedServer {
 }
 
 /** Resolves when the bucket takes objects. A large one waits until the server is 20 s old. */
-export async function startSeaweed(): Promise<SeaweedServer> {
+export async function startSeaweed(secretKey: string = KEYS.secretAccessKey): Promise<SeaweedServer> {
   if (weed === null) throw new Error(SEAWEED.obstacle!);
   const directory = mkdtempSync(path.join(os.tmpdir(), 'kvorum-seaweed-'));
-  const credentials = [{ accessKey: KEYS.accessKeyId, secretKey: KEYS.secretAccessKey }];
+  const credentials = [{ accessKey: KEYS.accessKeyId, secretKey }];
   const identities = [{ name: 'test', credentials, actions: ['Admin', 'Read', 'Write', 'List'] }];
   writeFileSync(path.join(directory, 's3.json'), JSON.stringify({ identities }));
   const ports = await freePorts(2 * PARTS.length);
@@ -61,7 +61,7 @@ export async function startSeaweed(): Promise<SeaweedServer> {
       rmSync(`/tmp/seaweedfs-${part}-grpc-${ports[2 * at + 1]}.sock`, { force: true });
   };
   const bucket = 'backups';
-  const variables = variablesFor(`http://127.0.0.1:${ports[0]}`);
+  const variables = { ...variablesFor(`http://127.0.0.1:${ports[0]}`), AWS_SECRET_ACCESS_KEY: secretKey };
   const client = new BucketClient(bucket, variables, undefined);
   let hasBucket = false;
   const takesObjects = async (): Promise<boolean> => {

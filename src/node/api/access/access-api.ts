@@ -273,7 +273,7 @@ export class AccessApi implements NodeAccess {
   whyInvalid(token: string): string {
     const { clusterId, secrets } = this.#options;
     if (parseAccessToken(token) === null) return 'the access token was truncated or altered';
-    const advice = 'create another one with `kvorum access token`';
+    const advice = 'create another one with `kvorum access token`, which needs a valid token or --secret-file';
     // Only a genuine token gets details: anybody can write claims.
     const claims = verifyAccessToken(token, secrets())?.claims;
     if (claims === undefined)
