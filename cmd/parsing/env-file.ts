@@ -12,7 +12,7 @@ export interface EnvFile {
   readonly warnings: readonly string[];
 }
 
-/** Quotes count only at the start of a value. A quote without an end lasts to the end of the file. */
+/** Quotes count only at the start of a value. An open quote lasts to the end of the file. */
 const QUOTED = /'([^']*)'?|"((?:[^"\\]|\\[^])*)"?/gu;
 const ASSIGNMENT =
   String.raw`(?<keyword>export[ \t]+)?(?<name>[A-Za-z_]\w*)[ \t]*=` +

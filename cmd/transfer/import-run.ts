@@ -17,7 +17,7 @@ import { stateOf, type KeyState, type StepProgress } from '../undo/key-states.ts
 import { DEFAULT_TYPE, isOwnedKey, writableType, type Change } from '../undo/undo-plan.ts';
 import { FILE_LIMITS, MAX_FILE_BYTES, parseKeyFile, type FileKey, type KeyFile } from './key-file.ts';
 
-/** `skipped`: keys of leases, the kit or the cluster. `kept`: another caller wrote them meanwhile. */
+/** `skipped`: keys of leases, the kit or the cluster. `kept`: others wrote them meanwhile. */
 export type ImportCounts = Record<'created' | 'replaced' | 'unchanged' | 'skipped' | 'kept', number>;
 
 export interface ImportPlan {
@@ -107,7 +107,7 @@ async function readPresent(client: Client, keys: readonly FileKey[]): Promise<re
   }
 }
 
-/** Only the nodes know their limit. They get the largest value, under conditions that never hold. */
+/** Only the nodes know their limit. They get the largest value, under a false condition. */
 export async function checkLargestValue(client: Client, { changes }: ImportPlan): Promise<void> {
   if (changes.length === 0) return;
   const sizeOf = (change: Change): number => Buffer.byteLength(change.put!.value, 'base64');

@@ -17,7 +17,7 @@ export const MAX_FILE_BYTES = 256 * 1024 ** 2;
 export const MAX_FILE_KEYS = 1_000_000;
 export const FILE_LIMITS = `${MAX_FILE_BYTES / 1024 ** 2} MiB and ${MAX_FILE_KEYS} keys`;
 
-/** Fields of Kvorum's entries. Any other is refused: a misspelled `encoding` would change a value. */
+/** Fields of Kvorum's entries. Any other is refused: a misspelled `encoding` changes a value. */
 const FIELDS = new Set(['key', 'keyEncoding', 'value', 'encoding', 'contentType', 'lease']);
 const IGNORED_FIELDS = new Set(['createRevision', 'modRevision', 'version']);
 

@@ -2,13 +2,12 @@
 import { execFileSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
-import fc from 'fast-check';
 import { expect, test } from 'vitest';
 
 import { envFileText, parseEnvFile } from '../../cmd/parsing/env-file.ts';
 import { bucketVariables } from '../../cmd/snapshot/bucket-variables.ts';
 import { needs } from '../support/needs.ts';
-import { TEST_SEED } from '../support/seed.ts';
+import * as fc from '../support/property.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
 
 test.each([
@@ -35,7 +34,7 @@ test.each([
 
 test('a shell and the parser find each generated value in the shipped form', needs('posix'), () => {
   const unit = fc.constantFrom(...'aA0 \t\n\r$`"\'\\#;=~*!&(){}é'.split(''));
-  const values = fc.sample(fc.string({ unit }), { seed: TEST_SEED, numRuns: 500 });
+  const values = fc.sample(fc.string({ unit }), 500);
   const variables = Object.fromEntries(values.map((value, at) => [`V${at}`, value]));
   const text = envFileText(variables);
   expect(parseEnvFile(Buffer.from(text))).toEqual({ variables, warnings: [] });

@@ -1,12 +1,11 @@
 /** Tests `kvorum export` and `kvorum import` with a node in this process. */
-import fc from 'fast-check';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 
 import { planImport, writePlan } from '../../cmd/transfer/import-run.ts';
 import { parseKeyFile } from '../../cmd/transfer/key-file.ts';
 import { bytes, type Client } from '../../src/client/index.ts';
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
-import { TEST_SEED } from '../support/seed.ts';
+import * as fc from '../support/property.ts';
 import { suiteDirectory } from '../support/temporary-directory.ts';
 import { inProcess, type Ended } from './in-process.ts';
 
@@ -26,7 +25,7 @@ const fileOf = (...entries: readonly unknown[]): string => JSON.stringify({ entr
 const revisionNow = async (): Promise<number> => (await client.list({ limit: 1 })).revision;
 const listed = async (prefix: string): Promise<string> => (await run(['ls', prefix])).stdout;
 
-/** The output of `etcdctl get --prefix -w json app/`, with a binary, an empty and a leased value. */
+/** Output of `etcdctl get --prefix -w json app/`, with a binary, an empty and a leased value. */
 const OF_ETCD =
   '{"header":{"cluster_id":18129352667138957048,"member_id":6889834243458468174,"revision":5,"raft_term":2},"kvs":[' +
   '{"key":"YXBwL2JpbmFyeQ==","create_revision":3,"mod_revision":3,"version":1,"value":"/wA="},' +
@@ -41,7 +40,7 @@ test('generated keys, values and content types come back byte for byte, and only
     texts.map((text) => Buffer.from(text)),
   );
   const entry = fc.tuple(data, data, fc.constantFrom('application/octet-stream', 'text/plain; charset="x"'));
-  const generated = fc.sample(entry, { seed: TEST_SEED, numRuns: 1100 });
+  const generated = fc.sample(entry, 1100);
   const keyOf = (prefix: string, at: number): Buffer =>
     Buffer.concat([Buffer.from(`${prefix}${at}:`), generated[at]![0]]);
   const raw = client.with(bytes);

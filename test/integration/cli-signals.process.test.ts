@@ -108,7 +108,7 @@ async function play(wrapper: Wrapper, situation: Situation, [expected]: Outcome)
   });
   const [file, ...args] =
     situation.where === 'cron' ? ['bash', 'script'] : ['script', '-qc', 'exec bash script', '/dev/null'];
-  const session = spawn(file!, args, { cwd, env, detached: true, stdio: ['pipe', 'ignore', 'ignore'] });
+  const session = spawn(file, args, { cwd, env, detached: true, stdio: ['pipe', 'ignore', 'ignore'] });
   const ends = (pid: number, what: string) => until(() => readProcess(pid) === null, { what: `${what} ends` });
   try {
     await until(() => read('pids') !== '', { what: 'the job runs', timeoutMs: 90_000 });
