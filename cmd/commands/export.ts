@@ -2,8 +2,7 @@
 import type { CommandDeclaration } from '../command.ts';
 import { EXIT } from '../exit.ts';
 import type { Options } from '../parsing/options.ts';
-import { CLIENT_OPTIONS, KEY_ENCODING_OPTION } from '../requests/connection.ts';
-import { limitYoungGeneration } from '../v8/young-generation.ts';
+import { CLIENT_OPTIONS, connectionOf, KEY_ENCODING_OPTION } from '../requests/connection.ts';
 import { READ_OPTIONS } from './get.ts';
 
 const OPTIONS = { revision: READ_OPTIONS.revision, ...KEY_ENCODING_OPTION, ...CLIENT_OPTIONS } satisfies Options;
@@ -18,13 +17,11 @@ export const exportKeys: CommandDeclaration<typeof OPTIONS> = {
   args: [['[PREFIX]', 'only keys that begin with this']],
   options: OPTIONS,
   examples: [['kvorum export config/ > config.json', 'for git, or for `kvorum import`']],
-  run: async ({ args: [start = ''], values }) => {
-    const { keyOf } = await import('../parsing/keys.ts');
-    const { withClient } = await import('../requests/cluster-client.ts');
+  run: async ({ args: [prefix = ''], values }) => {
+    const { encodePrefix } = await import('../parsing/keys.ts');
     const { runExport } = await import('../transfer/export-run.ts');
-    const prefix = start === '' ? '' : keyOf(start, values.keyEncoding);
-    limitYoungGeneration();
-    const result = await withClient(values, (client) => runExport(client, prefix, values.revision));
+    const range = prefix === '' ? {} : encodePrefix(prefix, values.keyEncoding);
+    const result = await runExport(connectionOf(values), range, values.revision);
     const skipped = result.skipped === 0 ? '' : `, skipped ${result.skipped} of leases, the kit or the cluster`;
     const text = `exported ${result.exported} at revision ${result.revision}${skipped}`;
     console.error(values.output === 'json' ? JSON.stringify(result) : text);

@@ -5,10 +5,9 @@
  *     [{"key": "a", "flags": 0, "value": BASE64}]                  consul kv export
  *     {"header": {…}, "kvs": [{"key": BASE64, "value": BASE64}]}   etcdctl get -w json
  */
-import { isUtf8 } from 'node:buffer';
-
 import { messageOf } from '../../src/errors.ts';
 import type { ByteKey } from '../../src/kv/types.ts';
+import type { JsonEntry } from '../output/output.ts';
 import { parseJsonFile } from '../parsing/json-reader.ts';
 import { DEFAULT_TYPE, WRITABLE_TYPE } from '../undo/undo-plan.ts';
 
@@ -41,15 +40,13 @@ export interface KeyFile {
 type Fields = Readonly<Record<string, unknown>>;
 
 /** Returns an entry in one line, without revisions: equal keys and values give equal files. */
-export function entryLine(key: Uint8Array, value: Uint8Array, contentType: string): string {
-  const text = (bytes: Uint8Array, encoding?: BufferEncoding): string =>
-    Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString(encoding);
+export function entryLine({ key, keyEncoding, value, encoding }: JsonEntry, contentType: string): string {
   return JSON.stringify({
-    ...(isUtf8(key) ? { key: text(key) } : { key: text(key, 'base64url'), keyEncoding: 'base64url' }),
-    ...(isUtf8(value) && !value.includes(0)
-      ? { value: text(value) }
-      : { value: text(value, 'base64'), encoding: 'base64' }),
-    ...(contentType !== DEFAULT_TYPE && { contentType }),
+    key,
+    keyEncoding,
+    value,
+    encoding: encoding === 'utf8' ? undefined : encoding,
+    contentType: contentType === DEFAULT_TYPE ? undefined : contentType,
   });
 }
 

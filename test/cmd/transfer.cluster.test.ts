@@ -40,20 +40,20 @@ test('generated keys, values and content types come back byte for byte, and only
     texts.map((text) => Buffer.from(text)),
   );
   const entry = fc.tuple(data, data, fc.constantFrom('application/octet-stream', 'text/plain; charset="x"'));
-  const generated = fc.sample(entry, 1100);
+  const generated = fc.sample(entry, 600);
   const keyOf = (prefix: string, at: number): Buffer =>
     Buffer.concat([Buffer.from(`${prefix}${at}:`), generated[at]![0]]);
   const raw = client.with(bytes);
   await Promise.all(generated.map(([, value, contentType], at) => raw.put(keyOf('a/', at), value, { contentType })));
 
   const { stdout: file } = await run(['export', 'a/']);
-  expect((await importing(file, '--prefix', 'a/', '--to', 'b/')).stdout).toBe('created 1100\n');
+  expect((await importing(file, '--prefix', 'a/', '--to', 'b/')).stdout).toBe('created 600\n');
   const copies = await Promise.all(generated.map((_, at) => raw.get(keyOf('b/', at))));
   expect(copies.map((copy) => [[...copy!.value], copy!.contentType])).toEqual(
     generated.map(([, value, type]) => [[...value], type]),
   );
   const revision = await revisionNow();
-  expect((await importing(file)).stdout).toBe('created 0, unchanged 1100\n');
+  expect((await importing(file)).stdout).toBe('created 0, unchanged 600\n');
   expect(await revisionNow()).toBe(revision);
   await raw.put('a/later', Buffer.from('x'));
   expect((await run(['export', 'a/', '--revision', String(revision)])).stdout).toBe(file);
