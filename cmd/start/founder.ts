@@ -58,7 +58,7 @@ export async function foundCluster({ input, join, secret, timeoutMs, ...numbers 
 
 /** Shows why the command waits. The rest of a node's log would only confuse here. */
 function showWait(_: object, message: string): void {
-  if (/^waiting to found|postponed/u.test(message)) console.error(`kvorum: ${message}`);
+  if (message.startsWith('waiting to found')) console.error(`kvorum: ${message}`);
 }
 
 const PROGRESS: Logger = { debug() {}, info: showWait, warn: showWait, error: showWait };

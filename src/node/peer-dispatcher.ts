@@ -127,6 +127,7 @@ export class PeerDispatcher {
       });
     }
     const fields = { node: name, peer: peer.name, address };
+    const lossLevel = joined?.members.hasSaidGoodbye(peer.id) === true ? 'info' : 'warn';
     switch (event.type) {
       case 'up':
         logger[isPassing ? 'debug' : 'info'](fields, 'peer is up');
@@ -145,7 +146,7 @@ export class PeerDispatcher {
         joined?.discovery.peerUp(peer);
         return;
       case 'down':
-        logger[isPassing ? 'debug' : 'warn'](fields, 'the link to a peer closed');
+        logger[isPassing ? 'debug' : lossLevel](fields, 'the link to a peer closed');
         joined?.replica.peerDown(peer.id);
         for (const part of this.#options.parts()) part.peerDown?.(peer.id);
         links().down(peer.id);
@@ -153,7 +154,7 @@ export class PeerDispatcher {
         joined?.discovery.changed();
         return;
       case 'lost':
-        logger.warn(fields, 'the process of a peer is gone');
+        logger[lossLevel](fields, 'the process of a peer is gone');
         joined?.replica.peerLost(peer.id);
     }
   }
@@ -172,7 +173,13 @@ export class PeerDispatcher {
    */
   #refused(event: Extract<PeerEvent, { type: 'refused' }>): void {
     const { fail, joined, logger, name, verdictOn } = this.#options;
-    logger.warn({ node: name, address: event.address, code: event.code, by: event.by }, event.message);
+    // Instances that start together refuse each other until one has joined.
+    const isRoutine =
+      event.code === 'ERR_UNAVAILABLE' && event.hello?.clusterId === null && Boolean(event.hello.extra['voters']);
+    logger[isRoutine ? 'debug' : 'warn'](
+      { node: name, address: event.address, code: event.code, by: event.by },
+      event.message,
+    );
     const cluster = joined();
     cluster?.splitGuard.peerRefused(event);
     if (event.by !== 'them' || cluster === null) return;

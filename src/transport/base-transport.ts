@@ -448,9 +448,11 @@ export abstract class BaseTransport<L extends BaseLink> implements Transport {
 
   #rememberDisconnected(id: NodeId): void {
     if (this.#disconnected.add(id).size <= MAX_PEERS_REMEMBERED) return;
-    const oldest = this.#disconnected.values().next().value!;
-    this.#disconnected.delete(oldest);
-    this.#peers.delete(oldest);
+    this.forget(this.#disconnected.values().next().value!);
+  }
+
+  forget(id: NodeId): void {
+    if (this.#disconnected.delete(id)) this.#peers.delete(id);
   }
 
   /**

@@ -267,6 +267,8 @@ export interface Transport {
   hangUpFormerSecret(isKept: (id: NodeId) => boolean, limit: number): number;
   /** Returns the connected peers that have proved this secret, or its agent key. */
   peersWithSecret(secret: string): readonly Peer[];
+  /** Drops the statistics of a disconnected peer that will not return. */
+  forget?(id: NodeId): void;
   /** Closes every connection to a removed or refused peer and sends it the reason. */
   drop(id: NodeId, code: string, message: string): void;
   stats(): TransportStats;

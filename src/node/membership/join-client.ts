@@ -340,6 +340,7 @@ export class JoinClient {
     if (next === undefined) {
       if (this.#giveUpToken()) return;
       this.#report(this.#missing());
+      this.#options.pledge?.advise(env.now() - this.#lastClusterMs);
       return;
     }
     if (!this.#isOneCluster()) return;
@@ -484,10 +485,7 @@ export class JoinClient {
       const reason = failure === null ? refused : describeDialFailure(failure);
       return reason === undefined ? address : `${address}: ${reason}`;
     });
-    const { addresses, env, pledge } = this.#options;
-    const isAdvised = pledge !== undefined && env.now() - this.#lastClusterMs >= REPEAT_MS;
-    const advice = `. If there is no cluster yet, or it is lost, run \`kvorum found [BACKUP] --join ${addresses.join()}\` once`;
-    return `waiting for a member to join by: ${reasons.join(', ')}${isAdvised ? advice : ''}`;
+    return `waiting for a member to join by: ${reasons.join(', ')}`;
   }
 
   #report(text: string): void {

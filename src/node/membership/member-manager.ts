@@ -129,6 +129,10 @@ export class MemberManager implements MemberPart {
     return this.#votes.isOn && !this.#options.own.isFounder;
   }
 
+  hasSaidGoodbye(id: NodeId): boolean {
+    return this.#votes.hasSaidGoodbye(id);
+  }
+
   call(operation: MemberOperation, timeoutMs: number, signal?: AbortSignal): Promise<MemberChanged> {
     return this.#membership.call(operation, timeoutMs, signal);
   }
@@ -175,8 +179,11 @@ export class MemberManager implements MemberPart {
     );
     // A member that has returned just now learns of its removal at its next handshake.
     for (const id of before) if (!listed.has(id)) transport.hangUp(id);
-    for (const id of [...before, ...this.#options.remembered()])
-      if (!listed.has(id) && transport.peer(id) === undefined) this.#options.forget(id);
+    for (const id of [...before, ...this.#options.remembered()]) {
+      if (listed.has(id) || transport.peer(id) !== undefined) continue;
+      this.#options.forget(id);
+      transport.forget?.(id);
+    }
   }
 
   voteFrame(from: NodeId, bytes: Uint8Array): void {

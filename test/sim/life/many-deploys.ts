@@ -25,7 +25,8 @@ async function deployAndMeasure(count: number): Promise<{ members: number; state
     world.lines.length = 0;
     await cluster.skip('1h');
   }
-  await cluster.advance('10s');
+  // Gossip remembers a node for ten minutes that have really passed.
+  await cluster.advance('11m');
   const { length: stateBytes } = await save(cluster, witness!.name);
   globalThis.gc!();
   const sizes = { members: world.members.length, stateBytes, heapMiB: process.memoryUsage().heapUsed / 2 ** 20 };

@@ -11,6 +11,10 @@ import type { ResolvedOptions } from '../../options/options.ts';
 import { mapOf } from '../peer-standing.ts';
 import type { PledgeAnswer, PledgeRequest } from './founding-frames.ts';
 
+/** Time without any member of a cluster after which the instance names the command. */
+const ADVISE_AFTER_MS = 2000;
+const ADVISE_EVERY_MS = 30_000;
+
 export class Pledge {
   readonly #options: ResolvedOptions;
   readonly #env: Environment;
@@ -19,6 +23,7 @@ export class Pledge {
   readonly #rounds = new Map<NodeId, number>();
   /** The instance looks for backups itself, so the operator cannot forget to name their place. */
   #guard: BackupGuard | null = null;
+  #advisedMs = -Infinity;
 
   constructor(options: ResolvedOptions, env: Environment) {
     this.#options = options;
@@ -40,6 +45,15 @@ export class Pledge {
       else if (!isBinding && this.#founder === id) this.#founder = null;
     }
     return { round, pledgedTo: this.#founder, objection, backups: guard?.place ?? null };
+  }
+
+  /** Tells the operator what this instance waits for. `aloneMs`: time since it has met a member. */
+  advise(aloneMs: number): void {
+    const { join, logger, name } = this.#options;
+    if (aloneMs < ADVISE_AFTER_MS || this.#env.now() - this.#advisedMs < ADVISE_EVERY_MS) return;
+    this.#advisedMs = this.#env.now();
+    const command = `kvorum found [BACKUP] --join ${join?.join()}`;
+    logger.warn({ node: name }, `no cluster was found. If there is none yet, or it is lost, run \`${command}\` once`);
   }
 
   stop(): void {

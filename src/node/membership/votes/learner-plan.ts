@@ -16,7 +16,7 @@ import { LOST_AFTER_MS, type MemberFacts, type PlannedChange } from './vote-plan
 const KEEP_SILENT_MS = 3_600_000;
 /** The same after a goodbye. It outlasts a restart. */
 const KEEP_CLOSED_MS = 120_000;
-/** Silence that the leading node must have seen itself before a removal, whatever the clock says. */
+/** Silence that the leading node must have seen before a removal, whatever the clock says. */
 const OWN_SILENCE_MS = 5000;
 /** Time without trouble after which earlier losses no longer prolong a probation. */
 const PARDON_AFTER_MS = 1_800_000;

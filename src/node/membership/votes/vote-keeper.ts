@@ -165,7 +165,10 @@ export class VoteKeeper {
     const { members } = membership.state.map;
     if (!membership.propose(change)) return;
     const changes = change.changes.map(({ id, to }) => `${members.find((one) => one.id === id)?.name}: ${to}`);
-    logger.info({ node: name, changes }, `members changed, because ${change.context.reason}`);
+    logger.info(
+      { node: name, ...(changes.length > 0 && { changes }) },
+      `members changed, because ${change.context.reason}`,
+    );
   }
 
   /** Lets a closing leader hand over to a voter that stays. True while it has to do that. */

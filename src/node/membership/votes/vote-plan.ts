@@ -172,6 +172,7 @@ function isAgreed(members: Members): boolean {
 function describeLoss({ isAnswering, isClosing, record: { name }, lagMs, silentMs }: MemberFacts): string {
   if (isClosing) return `${name} has said goodbye`;
   const seconds = Math.round(Math.max(silentMs, lagMs) / 1000);
+  if (seconds === 0) return `${name} has not answered yet`;
   return isAnswering ? `${name} lags by ${seconds} s` : `${name} has been silent for ${seconds} s`;
 }
 
