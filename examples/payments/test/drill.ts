@@ -8,9 +8,8 @@ import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { createServer } from 'node:http';
-import type { IncomingMessage, Server, ServerResponse } from 'node:http';
+import type { Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
 
@@ -60,18 +59,7 @@ function reach(id: string, state: string): Promise<void> {
 
 const provider = new Provider((body, signature) => post('/webhooks/stripe', body, { 'stripe-signature': signature }));
 
-async function serve(request: IncomingMessage, response: ServerResponse): Promise<void> {
-  const headers = { 'idempotency-key': String(request.headers['idempotency-key']) };
-  // A killed worker may leave half a request.
-  const body = await text(request).catch(() => null);
-  if (body === null) return;
-  const answer = await provider.handle(
-    new Request(`http://127.0.0.1${request.url}`, { method: 'POST', headers, body }),
-  );
-  response.writeHead(answer.status, { 'content-type': 'application/json' }).end(await answer.text());
-}
-
-const mock = createServer((request, response) => void serve(request, response));
+const mock = createServer((request, response) => void provider.serve(request, response));
 const env = {
   ...process.env,
   PORT: String(port),

@@ -1,5 +1,7 @@
 /** Provider is a mock of the two calls of Stripe's API that the shop makes. */
 import assert from 'node:assert/strict';
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import { text } from 'node:stream/consumers';
 import type pg from 'pg';
 import { Stripe } from 'stripe';
 
@@ -46,6 +48,16 @@ export class Provider {
     await Promise.all([...events, ...events].map((event) => this.#send(event)));
     return Response.json(body, { status });
   };
+
+  /** Like `handle`, for a server of `node:http`. */
+  async serve(request: IncomingMessage, response: ServerResponse): Promise<void> {
+    const headers = { 'idempotency-key': String(request.headers['idempotency-key']) };
+    // A killed worker may leave half a request.
+    const body = await text(request).catch(() => null);
+    if (body === null) return;
+    const answer = await this.handle(new Request(`http://127.0.0.1${request.url}`, { method: 'POST', headers, body }));
+    response.writeHead(answer.status, { 'content-type': 'application/json' }).end(await answer.text());
+  }
 
   /** Sends all webhooks again, as a provider does hours later. */
   async repeatWebhooks(): Promise<void> {
