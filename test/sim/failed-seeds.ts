@@ -1,6 +1,7 @@
 /**
- * Seeds that have found a defect. `npm run sim -- --layer all` begins with them, since a seed that
- * has reached a rare state once is likely to reach it again. Seeds that a test names are not here.
+ * Seeds that have found a defect, and pass since its mend. `npm run sim -- --layer all` begins each
+ * layer with one of them, which `--from` chooses: a seed that has reached a rare state once is
+ * likely to reach it again. Seeds that a test names are not here.
  */
 import type { Layer } from './batch.ts';
 

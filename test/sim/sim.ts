@@ -18,6 +18,7 @@ import { execFileSync } from 'node:child_process';
 import { availableParallelism } from 'node:os';
 import { parseArgs } from 'node:util';
 import { Worker } from 'node:worker_threads';
+import { Random } from '../../src/testing/random.ts';
 import { addTotals, isFinding, isPlanned, noTotals, planOf, type Failure, type Layer, type Totals } from './batch.ts';
 import { CellsSimulation } from './cells/cells-simulation.ts';
 import { Churn } from './churn.ts';
@@ -37,7 +38,7 @@ const USAGE = `Usage: npm run sim -- [options]
   --seeds N        seeds to run (default: until --minutes are over)
   --from S         the first of them (default: a random one, which is printed)
   --minutes M      stop after so many minutes (default: 1 without --seeds, else no limit)
-  --layer L,L      the layers share the time (default: cluster,core; all begins with seeds that have failed)
+  --layer L,L      the layers share the time (default: cluster,core; all also repeats a few seeds that have failed)
                    cluster: whole nodes; core: Raft cores alone;
                    shards: small clusters whose only clients share the shards of a service;
                    damage: short runs, each with damaged states;
@@ -207,12 +208,15 @@ async function many(): Promise<number> {
   const layers = layersOf(values.layer);
   const began = performance.now();
   const failures: Failure[] = [];
+  const spentMs = { fresh: 0, repeated: 0 };
   console.log(
     `seeds from ${from}, ${count === Infinity ? `for ${minutes} min` : `${count} of them`}, ${jobs} workers, commit ${commit()}`,
   );
   for (const [position, layer] of layers.entries()) {
     const totals = noTotals();
-    const first = values.layer === 'all' ? [...(FAILED_SEEDS[layer] ?? [])] : [];
+    // Only one of them: together they would take all the time of their layer.
+    const failedSeeds = values.layer === 'all' ? FAILED_SEEDS[layer] : undefined;
+    const first = failedSeeds === undefined ? [] : [new Random(from).pick(failedSeeds)];
     // The layers that are left share the time that is left.
     const leftMs = began + minutes * 60_000 - performance.now();
     const deadline = performance.now() + leftMs / (layers.length - position);
@@ -225,7 +229,10 @@ async function many(): Promise<number> {
       return { layer, seed: from + next++ };
     };
     const done = ({ seed, outcome }: Answer): void => {
-      if (!('message' in outcome)) return addTotals(totals, outcome);
+      if (!('message' in outcome)) {
+        spentMs[failedSeeds?.includes(seed) === true ? 'repeated' : 'fresh'] += outcome.wallMs;
+        return addTotals(totals, outcome);
+      }
       failures.push(outcome);
       console.error(`\n${layer}: ${outcome.message}\nreplay: npm run sim -- --layer ${layer} --seed ${seed} --grid`);
     };
@@ -238,6 +245,10 @@ async function many(): Promise<number> {
   console.log(
     `\n${failures.length === 0 ? 'nothing found' : `${failures.length} failures`} in ${(wallMs / 60_000).toFixed(1)} min`,
   );
+  if (spentMs.repeated > 0)
+    console.log(
+      `fresh seeds took ${Math.round((100 * spentMs.fresh) / (spentMs.fresh + spentMs.repeated))} % of the time`,
+    );
   const first = failures.find(({ layer }) => isPlanned(layer));
   if (first !== undefined) await tellSmallest(first);
   return failures.length === 0 ? 0 : 2;
