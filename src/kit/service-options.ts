@@ -96,8 +96,10 @@ export interface ServiceOptions<Db = unknown> {
    *   connections of a PostgreSQL pool are in use, the kit opens one more, with the same options.
    * - KVORUM_UNNAMED_SLEEP: a sleep has a number or date, and no name. The run is held, unless it
    *   has begun without `strict`.
+   * - KVORUM_UNREAD_MESSAGE: a restore has brought back a run that ended more than `keepRuns` ago,
+   *   and it has messages that it may not have read. `onError` gets their names.
    *
-   * The second and third need a database, and `keepRuns` above 0.
+   * The second, third and fifth need a database, and `keepRuns` above 0.
    */
   readonly strict?: boolean | undefined;
   /** Default of the option `onBug` of all flows. */

@@ -9,6 +9,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test 
 import { REAL_ENVIRONMENT } from '../../src/base/environment.ts';
 import type { Client } from '../../src/client/index.ts';
 import { startNode } from '../../src/index.ts';
+import { SpareConnection } from '../../src/kit/database/spare-connection.ts';
 import { DatabaseLosses } from '../../src/kit/flow/copies/database-losses.ts';
 import { describeFinishedRun } from '../../src/kit/flow/record/describe-run.ts';
 import {
@@ -104,6 +105,34 @@ describe('PostgreSQL', needs('postgres'), () => {
     await node.client().deleteRange({ prefix: new ServiceKeys(name).allResults });
     expect(await executeAll()).toEqual(results);
     expect(payments).toBe(4);
+  });
+
+  test('the spare connection rests after the server has refused it, but not after a failed statement', async () => {
+    const admin = open();
+    await admin.query('create role limited login connection limit 1');
+    const url = Object.assign(new URL(server.url), { username: 'limited' });
+    const pool = new pg.Pool({ connectionString: url.href, max: 1 });
+    pools.push(pool);
+    let [now, connects] = [0, 0];
+    pool.on('connect', () => connects++);
+    const spare = new SpareConnection(pool, { ...REAL_ENVIRONMENT, now: () => now });
+    const usesSpare = (): Promise<boolean> => spare.use((chosen) => Promise.resolve(chosen !== pool));
+    const query = (text: string): Promise<unknown> => spare.use((chosen) => chosen.query(text));
+    expect(await usesSpare()).toBe(false);
+    const held = await pool.connect();
+    try {
+      await expect(query('select 1')).rejects.toMatchObject({ code: '53300' });
+      expect(await usesSpare()).toBe(false);
+      await admin.query('alter role limited connection limit -1');
+      now += 5000;
+      await Promise.all([query('select 1'), query('select 2')]);
+      expect(connects).toBe(2);
+      await expect(query('select 1 / 0')).rejects.toMatchObject({ code: '22012' });
+      expect(await usesSpare()).toBe(true);
+    } finally {
+      held.release();
+    }
+    expect(await usesSpare()).toBe(false);
   });
 
   describe('with a cluster', () => {

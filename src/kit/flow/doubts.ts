@@ -28,6 +28,11 @@ const CAUSES = {
     risk: 'A replay may end it early, so give it the option name',
     stop: 'Give it the option name',
   },
+  unread_message: {
+    fact: 'has ended before, and its record does not tell which messages it has read',
+    risk: 'Its messages are deleted, and one may have come after that end',
+    stop: 'Its messages are deleted, and onError gets their names',
+  },
 } as const;
 
 export const DOUBT_CAUSES = Object.keys(CAUSES);
@@ -50,7 +55,9 @@ export function reportDoubt(
   warnings.set(metrics.doubts, warned.add(`${cause} ${flow}`));
   const { fact, risk, stop } = CAUSES[cause];
   const subject = `${call === undefined ? '' : `${call} of `}the run ${JSON.stringify(id)}`;
-  const sequel = isStrict === true ? stop : `${risk}. With strict: true, the service stops there`;
+  // A run that has ended cannot stop.
+  const remedy = cause === 'unread_message' ? 'onError gets their names' : 'the service stops there';
+  const sequel = isStrict === true ? stop : `${risk}. With strict: true, ${remedy}`;
   process.emitWarning(
     `service ${service}, flow ${flow}: ${subject} ${fact}. ${sequel}. Further runs are only counted`,
     {

@@ -1,4 +1,4 @@
-/** Tests the four doubts of flows: each service reports them, and a strict service stops there. */
+/** Tests the doubts of flows: each service reports them, and a strict service stops there. */
 import { describe, expect, test } from 'vitest';
 
 import { KvorumError, service } from '../../../src/kit/index.ts';
@@ -248,6 +248,25 @@ describe('a late copy', () => {
     expect(world.effects).toEqual(['pay']);
   });
 
+  test('a run does not act on a commit that the cluster has lost before its copy', async () => {
+    const { world, code } = await waiting(true);
+    const snapshot = await world.snapshot();
+    world.intercept = () => Promise.reject(world.outage);
+    await world.wake();
+    await world.cluster.advance('2s');
+    // The owner has not noticed the restore when the database returns.
+    await world.replaceKeys(snapshot);
+    world.intercept = () => null;
+    await world.cluster.advance('12s');
+    expect(world.effects).toEqual([]);
+    // A real restore also ends its ownership, so it writes nothing more.
+    world.crash();
+    await world.up(code, STRICT);
+    await world.wake();
+    await world.cluster.advance('12s');
+    expect(world.effects).toEqual(['pay']);
+  });
+
   test.each(['kit_journals', 'kit_runs'])('a run waits while %s refuses its row', async (table) => {
     const { world } = await waiting(true);
     world.exec(`create trigger refuse before insert on ${table} begin select raise(abort, 'refused'); end`);
@@ -259,6 +278,67 @@ describe('a late copy', () => {
     expect(world.rows('kit_runs')).toHaveLength(1);
   });
 });
+
+test.each([
+  {
+    strict: true,
+    keepRuns: '1m',
+    doubts: ['unread_message'],
+    reports: ['ended, perhaps without reading its message paid'],
+  },
+  { strict: false, keepRuns: '1m', doubts: ['unread_message'], reports: [] },
+  { strict: false, keepRuns: '30d', doubts: [], reports: ['ended without reading its message paid'] },
+])(
+  'a message for an ended run that a restore has brought back is reported (strict: $strict, keepRuns: $keepRuns)',
+  async ({ doubts, reports, ...options }) => {
+    const world = await LedgerWorld.create();
+    const code: Code = (orders) => orders.flow('checkout', (run) => run.waitFor('paid', { timeout: '2s' }));
+    await world.up(code, options);
+    await world.start();
+    const snapshot = await world.snapshot();
+    await world.cluster.advance('3s');
+    await world.cluster.skip('10h');
+    await world.cluster.advance('2s');
+    await world.restore(snapshot);
+    await world.cluster.startProcess(async (given) => {
+      const producer = service('orders', given);
+      await producer.start({ producer: true });
+      await producer.send({ name: 'checkout' }, ID, 'paid');
+    });
+    await world.up(code, options);
+    expect(await world.order()).toMatchObject({ state: 'finished', result: null });
+    expect([...world.doubts]).toEqual(doubts);
+    expect(world.reports).toEqual(reports.map((text) => `KvorumError: the run has ${text}`));
+  },
+);
+
+test.each([
+  [undefined, ['check']],
+  ['payment', ['check', 'expire']],
+])(
+  'behind an undeclared step, an expired wait to a date counts anew unless it has a name (%s)',
+  async (name, effects) => {
+    const world = await LedgerWorld.create();
+    const code =
+      (hasCheck: boolean): Code =>
+      (orders) =>
+        orders.flow('checkout', async (run) => {
+          if (hasCheck) await run.step('check', world.effect('check'));
+          await run.waitFor('paid', { name, timeout: new Date(run.now() + 3_600_000) });
+          await run.step('expire', world.effect('expire'));
+        });
+    await world.up(code(false), STRICT);
+    await world.start();
+    await world.down();
+    await world.cluster.skip('1h');
+    await world.up(code(true), STRICT);
+    await world.cluster.advance('12s');
+    expect(world.effects).toEqual(effects);
+    await world.cluster.skip('1h');
+    await world.cluster.advance('2s');
+    expect(world.effects).toEqual(['check', 'expire']);
+  },
+);
 
 test('an unnamed sleep to a date holds a new run despite its catch, and older runs go on', async () => {
   const world = await LedgerWorld.create();

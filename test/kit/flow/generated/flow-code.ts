@@ -1,7 +1,7 @@
 /** Turns a program into the function of a flow, as a person would write it. */
 import { z } from 'zod';
 
-import { currentTrace, NonRetryableError } from '../../../../src/kit/index.ts';
+import { NonRetryableError } from '../../../../src/kit/index.ts';
 import type { Flow, Run, StepAttempt, StepChanges, Transaction, UndoAttempt } from '../../../../src/kit/index.ts';
 import { HOUR_MS, receiptOf } from './books.ts';
 import type { Books } from './books.ts';
@@ -31,6 +31,8 @@ export interface Surroundings extends Host {
   readonly during: (id: string, call: Promise<void>) => Promise<void>;
   /** An attempt of a step or undo of this run is under way. */
   readonly works: (id: string) => void;
+  /** Returns the idempotency key of the running step. Each kit has its own async context. */
+  readonly currentKey: () => string | null | undefined;
   /** A function has got a message with this data. */
   readonly got: (data: unknown, life: number) => void;
 }
@@ -130,6 +132,8 @@ class Execution {
   readonly #watch: Watch;
   /** A variable of the flow that its undos read, like the amount that is left to refund. */
   #results = 0;
+  /** The newest result is that of a step which an edit has added without the option `added`. */
+  #followsUndeclared = false;
 
   constructor(run: Run<Order>, order: Order, books: Books, surroundings: Surroundings) {
     this.#run = run;
@@ -155,6 +159,7 @@ class Execution {
           await this.#one(elsewhere(node));
         }
         if (isCounted(node)) this.#results++;
+        this.#followsUndeclared = node.effect === 'new' && node.added === undefined;
         return;
       case 'sleep':
         return await this.#sleep(node);
@@ -300,7 +305,7 @@ class Execution {
   async #insert(tx: Transaction, effect: string, undone: { readonly result: unknown } | null): Promise<string> {
     this.#surroundings.works(this.#run.id);
     // A released version has its own context, and so no key here.
-    const key = currentTrace().key ?? String(this.#surroundings.environment.random());
+    const key = this.#surroundings.currentKey() ?? String(this.#surroundings.environment.random());
     const row = [
       key,
       this.#run.id,
@@ -353,7 +358,10 @@ class Execution {
       got = await this.#watch(message, { ms }, run.waitFor(message, { timeout, ...(added && { added }) }));
     } else if (form === 'date') {
       const date = run.now() + ms + 1;
-      got = await this.#watch(message, { date }, run.waitFor(message, { timeout: date - run.now() }));
+      // The journal may have this wait from the old code, expired. The new step then looks like the
+      // way past `if (ms > 0) await run.waitFor()`, and this call is a second wait.
+      const id = excused('Code changes without a version', this.#followsUndeclared) ? `${message} after new` : message;
+      got = await this.#watch(id, { date }, run.waitFor(message, { timeout: date - run.now() }));
     } else {
       const rivals =
         form === 'race' ? [run.waitFor(message), run.sleep(timeout)] : [run.sleep(timeout), run.waitFor(message)];

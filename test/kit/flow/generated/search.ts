@@ -5,6 +5,7 @@
  *     npm run flows -- --strict               # a strict service, with harder cases
  *     npm run flows -- --seed 7 --case 41     # one world again, with the reports of one case
  *     npm run flows -- --release 4ff985d      # unchanged flows, from that release to this code
+ *     npm run flows -- --strict --kit 7570615 # the harder cases find the faults of that release
  *
  * Exits with 1 if a case is wrong.
  */
@@ -27,6 +28,7 @@ const { values } = parseArgs({
     seed: { type: 'string', default: '1' },
     case: { type: 'string' },
     release: { type: 'string' },
+    kit: { type: 'string' },
     strict: { type: 'boolean', default: false },
     bail: { type: 'boolean', default: false },
   },
@@ -35,16 +37,19 @@ const [total, size, first] = [values.cases, values.world, values.seed].map(Numbe
 if (![total, size, first].every((each) => Number.isSafeInteger(each) && each > 0)) {
   throw new Error('--cases, --world and --seed must be whole numbers from 1 on');
 }
-const released = values.release === undefined ? undefined : releasedVersion(values.release);
+if (values.release !== undefined && values.kit !== undefined) throw new Error('give --release or --kit, not both');
+const commit = values.release ?? values.kit;
+const released = commit === undefined ? undefined : releasedVersion(commit);
 try {
-  const oldKit = released && (await releasedKit(released));
+  const loaded = released && (await releasedKit(released));
+  const [oldKit, judgedKit] = values.kit === undefined ? [loaded, undefined] : [undefined, loaded];
   const shown = values.case === undefined ? null : `case ${values.case}`;
   const log = (line: string): void =>
     void ((line.startsWith('hour') || new RegExp(`^${shown}\\b`, 'u').test(line)) && console.log(line));
   const sums = { cases: 0, wrong: 0, held: 0, reads: 0, writes: 0 };
   for (let seed = first; sums.cases < total && !(values.bail && sums.wrong > 0); seed++) {
     const plan = planWorld(seed, Math.min(size, total - sums.cases), oldKit !== undefined, values.strict);
-    const { faults, held, costs } = await playWorld(plan, { oldKit, log: shown === null ? undefined : log });
+    const { faults, held, costs } = await playWorld(plan, { oldKit, judgedKit, log: shown === null ? undefined : log });
     // An unchanged flow of a release must not even be held for a while.
     const wrong = plan.cases.filter(({ id }) => faults.has(id) || (oldKit !== undefined && held.has(id)));
     const cells = `cells: ${plan.cells.join(' → ')}${plan.failingCell === null ? '' : `, cell ${plan.failingCell} fails`}`;
@@ -53,13 +58,13 @@ try {
     );
     const world = `${cells}; keepRuns: ${plan.keepRuns ?? 'default'}; ${hours.join(', ')}${plan.hasDaysOff ? ', days off' : ''}`;
     console.log(`seed ${seed}: ${wrong.length} of ${plan.cases.length} wrong (${world})`);
-    for (const { id, edit } of wrong.slice(0, SHOWN_FAULTS)) {
+    for (const { id, edit } of wrong.slice(0, judgedKit === undefined ? SHOWN_FAULTS : Infinity)) {
       console.log(
         `  ${id}, edit: ${edit.name}${edit.isDeclared ? '' : ', undeclared'}: ${faults.get(id)?.join('; ') ?? 'held'}`,
       );
     }
     if (shown !== null) console.log(JSON.stringify(plan.cases.find(({ flow }) => flow === shown)));
-    if (shown === null && (oldKit === undefined || 'oneAtATime' in oldKit)) {
+    if (shown === null && judgedKit === undefined && (oldKit === undefined || 'oneAtATime' in oldKit)) {
       const loops = await playLoops(seed, { oldKit, isStrict: values.strict });
       for (const fault of loops.faults.slice(0, SHOWN_FAULTS)) console.log(`  oneAtATime: ${fault}`);
       sums.wrong += loops.faults.length;

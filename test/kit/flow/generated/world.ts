@@ -53,7 +53,9 @@ export interface WorldResult {
 }
 
 export interface WorldOptions {
-  /** Kit of the old code. Default: this one. */
+  /** Kit of the workers, which the model judges. Default: this one. */
+  readonly judgedKit?: typeof kit | undefined;
+  /** Kit of the old code. Default: the judged one. */
   readonly oldKit?: typeof kit | undefined;
   readonly log?: ((line: string) => void) | undefined;
 }
@@ -187,7 +189,8 @@ class World {
 
   async #start(code: Code): Promise<void> {
     await this.#database.recover();
-    const { service, topic } = (code === 'old' && this.#options.oldKit) || kit;
+    const { oldKit, judgedKit = kit } = this.#options;
+    const { service, topic } = (code === 'old' && oldKit) || judgedKit;
     const events = topic('warehouse', { noted: NOTE }, { key: 'order' });
     const maxIdleBytes = this.#random.chance(0.5) ? SMALL_IDLE_BYTES : undefined;
     const keepRuns = this.#switchedOffAt === null ? this.#plan.keepRuns : 0;
@@ -199,8 +202,11 @@ class World {
         const environment = {
           ...own,
           maxIdleBytes,
-          onDoubt: (cause: string, id: string) =>
-            void (cause === 'repeated_id' && this.#report(id, 'the start has no effect')),
+          onDoubt: (cause: string, id: string) => {
+            if (cause === 'repeated_id') this.#report(id, 'the start has no effect');
+            // A strict service must also name the messages in `onError`.
+            if (cause === 'unread_message' && !this.#plan.isStrict) this.#accounts.doubted(id);
+          },
           after: (ms: number, task: () => void) => own.after(ms === RELAY_LOOK_MS ? 500 : ms, task),
         };
         for (const client of this.#site.clientsIn(options)) this.#costs.watch(client);
@@ -220,6 +226,7 @@ class World {
           executeChild: (id, order) => orders.execute(child, id, order),
           during: this.#watchSlots(),
           works: (id) => void this.#checkDueTimer(id),
+          currentKey: () => judgedKit.currentTrace().key,
           got: (data, life) => this.#accounts.got(data, life),
         };
         const isReleased = this.#options.oldKit !== undefined;

@@ -6,6 +6,7 @@ import { checkChildBytes } from '../../children/child-call.ts';
 import { tellParent } from '../../children/child-end.ts';
 import type { EndingChild } from '../../children/child-end.ts';
 import { END_PART } from '../../children/child-keys.ts';
+import { reportDoubt } from '../../doubts.ts';
 import { startForMessages } from '../../loops/idle-loops.ts';
 import { finishedRecord } from '../../record/finished-record.ts';
 import { RUN_FORMAT, storedValue } from '../../records.ts';
@@ -219,13 +220,16 @@ export class RunEnd {
   #reportUnread(outcome: RunOutcome, recorded: FinishedRun | undefined): void {
     const { journal, flow, id } = this.#run;
     const { context } = this.#owner;
-    // A row of an older version, or one past `keepRuns`, does not tell which messages its run has
-    // got. A strict service reports them all, since one may have come after the end.
-    const isInDoubt = recorded !== undefined && recorded.messageIds === undefined;
-    if (recorded === undefined ? !('error' in outcome) : isInDoubt && context.isStrict !== true) return;
+    if (recorded === undefined && !('error' in outcome)) return;
     const known = new Set(recorded?.messageIds);
     const unread = journal.messages.filter((message) => !known.has(message.id));
-    if (unread.length > 0) context.report(unreadError(unread, isInDoubt), { part: `flow ${flow.name}`, key: id });
+    if (unread.length === 0) return;
+    // A row of an older version, or one past `keepRuns`, does not tell which messages its run has
+    // got. Any of them may have come after the end.
+    const isInDoubt = recorded !== undefined && recorded.messageIds === undefined;
+    if (isInDoubt) reportDoubt(context, 'unread_message', { flow: flow.name, id });
+    if (isInDoubt && context.isStrict !== true) return;
+    context.report(unreadError(unread, isInDoubt), { part: `flow ${flow.name}`, key: id });
   }
 
   /** The run has ended with an error that no caller gets. */
