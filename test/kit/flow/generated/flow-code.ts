@@ -31,6 +31,8 @@ export interface Surroundings extends Host {
   readonly during: (id: string, call: Promise<void>) => Promise<void>;
   /** An attempt of a step or undo of this run is under way. */
   readonly works: (id: string) => void;
+  /** False for the kit of a release, whose sleeps may refuse a `Date`. */
+  readonly takesDates: boolean;
   /** Returns the idempotency key of the running step. Each kit has its own async context. */
   readonly currentKey: () => string | null | undefined;
   /** A function has got a message with this data. */
@@ -304,7 +306,7 @@ class Execution {
   /** `undone`: null for the transaction itself. */
   async #insert(tx: Transaction, effect: string, undone: { readonly result: unknown } | null): Promise<string> {
     this.#surroundings.works(this.#run.id);
-    // A released version has its own context, and so no key here.
+    // The kit of the old code may be another, and then has no key here.
     const key = this.#surroundings.currentKey() ?? String(this.#surroundings.environment.random());
     const row = [
       key,
@@ -331,7 +333,8 @@ class Execution {
     }
     if (form === 'date') {
       const date = run.now() + ms + 1;
-      return await this.#watch(id, { date }, run.sleep(isNamed ? new Date(date) : date - run.now(), options));
+      const until = isNamed && this.#surroundings.takesDates ? new Date(date) : date - run.now();
+      return await this.#watch(id, { date }, run.sleep(until, options));
     }
     const random = this.#surroundings.environment.random();
     const seconds = hours * 3600 + 2 * Number(id.slice(1));

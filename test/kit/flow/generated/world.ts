@@ -226,6 +226,7 @@ class World {
           executeChild: (id, order) => orders.execute(child, id, order),
           during: this.#watchSlots(),
           works: (id) => void this.#checkDueTimer(id),
+          takesDates: judgedKit === kit,
           currentKey: () => judgedKit.currentTrace().key,
           got: (data, life) => this.#accounts.got(data, life),
         };
@@ -377,6 +378,8 @@ class World {
     await this.#switchDatabase(databaseEvent === 'switched off');
     await this.#closeOlder();
     if (isDown && !isSudden) this.#site.crash(this.#plan.failingCell);
+    // Before the timers are due: their runs would have their copies within milliseconds.
+    if (databaseEvent === 'slow') this.#link.delayMs = this.#random.between(1100, 2000);
     if (hour > 0) await this.#skipHour();
     if (events[hour - 1] === 'outage' || events[hour - 1] === 'restore') await this.#site.start();
     if (events[hour - 1] === 'restore') await this.#restore();
@@ -419,7 +422,6 @@ class World {
   async #failDatabase(event: DatabaseEvent | null): Promise<void> {
     const random = this.#random;
     if (event === 'away') this.#database.leave(random.between(2000, 20_000));
-    else if (event === 'slow') this.#link.delayMs = random.between(1100, 2000);
     else if (event === 'crash') await this.#database.crash(random.between(100, 3000));
     else if (event === 'goes back') await this.#database.goBack();
     else if (event === 'late copies') {
