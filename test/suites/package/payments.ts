@@ -1,7 +1,7 @@
 /**
  * `npm run test:payments`: installs examples/payments with the packed package, as a user does.
- * Lints it, and runs its type check, its crash tests, and its drill with real processes. Arguments
- * select scripts.
+ * Lints it, and runs its type check, its tests, and its drill with real processes. Arguments select
+ * scripts.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -12,7 +12,7 @@ import { startNode } from '../../../src/index.ts';
 import { PostgresServer } from '../../integration/postgres.ts';
 import { folder, root, run, step } from './workspace.ts';
 
-const scripts = process.argv.length > 2 ? process.argv.slice(2) : ['types', 'test', 'drill'];
+const scripts = process.argv.length > 2 ? process.argv.slice(2) : ['types', 'test', 'decline', 'drill'];
 // The same path as in the checkout, because the lint rules depend on it.
 const project = join(folder, 'examples/payments');
 
