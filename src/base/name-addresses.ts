@@ -13,11 +13,11 @@ const MAX_ADDRESSES = 32;
  * Returns the addresses if the name stands for several machines, and none if it stands for one. One
  * address of IPv4 and one of IPv6 count as one machine: a connection to the name tries both.
  */
-export function separateAddresses(found: readonly FoundAddress[]): readonly FoundAddress[] {
+export function separateAddresses(found: readonly FoundAddress[], limit = MAX_ADDRESSES): readonly FoundAddress[] {
   // An address with a zone, such as fe80::1%eth0, fits neither a URL nor a peer address.
   const usable = found.filter(({ address }) => !address.includes('%'));
   const unique = [...new Map(usable.map((each) => [each.address, each])).values()];
-  return unique.length > new Set(unique.map(({ family }) => family)).size ? unique.slice(0, MAX_ADDRESSES) : [];
+  return unique.length > new Set(unique.map(({ family }) => family)).size ? unique.slice(0, limit) : [];
 }
 
 /**

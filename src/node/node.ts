@@ -570,6 +570,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     repairer.tick();
     stalls.update();
     const tick = (): void => {
+      this.#isRefilling &&= !replica.caughtUp;
       for (const part of this.#parts) part.tick?.(env.now());
     };
     const fastTick = (): void => {

@@ -5,14 +5,14 @@ import { NAMES } from '../base/name-resolver.ts';
 import { formatAddress, isAddress, parseAddress } from './address.ts';
 
 /** Implements `Transport.lookUp` with the resolver of the process. */
-export function lookUpAddress(address: string, done: (found: readonly string[] | null) => void): void {
+export function lookUpAddress(address: string, done: (found: readonly string[] | null) => void, limit?: number): void {
   // A malformed address from another node is never dialled.
   if (!isAddress(address)) return done([address]);
   const { host, port } = parseAddress(address);
   if (isIP(host) !== 0) return done([address]);
   NAMES.addressesOf(host).then(
     (all) => {
-      const found = separateAddresses(all).map((each) => formatAddress(each.address, port));
+      const found = separateAddresses(all, limit).map((each) => formatAddress(each.address, port));
       done(found.length === 0 ? [address] : found);
     },
     // The dial to the name fails in the same way, and reports it.

@@ -233,9 +233,9 @@ export interface Transport {
   /**
    * Finds the peer addresses that `address` stands for: several if its host is the name of several
    * machines, else itself. Null: the name cannot be resolved now. Calls `done` at once only for an
-   * IP address. Absent in a network without DNS.
+   * IP address. Absent in a network without DNS. `limit`: most addresses; default 32.
    */
-  lookUp?(address: string, done: (found: readonly string[] | null) => void): void;
+  lookUp?(address: string, done: (found: readonly string[] | null) => void, limit?: number): void;
   /** Admitted peers that are connected now. */
   peers(): readonly Peer[];
   peer(id: NodeId): Peer | undefined;

@@ -185,6 +185,7 @@ export class JoinClient {
         signal?.addEventListener('abort', aborted, { once: true });
         this.#given = new NameFollower(this.#options.addresses, {
           transport,
+          takesAll: this.#options.hasVoters,
           after: (delayMs, task) => env.after(delayMs, task),
           changed: () => {
             this.#dial(this.#contacts);
@@ -313,7 +314,11 @@ export class JoinClient {
     const taken = [...this.#dialled].find(
       (address) => (this.#clusterAt(address) ?? peer.hello.clusterId) !== peer.hello.clusterId,
     );
-    const obstacle = taken === undefined ? null : `a cluster answers at ${taken}`;
+    const member = this.#transport!.peers().find(
+      ({ hello, credential }) => isProvenMember(hello, credential) && hello.extra['isFounder'] !== true,
+    );
+    const address = taken ?? member?.address;
+    const obstacle = address === undefined ? null : `a cluster answers at ${address}`;
     this.#transport!.send(
       from,
       'client',

@@ -7,6 +7,8 @@ import type { Transport } from '../../transport/types.ts';
 
 export interface NameFollowerOptions {
   readonly transport: Pick<Transport, 'lookUp'>;
+  /** Takes all addresses of a name: the first 32 may all be instances that wait for a cluster. */
+  readonly takesAll?: boolean | undefined;
   /** Runs `task` after `delayMs`; returns a function that cancels it. */
   after(delayMs: number, task: () => void): () => void;
   /** Called after `addresses` or `isComplete` has changed; never by the constructor. */
@@ -59,7 +61,7 @@ export class NameFollower {
   }
 
   #lookUp(address: string, pauseMs: number): void {
-    this.#options.transport.lookUp?.(address, (found) => {
+    const done = (found: readonly string[] | null): void => {
       if (this.#state === 'stopped') return;
       const before = this.#found.get(address)!;
       // A name server that is away for a moment does not take the nodes with it.
@@ -71,6 +73,7 @@ export class NameFollower {
       const again = (): void => this.#lookUp(address, Math.min(MAX_PAUSE_MS, 2 * pauseMs));
       this.#timers.set(address, this.#options.after(pauseMs, again));
       if (hasChanged) this.#options.changed();
-    });
+    };
+    this.#options.transport.lookUp?.(address, done, this.#options.takesAll === true ? Infinity : undefined);
   }
 }

@@ -52,7 +52,7 @@ export class Canvass {
   async run(transport: Transport): Promise<void> {
     const { addresses, env, log, signal } = this.#options;
     const after = (delayMs: number, task: () => void) => env.after(delayMs, task);
-    const names = new NameFollower(addresses, { transport, after, changed: () => undefined });
+    const names = new NameFollower(addresses, { transport, after, takesAll: true, changed: () => undefined });
     try {
       for (let [logged, loggedMs] = ['', env.now()]; ; await this.#ask(transport)) {
         if (names.isComplete) this.#dial(transport, names.addresses);

@@ -5,6 +5,7 @@
  * its removal is stored in the member map. Such removals are not listed in `MemberMap.removed`,
  * where they would push out those by a person. forgotten-members.ts tells a node that returns.
  */
+import { KvorumError } from '../../../errors.ts';
 import type { MemberMap } from '../../../machine/members.ts';
 import type { MemberRecord } from '../../../machine/types.ts';
 import type { MemberChange } from '../../../raft/types.ts';
@@ -59,6 +60,11 @@ export function planAddOver(state: MembershipState, newcomer: Newcomer, members:
   const named = members.find(({ record }) => record.name === newcomer.name);
   const isFull = map.members.length >= MAX_MEMBERS;
   const former = named ?? (isFull ? members.find((member) => !member.isVoter && isGone(member)) : undefined);
+  if (isNew && isFull && former === undefined && map.wantedVoters !== undefined)
+    throw new KvorumError(
+      'ERR_MEMBERSHIP_BUSY',
+      `a cluster has at most ${MAX_MEMBERS} members: waiting until one is gone`,
+    );
   if (!isNew || former === undefined || !isGone(former) || (former.isVoter && newcomer.role === 'learner'))
     return planAdd(state, newcomer);
   const { id, name } = former.record;
@@ -68,6 +74,6 @@ export function planAddOver(state: MembershipState, newcomer: Newcomer, members:
   return { ...plan, change: { changes: [{ id, to: 'removed' }, ...plan.change.changes], context } };
 }
 
-function isGone({ isAnswering, isClosing, record, silentMs }: MemberFacts): boolean {
+export function isGone({ isAnswering, isClosing, record, silentMs }: MemberFacts): boolean {
   return !isAnswering && (isClosing || silentMs >= LOST_AFTER_MS || record.removeAtMs !== undefined);
 }

@@ -3,6 +3,8 @@
  * at each tick, so a lost frame or a new leader only delays the answer.
  */
 import type { MemberRecord } from '../../../machine/types.ts';
+import { isJoint } from '../../../raft/change.ts';
+import { isVoter } from '../../../raft/configuration.ts';
 import type { NodeId } from '../../../raft/types.ts';
 import type { NodeContext } from '../../peers/node-context.ts';
 import type { Replica } from '../../replica/replica.ts';
@@ -54,21 +56,15 @@ export class OwnVote {
   /** True if no leader will answer soon: there has been none for long, or most voters have left. */
   get isStranded(): boolean {
     const { electionTimeoutMs, env, identity, keeper, membership, replica, transport } = this.#options;
-    const {
-      configuration: { voters },
-      map,
-    } = membership.state;
-    const left = voters.filter((id) => id !== identity.id && keeper.hasSaidGoodbye(id) && !transport.peer(id));
-    if (left.length > 0 && 2 * left.length >= voters.length) return true;
+    const { configuration, map } = membership.state;
+    const { voters } = configuration;
     const isSpare = ({ id, removeAtMs, wants }: MemberRecord): boolean =>
       wants === 'voter' && removeAtMs === undefined && !keeper.hasSaidGoodbye(id);
     // A vote that a later leader would move is worth the whole wait.
-    if (
-      this.#phase === 'closing' &&
-      voters.includes(identity.id) &&
-      (voters.length > MIN_VOTERS || map.members.some(isSpare))
-    )
-      return false;
+    const takesVote = this.#phase === 'closing' && isVoter(configuration, identity.id);
+    if (takesVote && (isJoint(configuration) || voters.length > MIN_VOTERS || map.members.some(isSpare))) return false;
+    const left = voters.filter((id) => id !== identity.id && keeper.hasSaidGoodbye(id) && !transport.peer(id));
+    if (left.length > 0 && 2 * left.length >= voters.length) return true;
     const leaderlessMs = replica.softState.leader === null ? env.now() - this.#lastLeaderMs : 0;
     return leaderlessMs >= LEADERLESS_ELECTIONS * electionTimeoutMs;
   }

@@ -107,7 +107,8 @@ function chooseVoters(members: Members, wanted: number, isLost: (member: MemberF
   fill(wanted, candidates.filter(isProven));
   fill(MIN_VOTERS, candidates);
   const lost = voters.filter((voter) => !next.includes(voter));
-  lost.sort((a, b) => a.silentMs - b.silentMs || a.lagMs - b.lagMs);
+  // A voter that is only late is more likely to return than one that closes.
+  lost.sort((a, b) => Number(hasLeft(a)) - Number(hasLeft(b)) || a.silentMs - b.silentMs || a.lagMs - b.lagMs);
   return [...next, ...lost.slice(0, Math.max(0, MIN_VOTERS - next.length))];
 }
 

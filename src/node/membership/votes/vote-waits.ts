@@ -5,6 +5,7 @@
  * for each change that the leader has planned, or will plan if the silent voters stay silent.
  */
 import type { MemberMap } from '../../../machine/members.ts';
+import { isGone } from './learner-plan.ts';
 import type { Phase } from './vote-frames.ts';
 import { isSpare, planVotes, type MemberFacts } from './vote-plan.ts';
 
@@ -24,7 +25,7 @@ export function reasonToWait(member: MemberFacts, phase: Phase, facts: WaitFacts
     if (!member.isVoter) return null;
     // A voter that will keep its vote is needed to commit the demotion of the others.
     if (planVotes(map, members) !== null) return 'the leader moves the votes';
-    const spare = members.find((one) => isSpare(one) && one.isAnswering);
+    const spare = members.find((one) => isSpare(one) && !isGone(one));
     return spare === undefined ? null : `${spare.record.name} cannot take the vote yet`;
   }
   if (members.some(({ isVoter, options }) => isVoter && options?.isFounder === true))

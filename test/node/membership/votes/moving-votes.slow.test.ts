@@ -151,13 +151,30 @@ test('the silence of a voter counts on under the next leader', async () => {
   expect(world.members.filter(({ role }) => role === 'voter')).toHaveLength(4);
 });
 
-test('closing voters outlast a break of the network, if spares could take their votes', async () => {
+test.each(['before', 'after'])('closing voters outlast a break of the network %s their goodbyes', async (when) => {
   const world = await fleetOf(6);
   const { cluster, instances, voters } = world;
-  cluster.partition(...instances.map(({ name }) => [name]));
+  const cut = (): void => cluster.partition(...instances.map(({ name }) => [name]));
+  if (when === 'before') cut();
   for (const voter of voters) void world.close(voter);
+  await cluster.advance(5);
+  cut();
+  for (const a of voters) for (const b of voters) cluster.network.reset(a.address, b.address);
   await cluster.advance('9s');
   cluster.heal();
+  await world.settle();
+  expect(await orderAt(world, world.leader!)).toBe('paid');
+});
+
+test.each([3, 5])('of %i voters, the closing ones wait for members that pause for some seconds', async (voters) => {
+  const world = await fleetOf(voters === 3 ? 6 : 5, { voters });
+  const [paused, closing] =
+    voters === 3 ? [world.spares, world.voters] : [followers(world).slice(2), followers(world).slice(0, 2)];
+  for (const instance of paused) instance.pause();
+  await world.cluster.advance('2s');
+  for (const instance of closing) void world.close(instance);
+  await world.cluster.advance('6s');
+  for (const instance of paused) instance.resume();
   await world.settle();
   expect(await orderAt(world, world.leader!)).toBe('paid');
 });
