@@ -57,6 +57,7 @@ export async function bundleLibrary(folder: string): Promise<void> {
 /** Names a part after the folder of most of its modules, because stack traces show this name. */
 function fileNameOf({ moduleIds }: PreRenderedChunk): string {
   if (moduleIds.includes(sourceOf(ISOLATED_NODE))) return `${ISOLATED_NODE}.js`;
+  if (moduleIds.includes(sourceOf('index'))) return 'parts/start-node.js';
   const folders = moduleIds.flatMap((id) => /^src[\\/](\w+)[\\/]/u.exec(relative(ROOT, id))?.[1] ?? []);
   const count = (folder: string): number => folders.filter((each) => each === folder).length;
   const [main] = [...new Set(folders)].toSorted((a, b) => count(b) - count(a));
