@@ -20,7 +20,7 @@
  */
 import { readU32BE, writeU32BE } from '../base/bytes.ts';
 import { KvorumError, invariant } from '../errors.ts';
-import { xxh32 } from './checksum.ts';
+import { xxh32 } from '../base/xxh32.ts';
 import { bytesToKey, writeKey } from './keys.ts';
 import type { ByteKey } from './types.ts';
 

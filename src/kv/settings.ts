@@ -13,7 +13,7 @@
  * `keepRevisions` is in the meta record instead, beside the revision (`KvState`).
  */
 import { KvorumError, invariant } from '../errors.ts';
-import { xxh32 } from './checksum.ts';
+import { xxh32 } from '../base/xxh32.ts';
 
 const SETTINGS = 0x6b;
 const FORMAT = 1;

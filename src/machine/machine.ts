@@ -22,7 +22,8 @@
  */
 import { pack } from '../base/msgpack.ts';
 import { KvorumError, invariant } from '../errors.ts';
-import { storedChecksum, xxh32 } from '../kv/checksum.ts';
+import { xxh32 } from '../base/xxh32.ts';
+import { storedChecksum } from '../kv/checksum.ts';
 import { isHistoryKey } from '../kv/record.ts';
 import { finish, type Sliced } from '../kv/slices.ts';
 import { KvStore, isSettingsKey } from '../kv/store.ts';

@@ -13,7 +13,7 @@
  * written in format 2.
  */
 import { KvorumError } from '../errors.ts';
-import { xxh32 } from '../kv/checksum.ts';
+import { xxh32 } from '../base/xxh32.ts';
 import type { KvState } from '../kv/types.ts';
 
 const META = 0x6d;

@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 
 import { KvorumError } from '../../src/errors.ts';
 import type { ShardMap, ShardSyncAnswer } from '../../src/api/shards.ts';
-import { shardOf } from '../../src/shard/hash.ts';
+import { shardOfKey } from '../../src/base/key-hash.ts';
 import { FIRST_GRANT_MS } from './fake-node.ts';
 import { eventually, serve, shareServer } from './wire.ts';
 import type { Answer, Served } from './wire.ts';
@@ -88,7 +88,7 @@ test('an instance, from its join to its end', async () => {
   ]);
   await node.pass(FIRST_GRANT_MS);
   const second = (await post('/v1/shards/orders/instances', { name: 'shop-2' })).json['lease'];
-  const shard = shardOf('42', 64);
+  const shard = shardOfKey('42', 64);
   const owner = (await send('/v1/shards/orders/owner?key=42')).json;
   const { token } = mapOf(await send('/v1/shards/orders')).owners[shard]!;
   expect(owner).toMatchObject({ shard, instance: 'shop-1', lease, address: 'h:1', token });
@@ -119,7 +119,10 @@ test('the shard of a key without an owner', async () => {
   await putJson(http, '/v1/shards/a', { shards: 64 });
   const { version } = mapOf(await http.send('/v1/shards/a'));
   const none = { instance: null, lease: null, address: null, token: null, version };
-  expect((await http.send('/v1/shards/a/owner?key=k%C3%B6ln')).json).toEqual({ shard: shardOf('köln', 64), ...none });
+  expect((await http.send('/v1/shards/a/owner?key=k%C3%B6ln')).json).toEqual({
+    shard: shardOfKey('köln', 64),
+    ...none,
+  });
   expect((await http.send('/v1/shards/a/owner')).json).toMatchObject({ code: 'ERR_INVALID_ARGUMENT', option: 'key' });
   expect((await http.send('/v1/shards/b/owner?key=a')).status).toBe(404);
 });

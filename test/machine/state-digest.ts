@@ -1,4 +1,4 @@
-import { hashOfBytes, mix32 } from '../../src/kv/checksum.ts';
+import { hashOfBytes, mix32 } from '../../src/base/xxh32.ts';
 import type { StateRecord } from '../../src/machine/types.ts';
 
 /**

@@ -5,7 +5,8 @@ import { needingLeader } from '../../api/needs-leader.ts';
 import { OPTION_FIELDS } from '../../api/fields.ts';
 import { callParser } from '../openapi/body-fields.ts';
 import type { ShardUpdate } from '../../api/shards.ts';
-import { MAX_SHARDS, shardOf } from '../../shard/hash.ts';
+import { shardOfKey } from '../../base/key-hash.ts';
+import { MAX_SHARDS } from '../../shard/hash.ts';
 import { bodyParser, isId } from '../request/body.ts';
 import { callOptions, mutationOptions } from '../request/call.ts';
 import type { RequestContext } from '../request/request-context.ts';
@@ -138,7 +139,7 @@ function getOwner(context: RequestContext): void {
   const space = spaceIn(context);
   if (key === undefined) throw invalidOption('key', 'is missing');
   context.settle(context.server.node.shards.get(space, callOptions(context, timeout)), (self, map) => {
-    const shard = shardOf(key, map.shards);
+    const shard = shardOfKey(key, map.shards);
     const { lease, token } = map.owners[shard]!;
     const { name = null, address = null } = map.instances.find((one) => one.lease === lease) ?? {};
     self.sendJson(200, JSON.stringify({ shard, instance: name, lease, address, token, version: map.version }));

@@ -14,7 +14,7 @@
  */
 import { bisect } from '../../base/bisect.ts';
 import { KvorumError, invariant } from '../../errors.ts';
-import { mix32, xxh32 } from '../checksum.ts';
+import { mix32, xxh32 } from '../../base/xxh32.ts';
 import type { KeyIndex } from './key-index.ts';
 import type { KeyVersion } from './key-version.ts';
 import { ValueCache, type ValueCopier } from './value-cache.ts';

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 
 import { shardOfKey } from '../../../src/base/key-hash.ts';
-import { xxh32 } from '../../../src/kv/checksum.ts';
+import { xxh32 } from '../../../src/base/xxh32.ts';
 import { Random } from '../../../src/testing/random.ts';
 
 test('test vectors of XXH32, whose highest bits are the shard', () => {
@@ -11,7 +11,7 @@ test('test vectors of XXH32, whose highest bits are the shard', () => {
   expect(shardOfKey('abc', 64)).toBe(0x32d153ff >>> 26);
 });
 
-test('the core computes the same hash, for keys of all lengths', () => {
+test('the shard is the highest bits of the hash of the UTF-8 bytes, for keys of all lengths', () => {
   const random = new Random(1);
   const letters = ['a', '7', '/', 'ü', '→', '😀'];
   for (let length = 0; length < 100; length++) {

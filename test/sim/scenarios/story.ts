@@ -3,7 +3,7 @@
  * for owners are checked while the scenario runs. One seed decides everything.
  */
 import type { Replica } from '../../../src/node/replica/replica.ts';
-import { shardOf } from '../../../src/shard/hash.ts';
+import { shardOfKey } from '../../../src/base/key-hash.ts';
 import type { Space } from '../../../src/shard/space.ts';
 import { Random } from '../../../src/testing/random.ts';
 import { SimCluster } from '../../../src/testing/sim-cluster.ts';
@@ -217,7 +217,7 @@ export class Story {
 
   /** A key of the shard. */
   keyOf(shard: number): string {
-    for (let i = 0; ; i++) if (shardOf(`order ${i}`, this.shards) === shard) return `order ${i}`;
+    for (let i = 0; ; i++) if (shardOfKey(`order ${i}`, this.shards) === shard) return `order ${i}`;
   }
 }
 

@@ -4,7 +4,7 @@
  * docs/internals/how-it-is-tested.md lists the rules that this workload checks.
  */
 import { KvorumError } from '../../../src/errors.ts';
-import { shardOf } from '../../../src/shard/hash.ts';
+import { shardOfKey } from '../../../src/base/key-hash.ts';
 import type { Space } from '../../../src/shard/space.ts';
 import type { Random } from '../../../src/testing/random.ts';
 import type { LogRules } from '../log-rules.ts';
@@ -274,7 +274,7 @@ export class ShardOwners implements Workload {
   /** Starts some calls, so that they are running when a fault hits the instance. */
   async #startCalls({ instance }: OrderService, rng: Random): Promise<void> {
     const owned = new Set(instance?.owned.map(({ number }) => number));
-    const keys = KEYS.filter((key) => owned.has(shardOf(key, SHARDS)));
+    const keys = KEYS.filter((key) => owned.has(shardOfKey(key, SHARDS)));
     for (let i = 0; i < 4 && keys.length > 0; i++) void this.#route(rng.pick(keys), rng);
     await this.#stage.asking.sleep(rng.float() * this.#settings.habits.callMs);
   }
