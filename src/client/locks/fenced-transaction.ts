@@ -7,6 +7,7 @@
 import { invalidOption, KvorumError } from '../../errors.ts';
 import { checkFence, claimFence, CLAIMS, isInTransaction, isSqlite } from './fence.ts';
 import type { PostgresDatabase, SqliteDatabase, TokenHolder } from './fence.ts';
+import { awaitAll, inTransaction, type Sql } from './postgres-js-transaction.ts';
 
 /** Longest wait for a single connection. A nested call would wait for its caller for ever. */
 const TURN_TIMEOUT_MS = 30_000;
@@ -26,9 +27,6 @@ interface Connection {
 interface Pool {
   connect(): PromiseLike<Connection & { release(destroy?: boolean): void }>;
 }
-
-/** The `sql` of `postgres`. */
-type Sql = PostgresDatabase & { begin<T>(work: (sql: PostgresDatabase) => Promise<T>): PromiseLike<T> };
 
 type Sqlite = SqliteDatabase & { exec(text: string): unknown };
 
@@ -101,7 +99,12 @@ async function inPg(
 async function inPostgresJs(sql: Sql, holders: readonly TokenHolder[], work: Work): Promise<unknown> {
   refuseOpenTransaction(sql);
   await claimOnce(sql, sql, holders);
-  return await sql.begin((transaction) => checkAndWork(transaction, holders, work));
+  const whole: Work = (transaction) => awaitAll(work(transaction));
+  return await inTransaction(
+    sql,
+    (transaction) => checkAndWork(transaction, holders, whole),
+    () => guard(holders),
+  );
 }
 
 async function checkAndWork(
