@@ -1,7 +1,7 @@
 /** `kvorum import FILE` */
 import { KvorumError } from '../../src/errors.ts';
 import type { CommandDeclaration } from '../command.ts';
-import { EXIT } from '../exit.ts';
+import { EXIT, UsageError } from '../exit.ts';
 import { printAnswer } from '../output/output.ts';
 import { option, type Options } from '../parsing/options.ts';
 import { flag, text } from '../parsing/parse.ts';
@@ -51,6 +51,9 @@ export const importKeys: CommandDeclaration<typeof OPTIONS> = {
     ['consul kv export app/ | kvorum import -', ''],
   ],
   run: async ({ args: [name = ''], values, given }) => {
+    // An unset variable must not turn a copy into a replacement of the originals.
+    if (values.to === '' && values.prefix === '')
+      throw new UsageError('--to is empty, and there is no --prefix to remove');
     const { progressLines, showKey } = await import('../output/undo-output.ts');
     const { byteKeyOf } = await import('../parsing/stored-key.ts');
     const { withClient } = await import('../requests/cluster-client.ts');
@@ -64,6 +67,10 @@ export const importKeys: CommandDeclaration<typeof OPTIONS> = {
       // Wrong endpoints should fail as soon as with other commands.
       await client.cluster({ timeout: given.has('timeout') ? values.timeout : CLIENT_OPTIONS.timeout.fallback });
       const plan = await planImport(client, file, prefixes, progress);
+      // The kit has its keys below the scope of its client. Others may use such names too.
+      const ofKit = plan.changes.find(({ key }) => /\/kit\/[st]\//u.test(key));
+      if (ofKit)
+        console.error(`kvorum: warning: if ${showKey(ofKit.key)} is a key of the kit, its steps may run again`);
       await checkLargestValue(client, plan).catch((error: unknown) => {
         if (!values.dryRun || !KvorumError.is(error, 'ERR_FORBIDDEN')) throw error;
         console.error(`kvorum: warning: the sizes of the values are not checked: ${error.message}`);

@@ -90,7 +90,7 @@ export async function runInit(options: InitOptions): Promise<InitResult> {
     ...(await stageCertificates(folder, members, stepOf('ca'), nowMs)),
     stageAdminToken(folder, secrets, policy, nowMs),
     ...(policy.enforce ? [] : [`warning: ${FILES.policy} is not enforced, so the cluster is open to every caller`]),
-    ...(environment?.warnings ?? []).map((warning) => `warning: ${FILES.environment}: ${warning}`),
+    ...(environment === null ? [] : describeEnvironment(environment)),
     ...warningsOfCount(members.length),
   ];
   stageCopies(folder, members, {
@@ -138,6 +138,14 @@ function describeMembers(members: readonly MemberConfig[], isFirstRun: boolean):
   const listed = (some: readonly MemberConfig[]): string => some.map(({ address }) => address.name).join(', ');
   const added = isFirstRun ? [] : members.filter(({ isNew }) => isNew);
   return `members: ${listed(members)}${added.length > 0 ? ` (new: ${listed(added)})` : ''}`;
+}
+
+function describeEnvironment({ exported, warnings }: EnvFile): readonly string[] {
+  const note = `${FILES.environment}: the members also get the variables with export: ${exported.join(', ')}`;
+  return [
+    ...(exported.length > 0 ? [note] : []),
+    ...warnings.map((warning) => `warning: ${FILES.environment}: ${warning}`),
+  ];
 }
 
 function warningsOfCount(count: number): readonly string[] {

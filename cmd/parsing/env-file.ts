@@ -8,6 +8,8 @@
 
 export interface EnvFile {
   readonly variables: Readonly<Record<string, string>>;
+  /** Names of the variables that systemd would not find in this file. */
+  readonly exported: readonly string[];
   /** Lines that may not mean what their writer thinks. No warning shows a value. */
   readonly warnings: readonly string[];
 }
@@ -39,7 +41,7 @@ export function parseEnvFile(bytes: Uint8Array): EnvFile {
     } else if (keyword !== undefined && ofSystemd.has(name)) {
       warn(`is left out: a line without export sets ${name}`);
     } else if (keyword !== undefined && needsShell(quoted, bare)) {
-      warn('is left out: only a shell can compute it. Write its value in single quotes');
+      warn('is left out: only a shell can compute it. Write the value itself, in one pair of quotes');
     } else {
       if (COMMENT.test(bare)) warn('has a #, which is part of the value: put the value in quotes');
       if (quoted.endsWith('\n')) warn('has a quote without an end');
@@ -47,7 +49,8 @@ export function parseEnvFile(bytes: Uint8Array): EnvFile {
       variables.set(name, value);
     }
   }
-  return { variables: Object.fromEntries(variables), warnings };
+  const exported = [...variables.keys()].filter((name) => !ofSystemd.has(name));
+  return { variables: Object.fromEntries(variables), exported, warnings };
 }
 
 function unquote(quoted: string): string {
@@ -65,6 +68,7 @@ function unescape(bare: string): string {
 
 /** As a text, `export PATH=$PATH:/opt` would stop the member. The `$` of a password is text. */
 function needsShell(quoted: string, bare: string): boolean {
+  if (/(?<!\\)['"]/u.test(bare)) return true;
   const expanded = quoted.replaceAll(QUOTED, '$2') + bare;
   const substitution = /\$[({]|`.*`|(?<![A-Za-z\d$])\$[A-Z_][A-Z\d_]+\b/u;
   return substitution.test(expanded.replaceAll(/\\./gu, '')) || /\S\s+\w+=|;\s*$/u.test(quoted.slice(-1) + bare);

@@ -48,7 +48,7 @@ async function placeOf(given: string, config: string | undefined): Promise<Place
   if (hasScheme(given)) {
     const { bucket, key } = parseBucketAddress(given);
     const { BucketRepository } = await import('../../src/node/backup/repository/bucket-repository.ts');
-    const variables = (await import('./bucket-variables.ts')).bucketVariables(config, process.env);
+    const variables = (await import('./bucket-variables.ts')).bucketVariables(bucket, config, process.env);
     const isObject = key.endsWith('.kvorum') && !given.trim().endsWith('/');
     if (!isObject) return { repository: new BucketRepository({ bucket, key }, variables), name: null };
     const cut = key.lastIndexOf('/');

@@ -16,7 +16,7 @@ export const BACKUP_TIME_OPTION = {
   time: option({
     flags: '--time <time>',
     description:
-      'of a folder or prefix, the last backup up to this time, such as 2026-12-20T11:39:00Z; 3h: so long ago',
+      'of a folder or prefix, the last backup that began by this time, such as 2026-12-20T11:39:00Z; 3h: so long ago',
     parse: timeOrAge,
     fallback: undefined,
     shown: 'the newest',

@@ -25,9 +25,14 @@ test.each([
   ['set -a\nA=b', 'b', 'not NAME=VALUE'],
   ['export A="$PATH:/opt"', undefined, 'only a shell'],
   ['export A=$(cat key)', undefined, 'only a shell'],
+  ['export A=a"b c"', undefined, 'only a shell'],
   ['export A=b B=c', undefined, 'only a shell'],
 ])('%j sets A to %j', (text, value, warning) => {
-  const expected = { variables: { A: value }, warnings: warning === '' ? [] : [expect.stringContaining(warning)] };
+  const expected = {
+    variables: { A: value },
+    exported: text.startsWith('export') && warning === '' ? ['A'] : [],
+    warnings: warning === '' ? [] : [expect.stringContaining(warning)],
+  };
   const wide = (): Buffer => Buffer.from(text.replace(/^\uFEFF?/u, '\uFEFF'), 'utf16le');
   for (const bytes of [Buffer.from(text), wide(), wide().swap16()]) expect(parseEnvFile(bytes)).toEqual(expected);
 });
@@ -37,18 +42,20 @@ test('a shell and the parser find each generated value in the shipped form', nee
   const values = fc.sample(fc.string({ unit }), 500);
   const variables = Object.fromEntries(values.map((value, at) => [`V${at}`, value]));
   const text = envFileText(variables);
-  expect(parseEnvFile(Buffer.from(text))).toEqual({ variables, warnings: [] });
+  expect(parseEnvFile(Buffer.from(text))).toEqual({ variables, exported: [], warnings: [] });
   const input = `${text}printf '%s\\0' ${values.map((_, at) => `"$V${at}"`).join(' ')}`;
   expect(execFileSync('sh', { input, encoding: 'utf8', cwd: testDirectory() }).split('\0')).toEqual([...values, '']);
 });
 
-test('commands get the variables beside their config, unless the caller has chosen an account', () => {
-  const config = path.join(testDirectory(), 'client.json');
-  expect(bucketVariables(config, {})).toEqual({});
+test('commands get the variables beside their config, unless the caller has chosen an account or another bucket', () => {
+  const config = path.join(testDirectory(), 'kvorum.json');
+  writeFileSync(config, '{"backupTo": "s3://ours/a"}');
+  expect(bucketVariables('ours', config, {})).toEqual({});
   writeFileSync(path.join(config, '../kvorum.env'), 'export AWS_ACCESS_KEY_ID=a$b\nAWS_REGION=x');
-  expect(bucketVariables(config, { AWS_REGION: 'y', AWS_ACCESS_KEY_ID: '' })).toEqual({
+  expect(bucketVariables('offsite', config, {})).toEqual({});
+  expect(bucketVariables('ours', config, { AWS_REGION: 'y', AWS_ACCESS_KEY_ID: '' })).toEqual({
     AWS_ACCESS_KEY_ID: 'a$b',
     AWS_REGION: 'y',
   });
-  expect(bucketVariables(config, { AWS_PROFILE: 'mine' })).toEqual({ AWS_PROFILE: 'mine' });
+  expect(bucketVariables('ours', config, { AWS_PROFILE: 'mine' })).toEqual({ AWS_PROFILE: 'mine' });
 });

@@ -126,6 +126,7 @@ test('a dry run lists the changes, and a key that is written after the compariso
     'replaced\tdry/a\ncreated\tdry/b\ndry run: created 1, replaced 1\n',
   );
   expect((await importing(file, '--prefix', 'wet/')).code).toBe(3);
+  expect((await importing(file, '--to', '')).code).toBe(2);
   expect(await listed('dry/')).toBe('dry/a\told\n');
   const plan = await planImport(client, parseKeyFile(Buffer.from(file)), { prefix: '', to: '' }, () => undefined);
   await client.put('dry/a', 'later');
