@@ -79,7 +79,10 @@ const advised = new Set(messagesIn(DOCTOR).flatMap(({ text }) => commandsIn(text
 
 test.each([...advised])('`kvorum %s` works as doctor prints it', async (args) => {
   const [printed = ''] = commandsIn(withFlags(`\`kvorum ${args}\``, as('root')), '');
-  await succeed(await Promise.all(wordsOf(printed).map(filledIn)));
+  // The operator runs `init` in the folder of the cluster.
+  const folder = args === 'init' ? ['--dir', file('cluster')] : [];
+  if (folder.length > 0) await succeed(['init', 'n1=127.0.0.1', ...folder]);
+  await succeed([...(await Promise.all(wordsOf(printed).map(filledIn))), ...folder]);
   // The next command needs three voters again.
   if (args.startsWith('member demote')) await succeed(['member', 'promote', 'n3', '--timeout', '60s', ...as('root')]);
   if (!args.startsWith('member remove')) return;
