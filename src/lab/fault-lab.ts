@@ -98,6 +98,7 @@ class ServiceLab implements Api.FaultLab {
       lab,
       instances: this.#instances,
       holders,
+      pausedShares: new Set(),
       faults: this.#faults,
       taps,
       backendTaps: new Set(),
@@ -186,6 +187,7 @@ class ServiceLab implements Api.FaultLab {
       clients: wholeNumber('clients', options.clients ?? 2 * largest, 1, MAX_CLIENTS),
       rate: wholeNumber('rate', options.rate ?? 25, 1, MAX_RATE),
       seed: this.seed,
+      mayAct: () => this.#scope.pausedShares.size === 0,
       nextKey: () => `k${++this.#keys}`,
     }).complete();
     this.#running = running;

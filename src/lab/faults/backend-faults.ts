@@ -32,7 +32,7 @@ export interface Strike {
   hit(scope: Scope, instance: Instance, answer: BackendAnswer): Promise<Fault>;
 }
 
-const WRITES_FIRST = ['commit', 'write', 'read', 'routine'] as const;
+const WRITES_FIRST = ['commit', 'write', 'read', 'begin', 'kit'] as const;
 
 export const LOSE: Strike = {
   order: WRITES_FIRST,
@@ -52,7 +52,8 @@ export const KILL: Strike = {
 };
 
 export const PAUSE: Strike = {
-  order: ['read', 'write', 'commit', 'routine'],
+  // After a write, the locks of its transaction keep a successor out.
+  order: ['read', 'begin', 'write', 'commit', 'kit'],
   async hit(scope, instance, answer) {
     instance.pause();
     const holding = scope.holders.current().findLast((each) => each.instance === instance.name);

@@ -55,10 +55,16 @@ export async function hitHolder(scope: Scope, aim: HolderAim): Promise<Fault | n
 
 /** Waits for the expiry, and for the work of a successor. Returns false if there is no expiry. */
 export async function outlast(scope: Scope, holding: LeasedHolding): Promise<boolean> {
-  const { lab, holders } = scope;
+  const { lab, holders, pausedShares } = scope;
   const granted = holders.all.length;
-  if (!(await awaitExpiry(scope, holding))) return false;
-  if (holding.token === null) await wakeShards(lab, holding.name);
+  const isShare = holding.token === null;
+  if (isShare && awake(scope, holding.instance) === undefined) pausedShares.add(holding);
+  try {
+    if (!(await awaitExpiry(scope, holding))) return false;
+    if (isShare) await wakeShards(lab, holding.name);
+  } finally {
+    pausedShares.delete(holding);
+  }
   // The successor of a leader or of an owner of shards does not release, and gets the whole time.
   const isSuccessor = ({ name, instance }: LeasedHolding): boolean =>
     name === holding.name && instance !== holding.instance;

@@ -2,7 +2,7 @@
 import type { Tap } from '../network/link.ts';
 import type { RequestKinds, SortedRequest } from '../network/request-kinds.ts';
 import type { NodeLab } from '../node-lab.ts';
-import type { Holders } from '../service/holders.ts';
+import type { Holders, LeasedHolding } from '../service/holders.ts';
 import type { Instance } from '../service/instance.ts';
 import type { FaultLog } from './fault-log.ts';
 
@@ -18,6 +18,11 @@ export interface Scope {
   readonly lab: NodeLab;
   readonly instances: readonly Instance[];
   readonly holders: Holders;
+  /**
+   * Shards of paused owners that have not expired yet. Meanwhile the clients begin nothing: each
+   * call would be routed to the paused owner and hang, and no client would be left for a successor.
+   */
+  readonly pausedShares: Set<LeasedHolding>;
   readonly faults: FaultLog;
   /** Taps of the links to nodes and instances. */
   readonly taps: Set<Tap>;

@@ -18,10 +18,10 @@ const HEADERS = / HTTP\/1\.\d\r\n(?:.+\r\n)*/u;
 const LENGTH = /\0{3}[^\0]/gu;
 /** The many statements of `kvorum/kit` are less likely to show a mistake than those of its user. */
 const KIT_TABLE = /\bkit_[a-z]/u;
-const ROLES = { commit: /^commit$/u, routine: /^(?:begin|rollback)$/u, read: /^(?:select|get|head)$/u } as const;
+const ROLES = { commit: /^commit$/u, begin: /^begin$/u, read: /^(?:select|get|head)$/u } as const;
 
 /** Effect of a request, as its first word suggests. It only decides the order of the faults. */
-export type Role = keyof typeof ROLES | 'write';
+export type Role = keyof typeof ROLES | 'write' | 'kit';
 
 export interface RequestKind {
   readonly backend: string;
@@ -50,7 +50,7 @@ export class RequestKinds {
     const own = read(request);
     const [first = ''] = own.words;
     const role = KIT_TABLE.test(request)
-      ? 'routine'
+      ? 'kit'
       : ((Object.entries(ROLES).find(([, word]) => word.test(first))?.[0] ?? 'write') as Role);
     // All transactions end with the same word, so their last statements tell them apart.
     const parts = role === 'commit' ? [own, read(previous)] : [own];

@@ -1,5 +1,5 @@
 /** ServiceClients runs a user's function in each client, and records the operations. */
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextTurn, setTimeout as delay } from 'node:timers/promises';
 
 import { showDuration } from '../../base/duration-text.ts';
 import { MODELS, type Model, type Operation } from '../../checker/index.ts';
@@ -18,6 +18,7 @@ import { currentOperation, type OperationContext } from './service.ts';
 const MAX_OPERATIONS_PER_KEY = 1000;
 /** Longest wait for the first call of each client with a new key. */
 const NEW_KEY_MS = 1000;
+const REST_POLL_MS = 25;
 /** For a run without a model. */
 const NO_MODEL: Model = { name: 'none', byKey: true, refuse: () => null, check: () => OK };
 
@@ -26,6 +27,8 @@ export interface ClientPlan {
   readonly act: (client: LabClient) => Promise<unknown>;
   readonly timeoutMs: number;
   readonly clients: number;
+  /** The clients wait while this is false. */
+  readonly mayAct: () => boolean;
   /** Returns a key that no earlier run of the lab has used. */
   readonly nextKey: () => string;
 }
@@ -69,11 +72,13 @@ export class ServiceClients implements ActingWorkload {
   #visits: string[][] = [];
   /** Number of calls of the function under way. */
   #acting = 0;
-  #rest: Promise<void> | null = null;
+  #isResting = false;
+  readonly #mayAct: () => boolean;
 
-  constructor({ options, act, timeoutMs, clients, nextKey }: ClientPlan) {
+  constructor({ options, act, timeoutMs, clients, mayAct, nextKey }: ClientPlan) {
     const { model = NO_MODEL, init, isRefusal = () => false } = options;
     this.count = clients;
+    this.#mayAct = mayAct;
     this.model = typeof model === 'string' ? MODELS[model] : model;
     this.init = init;
     this.#perform = act;
@@ -105,8 +110,7 @@ export class ServiceClients implements ActingWorkload {
 
   /** Does the work while no call of the function is under way. */
   async atRest<T>(work: () => Promise<T>, signal: AbortSignal): Promise<T> {
-    const { promise, resolve } = Promise.withResolvers<void>();
-    this.#rest = promise;
+    this.#isResting = true;
     try {
       // An operation without an answer takes the whole `timeout`.
       const timeoutMs = 2 * this.#timeoutMs;
@@ -115,8 +119,7 @@ export class ServiceClients implements ActingWorkload {
         `the function of the clients did not return within ${showDuration(timeoutMs)}, so the invariant could not run`,
       );
     } finally {
-      this.#rest = null;
-      resolve();
+      this.#isResting = false;
     }
   }
 
@@ -146,8 +149,7 @@ export class ServiceClients implements ActingWorkload {
       return operation.output as T;
     };
     while (await scene.pace()) {
-      // A failed invariant ends the run within that turn.
-      while (this.#rest !== null) await this.#rest.then(() => nextTurn());
+      while ((this.#isResting || !this.#mayAct()) && !scene.stopping.aborted) await delay(REST_POLL_MS);
       if (scene.stopping.aborted) return;
       if (this.operations.length - this.#keySince >= MAX_OPERATIONS_PER_KEY) this.#changeKey();
       const [visits, used] = [this.#visits[index], this.#usedKeys];
