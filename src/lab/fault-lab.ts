@@ -178,11 +178,12 @@ class ServiceLab implements Api.FaultLab {
     this.#lab.signal.throwIfAborted();
     if (this.#running !== null) throw invalid('a run is under way: a lab does one at a time');
     const largest = Math.max(1, ...this.#services.map(({ instances }) => instances.length));
+    const totalMs = options.time === undefined ? null : durationMs('time', options.time);
     const running = new ServiceRun(this.#scope, {
       options,
       act,
-      nemeses: checkRun(options, act, serviceNemeses(this.#scope, options.faults !== undefined)),
-      totalMs: options.time === undefined ? null : durationMs('time', options.time),
+      nemeses: checkRun(options, act, serviceNemeses(this.#scope, options.faults !== undefined, totalMs)),
+      totalMs,
       timeoutMs: durationMs('timeout', options.timeout ?? '30s'),
       clients: wholeNumber('clients', options.clients ?? 2 * largest, 1, MAX_CLIENTS),
       rate: wholeNumber('rate', options.rate ?? 25, 1, MAX_RATE),

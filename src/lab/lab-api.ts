@@ -113,6 +113,7 @@ export interface LabRunOptions {
    * Kinds of faults, or a function that calls the fault methods of the lab. If a named kind is not
    * injected, the run is void, unless the platform lacks it. Default: all, with about 35 s for each
    * of the three faults at backends. If named, those go on until each kind of request was hit.
+   * With `time`, each gets at most a tenth of it before the other faults have their turns.
    */
   readonly faults?: readonly FaultName[] | (() => Promise<unknown>) | undefined;
   /** Time for which faults are injected. Default: until each kind has had its turn. */
@@ -168,8 +169,8 @@ export interface LabClient {
 export interface LabResult {
   /**
    * `violation`: the service has broken its promise. `void`: the run proves nothing. `ok` needs a
-   * success of each kind of operation, a service that has used the cluster, each named fault, and a
-   * recovery after each fault. If a built-in model is the only judge, it needs answers to judge.
+   * success or refusal of each kind of operation, a service that has used the cluster, each named
+   * fault, and a recovery after each fault. A built-in model by itself needs answers to judge.
    */
   readonly verdict: 'ok' | 'violation' | 'void';
   /** Message for your assertion: the outcome, the seed and the path of the report. */

@@ -98,6 +98,18 @@ describe('the verdict of the lab', { ...needs('linux'), timeout: 240_000 }, () =
     );
     expect(oversold.verdict).toBe('violation');
     expect(oversold.summary).toMatch(/^An assertion in the operation sell failed: stock/u);
+
+    // Only the first visit to an earlier key fails, as if a later fault had emptied a stale cache.
+    const visited: string[] = [];
+    const stale = await lab.run(
+      { ...FAST, clients: 1, check: () => true, faults: ['pause-leader'], time: '5s' },
+      (client) =>
+        client.record({ op: 'get' }, async () => {
+          if (visited.at(-1) === client.key) return;
+          assert.notEqual(visited.push(client.key), 3, 'stale');
+        }),
+    );
+    expect(stale.summary).toMatch(/^An assertion in the operation get failed: stale/u);
     await expect(lab.fault('down', undefined as never)).rejects.toMatchObject({ code: 'ERR_INVALID_ARGUMENT' });
   });
 

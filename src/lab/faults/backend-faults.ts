@@ -18,6 +18,8 @@ import type { BackendAnswer, Scope } from './scope.ts';
 const MIN_COUNT = 3;
 /** A kind without a request for this time is not waited for either. */
 const RECENT_MS = 10_000;
+/** A kind with less than this share of the median count comes last, since it may not come soon. */
+const RARE_SHARE = 0.25;
 /** Ends a round even if a service makes up new kinds all the time. */
 const MAX_KINDS_PER_ROUND = 100;
 /** A wait for a kind lasts for this time and this number of answers, since a service may stall. */
@@ -87,7 +89,9 @@ export class BackendTour {
   /** Says how far the tour has come. */
   get progress(): string {
     const { size } = this.#everHit;
-    const rest = this.#wasCutShort ? ', and had no time for the others: name it in faults to hit all' : '';
+    const rest = this.#wasCutShort
+      ? ', and had no time for the others: to hit all, name it in faults and set no time'
+      : '';
     return `hit ${size} ${size === 1 ? 'kind' : 'kinds'} of requests${rest}`;
   }
 
@@ -122,16 +126,23 @@ export class BackendTour {
     const due = this.#due();
     const ranked = due.map((kind) => {
       const isSibling = ({ backend }: RequestKind): boolean => backend === kind.backend;
-      const most = Math.max(...due.filter(isSibling).map(({ count }) => count));
+      const counts = due.filter(isSibling).map(({ count }) => count);
+      const median = counts.sort((a, b) => a - b)[counts.length >> 1]!;
+      const turn = [...this.#visited].filter(isSibling).length;
+      const isRare = kind.count < RARE_SHARE * median;
       return {
         kind,
-        turn: [...this.#visited].filter(isSibling).length,
-        rarity: Math.floor(Math.log10(most / kind.count)),
-        role: this.#strike.order.indexOf(kind.role),
-        lot: chance.float() * kind.count,
+        rank: [
+          turn,
+          Number(isRare),
+          this.#strike.order.indexOf(kind.role),
+          counts.length,
+          -chance.float() * kind.count,
+        ],
       };
     });
-    return ranked.sort((a, b) => a.turn - b.turn || a.rarity - b.rarity || a.role - b.role || b.lot - a.lot)[0]?.kind;
+    // The first difference of the ranks decides.
+    return ranked.sort((a, b) => a.rank.map((each, at) => each - b.rank[at]!).find(Boolean) ?? 0)[0]?.kind;
   }
 
   async #hitFirst(isWanted: (kind: RequestKind) => boolean): Promise<Fault | null> {

@@ -14,6 +14,8 @@ import type { Scope } from './scope.ts';
 const AIM_TIMEOUT_MS = 2000;
 /** Time for each fault at backends, so that a run with the default faults ends in five minutes. */
 const TOUR_MS = 35_000;
+/** Its share of a run with a `time`, most of which must be left for the other faults. */
+const TOUR_SHARE = 0.1;
 const DIRECTIONS = ['both', 'in', 'out'] as const;
 
 interface Kind extends Pick<ListedNemesis, 'turns' | 'isFirst' | 'holdMs' | 'continues' | 'progress'> {
@@ -25,9 +27,10 @@ interface Kind extends Pick<ListedNemesis, 'turns' | 'isFirst' | 'holdMs' | 'con
   readonly inject: (chance: Random) => Promise<Fault | null>;
 }
 
-/** `isNamed`: the test selects its faults by name. */
-export function serviceNemeses(scope: Scope, isNamed: boolean): ListedNemesis[] {
-  const kinds = Object.entries(kindsOf(scope, isNamed ? Infinity : TOUR_MS));
+/** `isNamed`: the test selects its faults by name. `totalMs`: its `time`. */
+export function serviceNemeses(scope: Scope, isNamed: boolean, totalMs: number | null): ListedNemesis[] {
+  const tourMs = Math.min(isNamed ? Infinity : TOUR_MS, TOUR_SHARE * (totalMs ?? Infinity));
+  const kinds = Object.entries(kindsOf(scope, tourMs));
   return kinds
     .filter(([, { isDefault = true }]) => isNamed || isDefault)
     .map(([name, { about, probe, inject, ...place }]) => ({

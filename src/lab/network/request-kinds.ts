@@ -18,7 +18,9 @@ const HEADERS = / HTTP\/1\.\d\r\n(?:.+\r\n)*/u;
 const LENGTH = /\0{3}[^\0]/gu;
 /** The many statements of `kvorum/kit` are less likely to show a mistake than those of its user. */
 const KIT_TABLE = /\bkit_[a-z]/u;
-const ROLES = { commit: /^commit$/u, begin: /^begin$/u, read: /^(?:select|get|head)$/u } as const;
+/** The kit ends a transaction of its user with this statement. */
+const OUTBOX = /insert into \S*kit_outbox/u;
+const ROLES = { commit: /^(?:commit|post)$/u, begin: /^begin$/u, read: /^(?:select|get|head)$/u } as const;
 
 /** Effect of a request, as its first word suggests. It only decides the order of the faults. */
 export type Role = keyof typeof ROLES | 'write' | 'kit';
@@ -49,11 +51,9 @@ export class RequestKinds {
   sort(backend: string, request: string, previous: string): SortedRequest {
     const own = read(request);
     const [first = ''] = own.words;
-    const role = KIT_TABLE.test(request)
-      ? 'kit'
-      : ((Object.entries(ROLES).find(([, word]) => word.test(first))?.[0] ?? 'write') as Role);
+    const role = roleOf(first, request, previous);
     // All transactions end with the same word, so their last statements tell them apart.
-    const parts = role === 'commit' ? [own, read(previous)] : [own];
+    const parts = first === 'commit' ? [own, read(previous)] : [own];
     const exact = `${backend} ${parts.flatMap(({ words }) => words).join(' ')}`;
     // Words that never recur, such as names of customers, make no kind that a fault could wait for.
     const names = this.#kinds.has(exact) ? [exact] : [exact, `${backend} ${role} …`];
@@ -66,6 +66,11 @@ export class RequestKinds {
     }
     return { kind, text: parts.map(({ text }) => text).join(' after ') };
   }
+}
+
+function roleOf(first: string, request: string, previous: string): Role {
+  if (first === 'commit' ? KIT_TABLE.test(previous) && !OUTBOX.test(previous) : KIT_TABLE.test(request)) return 'kit';
+  return (Object.entries(ROLES).find(([, word]) => word.test(first))?.[0] ?? 'write') as Role;
 }
 
 function read(request: string): { readonly words: readonly string[]; readonly text: string } {

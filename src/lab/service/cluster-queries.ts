@@ -13,8 +13,8 @@ const MAX_TTL_MS = 60_000;
 const EXPIRY_SLACK_MS = 10_000;
 const LEASE_POLL_MS = 100;
 const ASK_TIMEOUT_MS = 2000;
-/** A shorter rest of a shard is not worth a move. */
-const MIN_REST_MS = 2000;
+/** If many shards are lost together, their rest ends by itself within this time. */
+const SHORT_REST_MS = 1200;
 const MOVES_AT_ONCE = 16;
 
 /** Waits for the expiry. Returns false if the holder had released, or holds for too long. */
@@ -38,10 +38,14 @@ export async function awaitExpiry({ lab, holders }: Scope, holding: LeasedHoldin
  */
 export async function wakeShards(lab: Lab, space: string): Promise<ShardMap | null> {
   const route = `shards/${encodeURIComponent(space)}`;
-  const map = await ask<ShardMap>(lab, route);
+  let map = await ask<ShardMap>(lab, route);
+  if (map?.owners?.some(({ waitUntil }) => waitUntil !== null) === true) {
+    await delay(SHORT_REST_MS);
+    map = await ask<ShardMap>(lab, route);
+  }
   if (map?.owners === undefined) return null;
   const to = map.instances?.findLast(({ leaving }) => !leaving)?.lease;
-  const resting = map.owners.filter(({ waitUntil }) => (waitUntil ?? 0) > Date.now() + MIN_REST_MS);
+  const resting = map.owners.filter(({ waitUntil }) => waitUntil !== null);
   while (to !== undefined && resting.length > 0 && !lab.signal.aborted) {
     await Promise.all(resting.splice(0, MOVES_AT_ONCE).map(({ shard }) => ask(lab, `${route}/move`, { shard, to })));
   }

@@ -14,6 +14,8 @@ import type { ClientPlan, ServiceClients } from './service-clients.ts';
 
 /** The check after each fault stops the links of the instances, so it must be short. */
 const EARLY_CHECK = { operations: 2000, steps: 100_000 };
+/** Clients may feel a crash or an expiry so long before the lab learns of it: a default TTL. */
+const NOTICE_MS = 15_000;
 
 interface Parts {
   readonly scope: Scope;
@@ -75,16 +77,20 @@ export class Judge {
   }
 
   #checkAssertions(): void {
-    const { scope, run, clients } = this.#parts;
+    const { scope, plan, run, clients } = this.#parts;
     const since = this.#calmSince;
-    // The lab learns of a crash or an expiry only after the clients may have felt it.
-    const isDisturbed =
-      scope.instances.some(({ crashes }) => crashes.some(({ at }) => at >= since)) ||
-      scope.holders.all.some(({ hasExpired, to }) => hasExpired && to >= since);
+    const accidents = [
+      ...scope.instances.flatMap(({ crashes }) => crashes.map(({ at }) => at)),
+      ...scope.holders.all.filter(({ hasExpired }) => hasExpired).map(({ to }) => to),
+    ].filter((at) => at >= since);
+    const isNearAccident = (from: number, to: number): boolean =>
+      accidents.some((at) => to > at - NOTICE_MS && from < at + plan.timeoutMs);
     // The test may also inject a fault beside the run.
     const until = since + Math.min(...scope.faults.records(since).map(({ startMs }) => startMs));
-    const failed = clients.assertions.splice(0).find(({ from, to }) => from >= since && to < until);
-    if (failed === undefined || isDisturbed) return;
+    const failed = clients.assertions
+      .splice(0)
+      .find(({ from, to }) => from >= since && to < until && !isNearAccident(from, to));
+    if (failed === undefined) return;
     const last = run.faultRecords().at(-1);
     this.blame = {
       sentence:

@@ -18,6 +18,7 @@ const MIN_CLUSTER_MS = 30_000;
 /** Several times the default stabilization time. A space may also stay uneven on purpose. */
 const BALANCE_MS = 10_000;
 const BALANCE_POLL_MS = 200;
+const WAKE_EVERY_MS = 2000;
 
 export class Recovery {
   readonly #scope: Scope;
@@ -88,11 +89,17 @@ export class Recovery {
 
   /** Waits until all instances serve, and each client has succeeded with a new operation. */
   async #awaitService(when: string): Promise<void> {
-    const [{ instances }, clients, timeoutMs] = [this.#scope, this.#clients, this.#timeoutMs];
+    const [{ lab, instances, holders }, clients, timeoutMs] = [this.#scope, this.#clients, this.#timeoutMs];
     const since = performance.now();
     const waiting = (): number => clients.countWithoutSuccess(since);
     const down = (): string[] => instances.filter(({ isServing }) => !isServing).map(({ name }) => name);
-    if (await holdsWithin(timeoutMs, this.#signal, () => waiting() === 0 && down().length === 0)) return;
+    while (!this.#signal.aborted && performance.now() < since + timeoutMs) {
+      const sliceMs = Math.min(WAKE_EVERY_MS, timeoutMs);
+      if (await holdsWithin(sliceMs, this.#signal, () => waiting() === 0 && down().length === 0)) return;
+      // After an outage of the cluster, leases expire only now.
+      const spaces = new Set(holders.all.filter(({ token }) => token === null).map(({ name }) => name));
+      for (const space of spaces) await wakeShards(lab, space);
+    }
     if (this.#signal.aborted) return;
     const what =
       down().length > 0

@@ -28,6 +28,8 @@ const WARM_UP_MS = 3000;
 const MIN_OPERATIONS = 20;
 /** Visits to earlier keys. All keys after each fault would take too long. */
 const REVISIT = { afterFault: { keys: 2, timeoutMs: 1000 }, atEnd: { keys: Infinity, timeoutMs: 10_000 } };
+/** An operation with fewer attempts may have met a fault each time. */
+const MIN_ATTEMPTS = 3;
 const MAX_TALLIES = 10;
 
 /** Options of a run, checked and with their defaults. */
@@ -138,11 +140,11 @@ export class ServiceRun {
     run.signal.throwIfAborted();
     const faults = run.faultRecords();
     await this.#recovery.complete(faults.length === 0 ? 'without any fault' : `after ${faults.at(-1)!.what}`);
-    if (faults.length === this.#judgedFaults) return this.#judge.beginCalm();
+    this.#judge.beginCalm();
+    if (faults.length === this.#judgedFaults) return;
     this.#judgedFaults = faults.length;
     await this.#clients.revisit(REVISIT.afterFault, run.signal);
     await this.#judge.now();
-    this.#judge.beginCalm();
     await this.#clients.moveToNewKey(run.signal);
   }
 
@@ -168,8 +170,10 @@ export class ServiceRun {
     }
     const wantsFaults = typeof faults === 'function' || nemeses.length > 0;
     if (wantsFaults && run.faultRecords().length === 0) gaps.push('no fault was injected');
-    for (const [op, { succeeded, lastError }] of this.#clients.tallies) {
-      if (succeeded === 0) gaps.push(`no operation ${op} succeeded\nLast error: ${lastError}`);
+    for (const [op, { succeeded, refused, unknown, lastError }] of this.#clients.tallies) {
+      // A test may expect that an operation is always refused, such as an overdraft.
+      if (succeeded + refused === 0 && unknown >= MIN_ATTEMPTS)
+        gaps.push(`no operation ${op} succeeded\nLast error: ${lastError}`);
     }
     if (
       typeof model === 'string' &&
@@ -192,13 +196,15 @@ export class ServiceRun {
     const unused = [...run.nemeses, ...skipped].filter(({ injected }) => injected === 0);
     const backends = new Set(instances.flatMap((each) => each.backends.map(({ to }) => to)));
     const coverage = [
-      ...(backends.size === 0 ? [] : [`Backends: ${[...backends].join(', ')}.`]),
       ...nemeses.flatMap(({ nemesis, progress }) => (progress === undefined ? [] : [`${nemesis.name} ${progress()}.`])),
       ...unused.map((each) => `${each.name} was not injected: ${whyUnused(each)}.`),
     ];
     const notes = [
       ...new Set(marks.map(({ text }) => `${text}, and was started again.`)),
       ...[...this.#clients.tallies].slice(0, MAX_TALLIES).map(([op, tally]) => tallyText(op, tally)),
+      ...(backends.size === 0
+        ? []
+        : [`The lab has put its links into ${[...backends].join(', ')}; backends: false turns that off.`]),
       ...(run.violations.length + run.voids.length === 0 ? coverage : []),
     ];
     const [processes, { blame }] = [[...instances, ...lab.nodes], this.#judge];

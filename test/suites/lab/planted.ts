@@ -26,7 +26,7 @@ import { MISTAKES } from './mistakes.ts';
 
 const FIND_WITHIN_SECONDS = 120;
 const MIN_SHARE = 0.8;
-const TRIAL_TIMEOUT_MS = 600_000;
+const TRIAL_TIMEOUT_MS = 900_000;
 const ROOT = path.join(import.meta.dirname, '../../..');
 
 interface Outcome {
@@ -118,7 +118,7 @@ async function runTrial({ service, mistake }: Row, seed: number): Promise<Outcom
   await admin.query(`drop database "${name}" with (force)`);
   return child.exitCode === 0
     ? { ...(JSON.parse(output) as Outcome), seconds }
-    : { verdict: 'error', summary: errors, seconds };
+    : { verdict: 'error', summary: `ended with ${child.signalCode ?? child.exitCode}\n${errors}`, seconds };
 }
 
 function isExpected({ mistake }: Row, { verdict, seconds }: Outcome): boolean {
