@@ -40,6 +40,7 @@ export interface LabServiceOptions {
    * A backend is a server that listens already at a loopback address in `env`: `127.0.0.1:5432` or
    * `localhost:5432` within a value, `host=localhost port=5432`, or a pair such as `PGHOST` and
    * `PGPORT`. The instances get the port of a link in its place, at which the lab injects faults.
+   * Variables that name an identity, such as `JWT_ISSUER` or `PUBLIC_URL`, are left alone.
    * False leaves `env` as it is. Default true.
    */
   readonly backends?: boolean | undefined;
@@ -110,8 +111,8 @@ export interface LabRunOptions {
    */
   readonly invariant?: ((operations: readonly Operation[]) => unknown) | undefined;
   /**
-   * Kinds of faults, or a function that calls the fault methods of the lab. If a named kind is not
-   * injected, the run is void, unless the platform lacks it. Default: all, with about 35 s for each
+   * Kinds of faults, or a function that calls the fault methods of the lab. If a named kind finds
+   * nothing to aim at, the run is void. Default: all, with about 35 s for each
    * of the three faults at backends. If named, those go on until each kind of request was hit.
    * With `time`, each gets at most a tenth of it before the other faults have their turns.
    */
@@ -148,9 +149,9 @@ export interface LabClient {
   readonly index: number;
   /**
    * A key such as `k7` that all clients share, and that changes before each fault. An operation
-   * with an unknown outcome then excuses a wrong answer only on its own key. After a fault, the
-   * clients visit earlier keys again, which shows stale caches. Each lab begins with `k1`, so a
-   * database of your own must be empty at its start.
+   * with an unknown outcome then excuses a wrong answer only on its own key. If the service has
+   * shards or the run an `invariant`, the clients visit earlier keys again, which shows stale
+   * caches. Each lab begins with `k1`, so a database of your own must be empty at its start.
    */
   readonly key: string;
   /** Random numbers that the seed repeats. */
@@ -169,8 +170,8 @@ export interface LabClient {
 export interface LabResult {
   /**
    * `violation`: the service has broken its promise. `void`: the run proves nothing. `ok` needs a
-   * success or refusal of each kind of operation, a service that has used the cluster, each named
-   * fault, and a recovery after each fault. A built-in model by itself needs answers to judge.
+   * success or refusal of each kind of operation, a service that has used the cluster, a victim for
+   * each named fault, and each recovery. A built-in model by itself needs answers to judge.
    */
   readonly verdict: 'ok' | 'violation' | 'void';
   /** Message for your assertion: the outcome, the seed and the path of the report. */

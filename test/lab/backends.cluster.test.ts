@@ -17,6 +17,7 @@ test('only loopback addresses at which a server listens get another port', async
     DSN: `host=127.0.0.1 user=shop port=${at}`,
     PGHOST: 'localhost',
     PGPORT: String(at),
+    JWT_ISSUER: `http://localhost:${port}`,
     LIMIT: String(port),
     OTHER: `http://not-localhost:${port}`,
     WRONG: `127.0.0.1:99999 127.0.0.999:${port}`,

@@ -102,7 +102,7 @@ describe('the verdict of the lab', { ...needs('linux'), timeout: 240_000 }, () =
     // Only the first visit to an earlier key fails, as if a later fault had emptied a stale cache.
     const visited: string[] = [];
     const stale = await lab.run(
-      { ...FAST, clients: 1, check: () => true, faults: ['pause-leader'], time: '5s' },
+      { ...FAST, clients: 1, invariant: () => true, faults: ['pause-leader'], time: '5s' },
       (client) =>
         client.record({ op: 'get' }, async () => {
           if (visited.at(-1) === client.key) return;
@@ -146,5 +146,15 @@ describe('the verdict of the lab', { ...needs('linux'), timeout: 240_000 }, () =
     const shop = await lab.service(['sh', '-c', '"$0" -e "$1" & wait', process.execPath, program], { instances: 1 });
     await lab.stop(shop.instances[0]!);
     expect(shop.instances[0]!.logs()).toContain('drained');
+
+    // A helper that ignores SIGTERM is killed, and is no reason to blame the service.
+    const script = '(trap "" TERM; exec sleep 600) & exec sleep 600';
+    const worker = await lab.service(['sh', '-c', script], {
+      name: 'worker',
+      instances: 1,
+      ready: false,
+      stopTimeout: '1s',
+    });
+    await expect((await lab.stop(worker.instances[0]!)).heal()).resolves.toBeUndefined();
   });
 });

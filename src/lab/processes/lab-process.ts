@@ -122,6 +122,11 @@ export abstract class LabProcess {
     return Number(match?.[1]) * 1024;
   }
 
+  /** Whether the first process has exited, and only others of its group still run. */
+  protected get hasOnlyDescendants(): boolean {
+    return this.#child !== null && (this.#child.exitCode ?? this.#child.signalCode) !== null;
+  }
+
   protected launch({ command: [program = '', ...args], cwd, hasPipes, hasOwnGroup }: Launch): ChildProcess {
     if (this.#child !== null) throw new Error(`${this.name} is already running`);
     this.#isGroup = hasOwnGroup && process.platform !== 'win32';

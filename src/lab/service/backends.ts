@@ -15,6 +15,8 @@ const PORT = new RegExp(
   String.raw`(?<=(?<![\w.-])(${HOST}):|\[(::1)\]:|\bhost=(${HOST})[ ;](?:.*[ ;])?port=)\d{1,5}\b`,
   'giu',
 );
+/** Such a variable names an identity, which a service compares as text or hands to others. */
+const IDENTITY = /(?:^|_)(?:ISSUER|ORIGIN|AUDIENCE|AUTHORITY|CORS|PUBLIC|REDIRECT|CALLBACK|ALLOWED)S?(?:_|$)/iu;
 const PROBE_TIMEOUT_MS = 2000;
 
 export interface Backend {
@@ -64,6 +66,7 @@ function addressesIn(env: Env): Backend[] {
   // The lab sets these two itself.
   const variables = Object.keys(env).filter((name) => name !== 'PORT' && name !== 'KVORUM_ENDPOINTS');
   return variables.flatMap((variable) => {
+    if (IDENTITY.test(variable)) return [];
     // A test in JavaScript may pass a number, or undefined.
     const value = `${env[variable]}`;
     // Pairs such as PGHOST and PGPORT.

@@ -16,6 +16,7 @@ const PROBE_TIMEOUT_MS = 2000;
 const RESTART_DELAY_MS = 250;
 /** A program without a port is ready after this time. Otherwise one that cannot start would be. */
 const SETTLE_MS = 1000;
+const PACKAGE_MANAGER = /(?:^|\/)(?:npm|npx|pnpm|yarn)$/u;
 
 export interface InstanceSpec {
   readonly name: string;
@@ -111,18 +112,19 @@ export class Instance extends LabProcess {
 
   /** Sends SIGTERM. If the program ignores it, kills the program; and rejects the first time. */
   async stop(): Promise<void> {
-    const { stopTimeoutMs } = this.#spec;
+    const { command, port, stopTimeoutMs } = this.#spec;
     const wasReported = this.#ignoresSigterm;
-    const timer = setTimeout(
-      () => {
-        this.#ignoresSigterm = true;
-        void this.kill();
-      },
-      wasReported ? 0 : stopTimeoutMs,
-    );
-    await this.kill('SIGTERM');
+    const { promise: late, resolve } = Promise.withResolvers<null>();
+    const timer = setTimeout(() => resolve(null), wasReported ? 0 : stopTimeoutMs);
+    const exit = await Promise.race([this.kill('SIGTERM'), late]);
     clearTimeout(timer);
-    if (!this.#ignoresSigterm || wasReported) return;
+    if (exit !== null) return;
+    // A helper may outlive the service. Behind `npm start`, or on its port, it is the service.
+    const isHelper =
+      this.hasOnlyDescendants && !PACKAGE_MANAGER.test(command[0]!) && !(await isListening('127.0.0.1', port));
+    await this.kill();
+    if (isHelper || wasReported) return;
+    this.#ignoresSigterm = true;
     const message = `${this.name} did not exit within ${showDuration(stopTimeoutMs)} of SIGTERM, and was killed`;
     throw new KvorumError('ERR_TIMEOUT', `${message}\nLet it exit on SIGTERM, or raise the option stopTimeout.`);
   }

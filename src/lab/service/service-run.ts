@@ -130,7 +130,7 @@ export class ServiceRun {
       });
       if (totalMs !== null) await this.#afterFault();
     }
-    await this.#clients.revisit(REVISIT.atEnd, run.signal);
+    await this.#revisit(REVISIT.atEnd);
     await judge.now();
   }
 
@@ -143,9 +143,15 @@ export class ServiceRun {
     this.#judge.beginCalm();
     if (faults.length === this.#judgedFaults) return;
     this.#judgedFaults = faults.length;
-    await this.#clients.revisit(REVISIT.afterFault, run.signal);
+    await this.#revisit(REVISIT.afterFault);
     await this.#judge.now();
     await this.#clients.moveToNewKey(run.signal);
+  }
+
+  /** A test may rely on keys that never return, unless it has shards or an invariant. */
+  async #revisit(extent: typeof REVISIT.atEnd): Promise<void> {
+    const hasShards = this.#scope.holders.all.some(({ token }) => token === null);
+    if (hasShards || this.#plan.options.invariant !== undefined) await this.#clients.revisit(extent, this.#run.signal);
   }
 
   async #awaitEnough(): Promise<void> {
@@ -165,7 +171,8 @@ export class ServiceRun {
     const { model, init, check, invariant, faults } = options;
     const gaps: string[] = [];
     for (const nemesis of faults === undefined ? [] : run.nemeses) {
-      if (nemesis.injected === 0)
+      // If `time` has ended the run before the turn of a fault, the summary only notes that.
+      if (nemesis.injected === 0 && nemesis.passed > 0)
         gaps.push(`${nemesis.name} was not injected: ${whyUnused(nemesis)}\nIt means: ${nemesis.about}.`);
     }
     const wantsFaults = typeof faults === 'function' || nemeses.length > 0;
