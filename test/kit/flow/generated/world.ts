@@ -64,6 +64,8 @@ export interface WorldOptions {
 const QUIET_MS = 45_000;
 /** Hours after the last event in which all runs must end, for each version of the code. */
 const MAX_HOURS = 30;
+/** Time in which a run gets from its timer to its third step, if each statement is slow. */
+const MAX_TOSS_MS = 15_000;
 const RELAY_LOOK_MS = 10;
 /** Room for about 20 waiting runs. Half of the processes evict the others. */
 const SMALL_IDLE_BYTES = 300_000;
@@ -378,6 +380,7 @@ class World {
     await this.#switchDatabase(databaseEvent === 'switched off');
     await this.#closeOlder();
     if (isDown && !isSudden) this.#site.crash(this.#plan.failingCell);
+    const tosses = isSudden ? this.#bookedTosses() : 0;
     // Before the timers are due: their runs would have their copies within milliseconds.
     if (databaseEvent === 'slow') this.#link.delayMs = this.#random.between(1100, 2000);
     if (hour > 0) await this.#skipHour();
@@ -389,7 +392,8 @@ class World {
     await this.#commit(hour);
     if (isSudden) {
       await this.#failDatabase(databaseEvent);
-      await cluster.advance(this.#random.between(0, databaseEvent === null ? 400 : 8000));
+      if (databaseEvent === 'slow') await this.#awaitToss(tosses);
+      else await cluster.advance(this.#random.between(0, databaseEvent === null ? 400 : 8000));
       this.#site.crash(this.#plan.failingCell);
       // The instances are lost with the cluster, and with them the copies that they still owe.
       if (databaseEvent !== null) this.#crash();
@@ -417,6 +421,21 @@ class World {
     if (event === 'snapshot') await this.#site.takeSnapshot();
     const changesCode = (each: WorldEvent): boolean => /deploy|side|rollback/u.test(each);
     this.#noteProgress(!events.slice(0, hour + 1).some(changesCode), !events.slice(hour).some(changesCode));
+  }
+
+  #bookedTosses(): number {
+    const bookings = [...this.#books.values()].flatMap((books) => [...books.bookings.values()]);
+    return bookings.filter(({ effect }) => / is (?:heads|tails)$/u.test(effect)).length;
+  }
+
+  /**
+   * Waits for the worst time to lose the cluster: runs have just acted on results that a repetition
+   * would change. A slow database has their copies seconds later, so a random time often misses.
+   */
+  async #awaitToss(before: number): Promise<void> {
+    const end = this.#cluster.now + MAX_TOSS_MS;
+    while (this.#bookedTosses() === before && this.#cluster.now < end) await this.#cluster.advance(100);
+    await this.#cluster.advance(this.#random.between(0, 1000));
   }
 
   async #failDatabase(event: DatabaseEvent | null): Promise<void> {
