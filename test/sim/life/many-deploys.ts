@@ -5,6 +5,8 @@
  *     node --expose-gc test/sim/life/many-deploys.ts [DEPLOYS]
  */
 import assert from 'node:assert/strict';
+import { setImmediate } from 'node:timers/promises';
+import { getHeapCodeStatistics } from 'node:v8';
 import { save } from '../../node/backup/simulated-backup.ts';
 import { FleetWorld } from './fleet-world.ts';
 
@@ -15,6 +17,16 @@ const deploys = Number(process.argv[2] ?? 200);
 const world = await new FleetWorld(1, { voters: 3, limits: { logKeepBytes: 65_536 } }).begin(SIZE);
 const { cluster } = world;
 const [witness] = world.start(1, { role: 'learner' });
+
+/** Leaves out compiled code, which V8 makes and drops by the megabyte. */
+async function dataHeapMiB(): Promise<number> {
+  for (let round = 0; round < 3; round++) {
+    await setImmediate();
+    globalThis.gc!();
+  }
+  const code = getHeapCodeStatistics();
+  return (process.memoryUsage().heapUsed - code.code_and_metadata_size - code.bytecode_and_metadata_size) / 2 ** 20;
+}
 
 async function deployAndMeasure(count: number): Promise<{ members: number; stateBytes: number; heapMiB: number }> {
   for (let deployed = 0; deployed < count; deployed++) {
@@ -28,8 +40,7 @@ async function deployAndMeasure(count: number): Promise<{ members: number; state
   // Gossip remembers a node for ten minutes that have really passed.
   await cluster.advance('11m');
   const { length: stateBytes } = await save(cluster, witness!.name);
-  globalThis.gc!();
-  const sizes = { members: world.members.length, stateBytes, heapMiB: process.memoryUsage().heapUsed / 2 ** 20 };
+  const sizes = { members: world.members.length, stateBytes, heapMiB: await dataHeapMiB() };
   console.log(
     `${count} more deploys: ${sizes.members} members, ${stateBytes} bytes of state, ${sizes.heapMiB.toFixed(1)} MiB of heap`,
   );
