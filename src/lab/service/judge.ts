@@ -151,6 +151,8 @@ export class Judge {
       const loss =
         expired === undefined ? 'the cluster of the lab lost its leader' : `${expired.instance} lost ${expired.what}`;
       if (left === 0) throw new Inconclusive(`${loss} during ${what}\nIt ${failure}`);
+      // The shards of an expired lease may rest for longer than the next attempt lasts.
+      await recovery.awaitHolders();
     }
   }
 }

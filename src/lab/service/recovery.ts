@@ -38,7 +38,7 @@ export class Recovery {
   /** Throws `Inconclusive` if the cluster or the service does not recover. */
   async complete(when: string): Promise<void> {
     await this.leaderTerm(when);
-    await this.#awaitHolders();
+    await this.awaitHolders();
     await this.#awaitService(when);
   }
 
@@ -59,7 +59,8 @@ export class Recovery {
     throw new Inconclusive([what, ...lab.nodes.map((node) => node.logTail(5))].join('\n'));
   }
 
-  async #awaitHolders(): Promise<void> {
+  /** Waits until the leases of dead processes have ended, and all shards have owners. */
+  async awaitHolders(): Promise<void> {
     const { instances, holders } = this.#scope;
     const isOrphan = ({ instance, from }: LeasedHolding): boolean =>
       instances.some(({ name, startedAt }) => name === instance && startedAt > from);
