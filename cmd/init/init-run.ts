@@ -91,7 +91,7 @@ export async function runInit(options: InitOptions): Promise<InitResult> {
     stageAdminToken(folder, secrets, policy, nowMs),
     ...(policy.enforce ? [] : [`warning: ${FILES.policy} is not enforced, so the cluster is open to every caller`]),
     ...(environment === null ? [] : describeEnvironment(environment)),
-    ...warningsOfCount(members.length),
+    ...warningsOfCount(members),
   ];
   stageCopies(folder, members, {
     'kvorum.secret': secrets.text,
@@ -148,8 +148,10 @@ function describeEnvironment({ exported, warnings }: EnvFile): readonly string[]
   ];
 }
 
-function warningsOfCount(count: number): readonly string[] {
+function warningsOfCount(members: readonly MemberConfig[]): readonly string[] {
+  const count = members.length;
   if (count < 3) return [`warning: with ${count === 1 ? 'one member' : 'two members'}, any failure stops the cluster`];
+  if (members.every(({ keys }) => keys['voters'] !== undefined)) return [];
   return count % 2 === 0 ? [`warning: ${count} voters survive no more failures than ${count - 1}`] : [];
 }
 

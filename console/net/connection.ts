@@ -86,6 +86,7 @@ export class Connection {
     const homeName = this.#links[0]!.servedBy;
     const current = this.#links[this.#at]!;
     const found = members
+      .filter(({ isGone }) => !isGone)
       .filter(({ role, http, name }) => role !== 'agent' && http !== null && name !== homeName)
       .toSorted((a, b) => Number(a.health !== 'alive') - Number(b.health !== 'alive'))
       .map(({ http }) => safeBase(http!, isLocal))

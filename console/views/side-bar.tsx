@@ -121,7 +121,7 @@ function RunCount(): JSX.Element | null {
 }
 
 function countOf(page: PageName): number | null {
-  if (page === 'members') return cluster.value?.members.length ?? null;
+  if (page === 'members') return cluster.value?.members.filter(({ isGone }) => !isGone).length ?? null;
   if (page === 'services') return services.value?.length ?? null;
   const kinds = locks.value?.totals.kinds;
   if (page === 'locks') return kinds === undefined ? null : kinds.lock + kinds.semaphore + kinds.barrier;

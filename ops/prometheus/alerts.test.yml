@@ -169,6 +169,16 @@ tests:
     alert_rule_test:
       - { eval_time: 4m, alertname: KvorumFrequentElections, exp_alerts: [] }
 
+  - name: a deploy with new names takes five elections
+    interval: 1m
+    input_series:
+      - { series: 'kvorum_raft_term{job="kvorum", instance="new", group="1"}', values: '1+1x5' }
+      - { series: 'kvorum_store_batches_total{job="kvorum", instance="new"}', values: '1+1x5' }
+      - { series: 'kvorum_store_batches_total{job="kvorum", instance="old1"}', values: '9 9 stale' }
+      - { series: 'kvorum_store_batches_total{job="kvorum", instance="old2"}', values: '9 9 9 stale' }
+    alert_rule_test:
+      - { eval_time: 5m, alertname: KvorumFrequentElections, exp_alerts: [] }
+
   - name: a disk hangs
     interval: 1m
     input_series:

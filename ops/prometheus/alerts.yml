@@ -59,10 +59,14 @@ groups:
           description: Another failure may stop the cluster. Start the node, or replace the member.
 
       - alert: KvorumFrequentElections
-        # Each node that was restarted or replaced explains one election. Its counters begin again.
+        # Each node that was restarted or replaced explains one election. Its counters begin again,
+        # or they end, as in a deploy with new names.
         expr: >-
           max by (job, cell) (changes(kvorum_raft_term[15m]))
-          > 3 + sum by (job, cell) (resets(kvorum_store_batches_total[15m]) > bool 0)
+          > 3 + sum by (job, cell) (
+            (present_over_time(kvorum_store_batches_total[15m]) unless kvorum_store_batches_total)
+            or (resets(kvorum_store_batches_total[15m]) > bool 0)
+          )
         labels: { severity: warning }
         annotations:
           summary: '{{ $value }} elections in 15 minutes{{ with $labels.cell }} in cell {{ . }}{{ end }}'

@@ -96,6 +96,7 @@ test.each([
   [['../n1=10.0.0.1'], 'is not a node name'],
   [['ca.key=10.0.0.1'], 'give the member another name'],
   [[THREE, '--set', 'quota=much'], 'the value is not a size'],
+  [[THREE, '--set', 'voters=4'], '3, 5, 7'],
   [[THREE, '--set', 'qouta=1GiB'], 'no such option'],
   [[THREE, '--set', 'name=n1'], 'cannot be set for all members'],
   [[THREE, '--set', 'backupEvery=30m'], 'would not start: --backup-every and --backup-keep need --backup-to'],
@@ -164,7 +165,7 @@ test('run again, it renews certificates and the token, and changes nothing else'
 
 test('a further machine gets the option voters, and so becomes a spare', async () => {
   await succeed(THREE, '--set', 'voters=3');
-  await succeed('n4=10.0.0.4');
+  expect(await succeed('n4=10.0.0.4')).not.toContain('warning');
   for (const name of ['n1', 'n4']) expect(configOf(name)).toMatchObject({ voters: '3' });
 });
 
