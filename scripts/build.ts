@@ -24,7 +24,7 @@ const reachable = reachableDeclarations(PUBLIC_ENTRIES.map((name) => join(dist, 
 for (const file of declarations) if (!reachable.has(file)) rmSync(file);
 await bundleLibrary(join(dist, 'src'));
 await bundleLab();
-await buildExample();
+await buildExample(dist);
 await bundleClient(join(dist, 'client'), 'cjs', true);
 copyClientTypes(join(dist, 'client'));
 for (const script of ['bundle-command.ts', 'build-console.ts']) {

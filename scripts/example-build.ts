@@ -8,13 +8,13 @@ import { build } from 'rolldown';
 
 const ROOT = join(import.meta.dirname, '..');
 
-export async function buildExample(): Promise<void> {
+export async function buildExample(dist: string): Promise<void> {
   await build({
     input: ['demo.ts', 'instance.ts'].map((name) => join(ROOT, 'examples', 'peers', name)),
     platform: 'node',
     tsconfig: false,
     external: ['fastify', /^\.\.\//u],
     makeAbsoluteExternalsRelative: false,
-    output: { dir: join(ROOT, 'dist', 'examples', 'peers'), paths: (id) => id.replace(/\.ts$/u, '.js') },
+    output: { dir: join(dist, 'examples', 'peers'), paths: (id) => id.replace(/\.ts$/u, '.js') },
   });
 }

@@ -1,14 +1,28 @@
 /** The instances of examples/peers, as real processes. test/suites/peers has the long drills. */
-import { rmSync, writeFileSync } from 'node:fs';
+import { rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
 import { Customers } from '../../examples/peers/customers.ts';
 import { apiOf, Deployment, loopback } from '../../examples/peers/deployment.ts';
+import { buildExample } from '../../scripts/example-build.ts';
+import { bundleLibrary } from '../../scripts/library-bundle.ts';
 import { nextBackup } from '../../src/node/backup/repository/catalog.ts';
 import { spawnBound } from '../support/processes/bound-child.ts';
+import { builtCommand } from '../support/processes/built-command.ts';
 import { freePorts } from '../support/processes/ports.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
+
+/** Returns the path of the instance as the package has it. */
+async function builtInstance(): Promise<string> {
+  const root = testDirectory();
+  const dist = path.join(root, 'dist');
+  for (const name of ['node_modules', 'package.json'])
+    symlinkSync(path.join(import.meta.dirname, '../..', name), path.join(root, name));
+  await Promise.all([bundleLibrary(path.join(dist, 'src')), buildExample(dist)]);
+  symlinkSync(path.dirname(await builtCommand()), path.join(dist, 'cmd'));
+  return path.join(dist, 'examples/peers/instance.js');
+}
 
 test('three instances are founded and all replaced, and each order is paid once', { timeout: 240_000 }, async () => {
   const backups = testDirectory();
@@ -17,7 +31,7 @@ test('three instances are founded and all replaced, and each order is paid once'
   const deployment = new Deployment({
     directory: testDirectory(),
     network: loopback(async () => (await freePorts(1))[0]!),
-    program: path.join(import.meta.dirname, '../../examples/peers/instance.ts'),
+    program: await builtInstance(),
     env: { BACKUP_TO: backups },
     spawn: spawnBound,
   });

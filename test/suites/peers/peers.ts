@@ -36,7 +36,13 @@ for (const [name, drill] of DRILLS) {
   console.log(name);
   const directory = path.join(root, name);
   mkdirSync(directory);
-  const deployment = new Deployment({ directory, network, program, spawn: spawnBound });
+  const deployment = new Deployment({
+    directory,
+    network,
+    program,
+    // Linux gives each session its own share of the processor, as a platform does for each pod.
+    spawn: (command, options) => spawnBound(command, { ...options, detached: true }),
+  });
   const customers = new Customers(deployment);
   try {
     await drill({ deployment, customers, directory, megabytes: Number(values.megabytes) });

@@ -1,5 +1,7 @@
 /** A cluster of an earlier release turns `voters` on by rolling restarts, under load. */
 import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import { connect } from '../../../src/client/index.ts';
@@ -17,9 +19,11 @@ const SILENCE_MS = 40_000;
 export async function upgrade(): Promise<void> {
   await using ends = new AsyncDisposableStack();
   const released = ends.adopt(releasedVersion(RELEASE), (version) => version.remove());
+  const releasedEntry = path.join(released.root, 'dist/cmd/kvorum.js');
+  execFileSync(process.execPath, [path.join(released.root, 'scripts/bundle-command.ts'), path.dirname(releasedEntry)]);
   const cluster = ends.adopt(await Cluster.create({ nodes: 5 }), (each) => each.destroy());
   const { nodes } = cluster;
-  for (const node of nodes) node.entry = released.entry;
+  for (const node of nodes) node.entry = releasedEntry;
   await cluster.startAll();
   const client = ends.adopt(connect([...cluster.urls], { timeout: '60s' }), (each) => each.close());
   const voters = async (): Promise<string[]> =>
@@ -41,7 +45,7 @@ export async function upgrade(): Promise<void> {
 
   await step('one member with --voters 3, and back to the release', async () => {
     await restart('n1', builtProgram(), '--voters', '3');
-    await restart('n1', released.entry);
+    await restart('n1', releasedEntry);
     assert.equal((await voters()).length, 5);
   });
   await step('rolling restarts with --voters 3 leave three voters and two spares', async () => {
@@ -56,9 +60,10 @@ export async function upgrade(): Promise<void> {
     assert.equal((await voters()).length, 3);
     await restart(leader.name, builtProgram(), '--voters', '3');
   });
-  await step('after rolling restarts without the option, a silent voter keeps its vote', async () => {
+  await step('after rolling restarts without the option, all vote, and a silent voter keeps its vote', async () => {
     for (const { name } of nodes) await restart(name, builtProgram());
-    await until(async () => (await client.cluster()).wantedVoters === undefined, { what: 'the end of it', ...wait });
+    await until(async () => (await client.cluster()).wantedVoters === undefined, { what: 'no wanted voters', ...wait });
+    await until(async () => (await voters()).length === 5, { what: 'votes for the spares', ...wait });
     const before = await voters();
     await cluster.node(before[0]!).kill();
     await sleep(SILENCE_MS);
@@ -66,6 +71,6 @@ export async function upgrade(): Promise<void> {
   });
   await step('the release opens the data again', async () => {
     const downFirst = nodes.toSorted((a, b) => Number(a.alive) - Number(b.alive));
-    for (const { name } of downFirst) await restart(name, released.entry);
+    for (const { name } of downFirst) await restart(name, releasedEntry);
   });
 }
