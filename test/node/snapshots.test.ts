@@ -25,7 +25,7 @@ function rethrow(error: unknown): never {
   throw error;
 }
 
-function end(store: MemoryStore, self: string, bootEpoch: number, now = (): number => 0): End {
+function end(store: MemoryStore, self: string, bootEpoch: number, now = (): number => 0, step = turn): End {
   const sent: Uint8Array[] = [];
   const received: SnapshotMeta[] = [];
   const ended: { index: number; ok: boolean }[] = [];
@@ -36,6 +36,7 @@ function end(store: MemoryStore, self: string, bootEpoch: number, now = (): numb
       bootEpoch,
       state: store.group(1).state,
       now,
+      turn: step,
       send: (_to, parts) => sent.push(Buffer.concat(parts)) > 0,
       describe: (index) => ({ index, term: 1, configuration }),
       sent: (_to, index, ok) => void ended.push({ index, ok }),
@@ -97,6 +98,24 @@ async function exchange(sender: End, receiver: End, carry: (frame: Uint8Array) =
   }
   return most;
 }
+
+it('several transfers read one chunk for each step that the event loop grants', async () => {
+  const steps: (() => void)[] = [];
+  const sender = end(await large(), '1', 1, undefined, () => new Promise((resolve) => void steps.push(resolve)));
+  const receivers = ['2', '3', '4'];
+  for (const id of receivers) sender.snapshots.start(id, 1, 1);
+  for (const [at, begin] of sender.sent.splice(0).entries()) {
+    const receiver = end(await openMemoryStore(), receivers[at]!, 1);
+    receiver.snapshots.frame('1', begin);
+    await vi.waitUntil(() => receiver.sent.length > 0);
+    sender.snapshots.frame(receivers[at]!, receiver.sent[0]!);
+  }
+  for (let granted = 0; granted <= receivers.length; granted++) {
+    for (let i = 0; i < 30; i++) await turn();
+    expect(sender.sent).toHaveLength(granted);
+    steps.shift()!();
+  }
+});
 
 describe('several chunks in flight', () => {
   const [RESUME, CHUNK, ACK] = [2, 3, 4];

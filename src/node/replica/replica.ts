@@ -195,6 +195,7 @@ export class Replica {
         bootEpoch: options.bootEpoch,
         state,
         now: () => this.#env.now(),
+        turn: () => this.budget.sharedTurn(),
         send: (to, parts) => options.send(to, 'snapshot', parts),
         describe: (index) => this.#describe(index),
         sent: (to, index, ok) => {

@@ -46,6 +46,8 @@ export interface SnapshotHost {
   readonly bootEpoch: number;
   readonly state: StateStore;
   now(): number;
+  /** Resolves when the event loop has time for one more step. Rejects if the node closes. */
+  turn(): Promise<void>;
   send(to: NodeId, parts: readonly Uint8Array[]): boolean;
   /** Index, term and configuration of a flushed index, by the log. */
   describe(index: number): SnapshotMeta;
@@ -333,8 +335,10 @@ export class Snapshots {
 
   #read(outgoing: Outgoing, window: ChunkWindow): void {
     outgoing.reading = true;
-    outgoing.snapshot
-      .read(outgoing.after, CHUNK_BYTES)
+    const read = () => outgoing.snapshot.read(outgoing.after, CHUNK_BYTES);
+    // Several transfers share the time of a turn. Otherwise seven new members could delay the
+    // heartbeats until the leader is deposed, and each next leader would begin all transfers anew.
+    (this.#outgoing.size > 1 ? this.#host.turn().then(read, read) : read())
       .then(({ records, done }) => {
         outgoing.reading = false;
         if (this.#outgoing.get(outgoing.to) !== outgoing) return this.#keep(outgoing);
