@@ -118,16 +118,15 @@ async function saveFromAny(
   outputOf: (clusterId: string) => SnapshotOutput,
   isStale: boolean,
 ): Promise<Checked & { readonly file: string | null }> {
-  const { followersFirst, newestFirst } = await import('../snapshot/snapshot-sources.ts');
+  const { followersFirst, newestSurvivors } = await import('../snapshot/snapshot-sources.ts');
   const { download } = await import('../requests/download.ts');
-  const views = await (isStale ? newestFirst : followersFirst)(connection);
+  const views = await (isStale ? newestSurvivors : followersFirst)(connection);
   const failures: unknown[] = [];
   for (const { endpoint, cluster } of views) {
     let file: AsyncIterable<Uint8Array>;
     try {
       file = await download(connection, endpoint, `/v1/snapshot${isStale ? '?consistency=stale' : ''}`);
     } catch (error) {
-      if (isStale) warn(`${cluster.name} sends no snapshot: ${messageOf(error)}`);
       failures.push(error);
       continue;
     }
@@ -135,6 +134,7 @@ async function saveFromAny(
     const output = outputOf(cluster.clusterId);
     return { file: output.address, ...(await saveIn(await output.open(), file)) };
   }
+  if (isStale) warn('the newest state was not saved: repeat the command, or stop its member to save an older state');
   throw failures[0];
 }
 

@@ -118,11 +118,11 @@ export interface MemberViews {
 export async function memberViews(connection: Connection): Promise<MemberViews> {
   const given = await askAll(connection);
   const views = viewsOf(given);
-  const { members } = newestOf(views.map(({ cluster }) => cluster))!;
+  const { members, wantedVoters } = newestOf(views.map(({ cluster }) => cluster))!;
   const isSecure = connection.endpoints.every(({ protocol }) => protocol === 'https:');
-  const found = members.flatMap(({ name, http, https = null, isGone }) => {
-    // Its address may belong to another service by now, which must not get the token.
-    if (isGone === true) return [];
+  const found = members.flatMap(({ name, http, https = null, health, isGone }) => {
+    // The address of a lost instance may belong to another service, which must not get the token.
+    if (isGone === true || (wantedVoters !== undefined && health === 'unreachable')) return [];
     const url = isSecure ? (https ?? http) : (http ?? https);
     return url === null || views.some(({ cluster }) => cluster.name === name) ? [] : [{ name, url: new URL(url) }];
   });

@@ -12,10 +12,10 @@ export async function followersFirst(connection: Connection): Promise<readonly V
 }
 
 /**
- * Returns all members that answer, with the newest state first, and shows how far each has come.
+ * Returns the members with the newest state among all that answer, and shows how far each has come.
  * Members apply only committed entries, so the state with the largest index includes all others.
  */
-export async function newestFirst(connection: Connection): Promise<readonly View[]> {
+export async function newestSurvivors(connection: Connection): Promise<readonly View[]> {
   const given = (await allViews(connection)).filter(({ cluster }) => cluster.clusterId !== '');
   const clusterIds = [...new Set(given.map(({ cluster }) => cluster.clusterId))];
   if (clusterIds.length > 1) {
@@ -36,7 +36,7 @@ export async function newestFirst(connection: Connection): Promise<readonly View
   const reached = survivors.map((view) => `${view.cluster.name} is at index ${indexOf(view)}`).join(', ');
   const missing = membersOf(newest).filter((member) => clusters.every(({ name }) => name !== member.name));
   console.error(printable(`kvorum: ${reached}${missing.length === 0 ? '' : `; not reached: ${names(missing)}`}`));
-  return survivors;
+  return survivors.filter((view) => indexOf(view) === indexOf(survivors[0]!));
 }
 
 /** Returns the applied index of the responding node; 0 for an agent, or a node that waits. */

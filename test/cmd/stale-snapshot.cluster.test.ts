@@ -1,7 +1,8 @@
 /** Tests `kvorum snapshot save --stale` on two learners whose only voter is gone. */
 import path from 'node:path';
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 
+import type { SnapshotSource } from '../../src/api/snapshot.ts';
 import { startNode, type EmbeddedNode, type NodeOptions } from '../../src/index.ts';
 import { Metrics } from '../../src/node/health/metrics-text.ts';
 import { suiteDirectory } from '../support/temporary-directory.ts';
@@ -45,6 +46,16 @@ test('without a leader, the newest survivor is saved, with a warning and without
   expect((await inProcess(['snapshot', 'get', file, 'order'])).stdout).toContain('paid');
   for (const { url } of [lagging, newest])
     expect(new Metrics(await (await fetch(`${url}/metrics`)).text()).max('kvorum_last_backup_seconds')).toBe(0);
+});
+
+test('if the newest survivor is busy, no older state is saved in its place', async () => {
+  for (let count = 0; count < 4; count++) {
+    const snapshot = await (newest as unknown as SnapshotSource).snapshot({ consistency: 'stale' });
+    onTestFinished(() => snapshot.close());
+  }
+  const { code, stderr } = await save([lagging, newest], '--stale', file);
+  expect(stderr).toMatch(/the newest state was not saved.*ERR_OVERLOADED/s);
+  expect(code).not.toBe(0);
 });
 
 test('a stale snapshot cannot become the newest backup of a folder', async () => {

@@ -194,7 +194,7 @@ export const OPERATION_ROUTES: readonly Route[] = [
     description:
       'The whole state of the cluster as one file, for `kvorum snapshot restore`. Any member can send it, and goes on working meanwhile. ' +
       'The file ends with a checksum: check it with `kvorum snapshot verify`. It has all values in clear text. ' +
-      'It has every write that was acknowledged before the request, unless it is stale. timeout limits only the time until the file begins.',
+      'It has every write that was acknowledged before the request, unless it is stale. Like every stale read, that is permitted by the policy that this member has. timeout limits only the time until the file begins.',
     query: SNAPSHOT_QUERY,
     answers: { 200: { description: 'The snapshot file', content: [{ type: SNAPSHOT_TYPE }] } },
     errors: ['ERR_NOT_FOUND'],
