@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import Fastify from 'fastify';
 
 // Your project imports 'kvorum/client' and 'kvorum'.
-import { put, token } from '../../src/client/index.ts';
+import { missing, put, token } from '../../src/client/index.ts';
 import { startNode } from '../../src/index.ts';
 
 const { HOST = '127.0.0.1', PORT = '8080', PEER_PORT = '7201', API_PORT = '7101', JOIN = '' } = process.env;
@@ -96,10 +96,11 @@ function pay(order: string, account: string, cents: number): Promise<string> {
     const [paid, charged] = await Promise.all([client.get(order), client.get(account)]);
     if (paid !== null) return 'paid before';
     const { succeeded } = await client.txn({
-      if: [token(account).is(lock.token)], // refuses an instance that was paused, and has lost the lock
+      // The token refuses an instance that was paused, and has lost the lock.
+      if: [token(account).is(lock.token), missing(order)],
       then: [put(order, String(cents)), put(account, String(Number(charged?.value ?? 0) + cents))],
     });
-    if (!succeeded) throw new Error(`the lock of ${account} has expired`);
+    if (!succeeded) throw new Error(`the lock of ${account} has expired, or another account has paid`);
     return 'paid';
   });
 }
