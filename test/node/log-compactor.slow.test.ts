@@ -1,5 +1,6 @@
 /** The log of a cluster whose members change often. Whole nodes, on virtual time. */
 import { afterEach, expect, test } from 'vitest';
+import type { Replica } from '../../src/node/replica/replica.ts';
 import type { LogStore } from '../../src/storage/types.ts';
 import { simCluster, type SimCluster, type SimNode } from '../../src/testing/index.ts';
 
@@ -64,4 +65,25 @@ test('the leader keeps further configurations for a follower that answers, up to
   expect(log.configurations.length).toBeGreaterThan(20);
   await comeAndGo(25);
   expect(log.configurations).toHaveLength(16);
+});
+
+test('six learners that join a compacted log at once get their snapshots two at a time', async () => {
+  let most = 0;
+  const replicas: Replica[] = [];
+  cluster = await simCluster({
+    nodes: 1,
+    seed: 1,
+    limits: { logKeepBytes: 10_000 },
+    writeMs: () => 50,
+    platform: (_, platform) => ({ ...platform, joined: ({ replica }) => void replicas.push(replica) }),
+  });
+  for (let at = 0; at < 10; at++)
+    await cluster.run(cluster.leader!.call((node) => node.put(`k${at}`, 'x'.repeat(200_000))));
+  await cluster.advance('2s');
+  for (let at = 0; at < 6; at++) void cluster.add(`pod${at}`, { role: 'learner' }).start();
+  await cluster.until(() => {
+    most = Math.max(most, replicas[0]!.activeSnapshots);
+    return replicas.filter(({ caughtUp }) => caughtUp).length === 7;
+  }, 'all have caught up');
+  expect(most).toBe(2);
 });

@@ -117,6 +117,23 @@ it('several transfers read one chunk for each step that the event loop grants', 
   }
 });
 
+it('learners get their snapshots two at a time and in order, unless they stop asking', async () => {
+  let nowMs = 0;
+  const { snapshots } = end(await filled(5, 'value'), '1', 1, () => nowMs);
+  const ask = (id: string): boolean => {
+    const isAdmitted = snapshots.admits(id);
+    if (isAdmitted) snapshots.start(id, 1, 1);
+    return isAdmitted;
+  };
+  expect(['a', 'b', 'c', 'd'].filter(ask)).toEqual(['a', 'b']);
+  snapshots.peerGone('a');
+  expect(['a', 'd', 'c'].filter(ask)).toEqual(['c']);
+  snapshots.peerGone('b');
+  expect(ask('a')).toBe(false);
+  nowMs += times.stalledAfterMs + 1;
+  expect(ask('a')).toBe(true);
+});
+
 describe('several chunks in flight', () => {
   const [RESUME, CHUNK, ACK] = [2, 3, 4];
   const fieldsOf = (frame: Uint8Array): unknown[] => unpack(frame, 1) as unknown[];

@@ -652,6 +652,9 @@ export class Replica {
 
   #sendSnapshot(to: NodeId, term: number): void {
     const { log } = this.#store;
+    // A voter never waits, because the majority may depend on it.
+    const mustWait = this.#core.status().configuration.learners.includes(to) && !this.#snapshots.admits(to);
+    if (mustWait) return this.#core.snapshotSent(to, 0, false);
     if (this.#maySpread) this.damage.opening(() => this.#snapshots.start(to, term, log.firstIndex()));
     if (!this.#maySpread) this.#core.snapshotSent(to, 0, false);
   }

@@ -39,6 +39,11 @@ const CHUNK_BYTES = 256 * 1024;
 const ROOM_BYTES = 4 * 1024 * 1024;
 /** A repair that is silent for this long is asked for again. Its donor then resumes it. */
 const REPAIR_SILENT_MS = 2000;
+/**
+ * Transfers beside which a learner waits. A new leader begins every open transfer anew, so a few
+ * that end are better than many that crawl. With two, one slow learner does not block the others.
+ */
+const MAX_TRANSFERS = 2;
 
 export interface SnapshotHost {
   readonly group: GroupId;
@@ -156,6 +161,8 @@ export class Snapshots {
   readonly #outgoing = new Map<NodeId, Outgoing>();
   readonly #kept = new Map<NodeId, Kept>();
   readonly #delivered = new Map<NodeId, Delivered>();
+  /** Learners that wait for a transfer, in order, with the time of their last request. */
+  readonly #waiting = new Map<NodeId, number>();
   #incoming: Incoming | null = null;
   #nextTransfer = 1;
   #closed = false;
@@ -228,6 +235,17 @@ export class Snapshots {
     const isSilent = outgoing?.reading === false && this.#host.now() - outgoing.heardAt >= REPAIR_SILENT_MS;
     if (isSilent) this.#fail(outgoing);
     if (this.#host.state.flushed.index >= index) this.start(to, term, Math.max(firstIndex, index + 1), true);
+  }
+
+  /** Returns whether the transfer to a learner may start. If not, the core asks again soon. */
+  admits(learner: NodeId): boolean {
+    if (this.#outgoing.has(learner)) return true;
+    const now = this.#host.now();
+    this.#waiting.set(learner, now);
+    for (const [id, askedAt] of this.#waiting) if (now - askedAt > this.#times.stalledAfterMs) this.#waiting.delete(id);
+    if (this.#outgoing.size + [...this.#waiting.keys()].indexOf(learner) >= MAX_TRANSFERS) return false;
+    this.#waiting.delete(learner);
+    return true;
   }
 
   /** The core asks for a snapshot for `to` that reaches at least `firstIndex` - 1. */
@@ -336,8 +354,7 @@ export class Snapshots {
   #read(outgoing: Outgoing, window: ChunkWindow): void {
     outgoing.reading = true;
     const read = () => outgoing.snapshot.read(outgoing.after, CHUNK_BYTES);
-    // Several transfers share the time of a turn. Otherwise seven new members could delay the
-    // heartbeats until the leader is deposed, and each next leader would begin all transfers anew.
+    // Several transfers share the time of a turn, so that they do not delay the heartbeats.
     (this.#outgoing.size > 1 ? this.#host.turn().then(read, read) : read())
       .then(({ records, done }) => {
         outgoing.reading = false;
