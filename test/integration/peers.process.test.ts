@@ -12,6 +12,7 @@ import { spawnBound } from '../support/processes/bound-child.ts';
 import { builtCommand } from '../support/processes/built-command.ts';
 import { freePorts } from '../support/processes/ports.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
+import { until } from './until.ts';
 
 /** Returns the path of the instance as the package has it. */
 async function builtInstance(): Promise<string> {
@@ -42,7 +43,12 @@ test('three instances are founded and all replaced, and each order is paid once'
   await deployment.start(3);
   await expect(deployment.found()).rejects.toThrow('has backups');
   rmSync(earlier);
-  await deployment.found();
+  // The instances list their backups every few seconds.
+  const answer = async (): Promise<string | null> => {
+    const said = await deployment.found().catch(String);
+    return said.includes('has backups') ? null : said;
+  };
+  expect(await until(answer, { what: 'the instances see no backup', pollMs: 1000 })).toContain('founded cluster');
   await deployment.ready();
   customers.start();
 
