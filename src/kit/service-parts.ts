@@ -170,7 +170,14 @@ export class ServiceParts {
     const outbox = new TransactionPart(
       context,
       {
-        perform: (...item) => performFlowItem(context, ...item),
+        perform: (item, id, firstSentAt) =>
+          performFlowItem(
+            context,
+            item,
+            id,
+            firstSentAt,
+            async (at) => context.isStrict === true && history !== null && (await history.hasEndedBefore(item, id, at)),
+          ),
         write: (...item) => flowItemWrite(context, ...item),
       },
       capacity,

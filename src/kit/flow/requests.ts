@@ -200,18 +200,24 @@ function startOf(item: RunStart, firstSentAt: number | undefined): RunStart {
  * Performs an item of the outbox. `itemId` is unique for the item and the same in a repetition,
  * which has no further effect. It is the position of the item, a time in microseconds, in base 36.
  * Rejects with ERR_RUN_FINISHED if the run has ended before the item was sent.
+ *
+ * After a restore, the cluster has runs as open that have ended since the backup. `hasEndedBefore`
+ * asks the database whether a run of another start has ended before a time.
  */
 export async function performFlowItem(
   context: RequestContext,
   item: FlowItem,
   itemId: string,
   firstSentAt?: number,
+  hasEndedBefore?: (at: number) => Promise<boolean>,
 ): Promise<void> {
   if (item.type !== 'start') return await sendMessage(context, item, itemId);
-  const { result } = await startRun(context, startOf(item, firstSentAt), itemId);
-  if (result === null || result.run === itemId) return;
+  const { isNew, result } = await startRun(context, startOf(item, firstSentAt), itemId);
+  if (isNew || result?.run === itemId) return;
+  const committedAt = Math.floor(Number.parseInt(itemId, 36) / 1000);
+  if (result === null && (await hasEndedBefore?.(committedAt)) !== true) return;
   // A repetition may find the run that was open at that time. Only then does a clock decide.
-  if (firstSentAt !== undefined && result.at >= Math.floor(Number.parseInt(itemId, 36) / 1000)) return;
+  if (result !== null && firstSentAt !== undefined && result.at >= committedAt) return;
   const message =
     `the run ${item.id} of ${item.flow} has finished before, so this start has no effect: ` +
     'give each run an id of its own';

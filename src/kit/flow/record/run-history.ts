@@ -201,6 +201,14 @@ export class RunHistory implements ServicePart {
     return recordedEnd(await this.#rowsOf(name, stop), run);
   }
 
+  /** Whether a run of another start than `origin` has ended before `at`. Rejects like `endOf`. */
+  async hasEndedBefore(name: RunName, origin: string, at: number): Promise<boolean> {
+    const rows = await this.#rowsOf(name, this.#end.signal);
+    return (
+      rows.length > 0 && rows.every(({ record, description }) => record?.origin !== origin && description.endedAt! < at)
+    );
+  }
+
   /** Whether the run of a copy has ended. Rejects like `endOf`. */
   async hasEnded(stored: StoredCopy, run: StoredRun, stop: AbortSignal): Promise<boolean> {
     // Before the table: a deferred row is deleted after its insert.
