@@ -368,3 +368,21 @@ test('an unnamed sleep to a date holds a new run despite its catch, and older ru
   await world.up(code('due'), STRICT);
   expect(world.effects).toEqual(['older', ID]);
 });
+
+test('a start for an ended run that a restore has brought back is reported', async () => {
+  const world = await LedgerWorld.create();
+  const code: Code = (orders) => orders.flow('checkout', (run) => run.waitFor('paid', { timeout: '2s' }));
+  await world.up(code, STRICT);
+  await world.start();
+  const snapshot = await world.snapshot();
+  await world.cluster.advance('5s');
+  await world.restore(snapshot);
+  // The start reaches the cluster before the owner has learnt of the end.
+  const lookUp = (): Promise<never> => Promise.reject(world.outage);
+  world.intercept = (statement) => (String(statement).includes('union all select 0, 0') ? lookUp() : null);
+  await world.up(code, STRICT);
+  await world.start();
+  world.intercept = () => null;
+  await world.cluster.advance('15s');
+  expect(world.reports.filter((text) => text.includes('this start has no effect'))).toHaveLength(1);
+});
