@@ -75,7 +75,7 @@ export async function runManualDrill(directory: string, task: Task): Promise<str
   });
 
   const token = readFileSync(site.fileOf('orders', '/etc/orders/orders.token'), 'utf8');
-  await task('lose all disks', site, () => loseAllDisks(site, orders));
+  await task('lose all disks', site, () => loseAllDisks(site));
   await task('restore by time', site, async () => {
     await restore(site, goodTime);
     await votersAre(site, THREE);
@@ -186,17 +186,17 @@ async function nextBackup(s3: SeaweedServer): Promise<void> {
   await until(isStored, { ...PATIENCE, pollMs: 500, what: 'a further backup in the bucket' });
 }
 
-/** The machines boot with empty disks, and their services form an empty cluster. */
-async function loseAllDisks(site: ProductionSite, orders: RunningService): Promise<void> {
+/** The machines boot with empty disks, and form no cluster, since there are backups. */
+async function loseAllDisks(site: ProductionSite): Promise<void> {
   const members = THREE.map((name) => site.member(name));
   await Promise.all(members.map((member) => member.kill()));
   for (const { dataDir } of members) {
     for (const entry of readdirSync(dataDir)) rmSync(path.join(dataDir, entry), { recursive: true });
   }
-  await Promise.all(members.map((member) => member.restart()));
-  // The service must not take the empty cluster for its own.
-  const isRefused = (): boolean => orders.failures.some((failure) => failure.includes('ERR_UNAUTHENTICATED'));
-  await until(isRefused, { what: 'the empty cluster refuses the service', explain: () => orders.failures.join('\n') });
+  for (const member of members) member.start();
+  // The first such line is the warning, and the others repeat it while the members wait.
+  const isWaiting = (): boolean => members.every((member) => member.logs().split('forms no new cluster').length > 3);
+  await until(isWaiting, { ...PATIENCE, what: 'all members wait for a restore', explain: () => members[0]!.logTail() });
 }
 
 async function restore(site: ProductionSite, time: string): Promise<void> {
