@@ -24,7 +24,13 @@ export type FenceHolder = TokenHolder | { readonly locks: readonly TokenHolder[]
  *   withFence(pool, lock, (connection) => connection.query('delete from orders where id = 42')),
  * );
  */
-export function withFence<Connection extends PostgresDatabase & { release(): void }, T>(
+export function withFence<
+  Connection extends {
+    query(text: string, values?: unknown[]): PromiseLike<{ readonly rows: readonly unknown[] }>;
+    release(): void;
+  },
+  T,
+>(
   db: { connect(): PromiseLike<Connection>; connect(callback: never): unknown },
   holder: FenceHolder,
   work: (connection: Connection) => T | PromiseLike<T>,
