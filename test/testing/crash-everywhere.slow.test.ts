@@ -8,8 +8,7 @@ import type { SimCluster, SimProcessMain } from '../../src/testing/index.ts';
 import { SimBank, startOrders, statesOf } from './orders.ts';
 import type { Order } from './orders.ts';
 
-/** Ends a hang. The longest test takes 80 to 90 s while three workers share two cores. */
-const TIMEOUT = { timeout: 300_000 };
+const TIMEOUT = { timeout: 120_000 };
 const order = { id: '42', total: 900 };
 
 test('an order is charged once, wherever its process crashes', TIMEOUT, async () => {
