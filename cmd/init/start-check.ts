@@ -14,7 +14,7 @@ const UNREAD = { secretFile: undefined, httpTokenFile: undefined, joinTokenFile:
 const LOGGER = { debug() {}, info() {}, warn() {}, error() {} };
 
 export interface StartInput {
-  /** Those of kvorum.env. */
+  /** Variables of kvorum.env. */
   readonly variables: Readonly<Record<string, string>>;
   readonly secret: string;
   /** Keys of all commands, which may share the config. */

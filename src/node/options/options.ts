@@ -83,7 +83,7 @@ const silent: Logger = { debug() {}, info() {}, warn() {}, error() {} };
 
 export interface ResolvedOptions {
   readonly name: string;
-  /** `name` stands in until the node has its key, from which the name follows. */
+  /** True if the node derives its name from its key. Until then, `name` is `unnamed`. */
   readonly derivesName: boolean;
   readonly dataDir: string;
   /** Null: see addresses.ts. */

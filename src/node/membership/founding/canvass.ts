@@ -119,11 +119,11 @@ export class Canvass {
     }
     const answers = instances.map(({ id, name }) => ({ name, ...this.#answers.get(id) }));
     const objecting = answers.find(({ objection }) => typeof objection === 'string');
-    const rivals = answers.filter(({ pledgedTo }) => typeof pledgedTo === 'string' && pledgedTo !== ownId);
-    if (objecting !== undefined || rivals.some(({ pledgedTo }) => pledgedTo! < ownId)) this.#bind(false);
+    const taken = answers.filter(({ pledgedTo }) => typeof pledgedTo === 'string' && pledgedTo !== ownId);
+    if (objecting !== undefined || taken.some(({ pledgedTo }) => pledgedTo! < ownId)) this.#bind(false);
     if (objecting !== undefined) return `${objecting.name}: ${objecting.objection}`;
-    if (rivals.length > 0) {
-      const names = rivals.map(({ name }) => name).join(', ');
+    if (taken.length > 0) {
+      const names = taken.map(({ name }) => name).join(', ');
       return `another \`kvorum found\` has reached ${names}. If that command has ended, restart these instances`;
     }
     if (this.#request.isBinding && answers.every(({ pledgedTo }) => pledgedTo === ownId)) return null;
