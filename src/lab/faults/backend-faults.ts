@@ -24,6 +24,8 @@ const RARE_SHARE = 0.25;
 const MAX_KINDS_PER_ROUND = 100;
 /** A wait for a kind lasts for this time and this number of answers, since a service may stall. */
 const WAIT = { ms: 1000, answers: 30, maxMs: 4000 };
+/** Waits in vain for one kind in a round. Background work may stand still after the last fault. */
+const MAX_MISSES = 3;
 /** Pause of an instance that holds nothing: time for the other instances to overtake it. */
 const PLAIN_PAUSE_MS = 1000;
 
@@ -76,8 +78,9 @@ function textOf({ kind, text }: BackendAnswer): string {
 export class BackendTour {
   readonly #scope: Scope;
   readonly #strike: Strike;
-  /** Kinds that this round has hit, or has waited for in vain. */
+  /** Kinds that this round has hit, or has given up. */
   readonly #visited = new Set<RequestKind>();
+  readonly #misses = new Map<RequestKind, number>();
   readonly #everHit = new Set<RequestKind>();
   #wasCutShort = false;
 
@@ -98,7 +101,7 @@ export class BackendTour {
   /** Returns whether the round goes on. After a complete round, the next one begins anew. */
   continues(hasTime: boolean): boolean {
     const isComplete = this.#due().length === 0 || this.#visited.size >= MAX_KINDS_PER_ROUND;
-    if (isComplete) this.#visited.clear();
+    if (isComplete) for (const ofRound of [this.#visited, this.#misses]) ofRound.clear();
     this.#wasCutShort = !isComplete && !hasTime;
     return !isComplete && hasTime;
   }
@@ -107,10 +110,12 @@ export class BackendTour {
     const next = this.#next(chance);
     const fault = next === undefined ? null : await this.#hitFirst((kind) => kind === next);
     if (fault !== null) return fault;
-    if (next !== undefined) this.#visited.add(next);
-    const isOpen = (kind: RequestKind): boolean => kind === next || !this.#visited.has(kind);
-    const other = await this.#hitFirst(isOpen);
-    if (other === null) for (const kind of this.#due()) this.#visited.add(kind);
+    const other = await this.#hitFirst((kind) => !this.#visited.has(kind));
+    for (const kind of this.#due().filter((each) => other === null || each === next)) {
+      const misses = (this.#misses.get(kind) ?? 0) + 1;
+      this.#misses.set(kind, misses);
+      if (misses === MAX_MISSES) this.#visited.add(kind);
+    }
     return other;
   }
 
