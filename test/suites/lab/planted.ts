@@ -69,10 +69,7 @@ const rows = all.filter((row) => names.length === 0 || names.some((name) => isNa
 async function bundle(file: string): Promise<void> {
   const resolveId = (id: string): { id: string; external: boolean } | null => {
     const entry = /\/src\/(\w+)\/index\.ts$/u.exec(id)?.[1];
-    // The lab finds the command of its nodes by its own path, and the kit its embedded node.
-    return entry === undefined
-      ? null
-      : { id: path.join(ROOT, `dist/src/${entry}/index.js`), external: entry !== 'client' };
+    return entry === undefined ? null : { id: path.join(ROOT, `dist/src/${entry}/index.js`), external: true };
   };
   await build({
     input: path.join(import.meta.dirname, `${file}.ts`),
