@@ -111,6 +111,8 @@ class World {
   /** Cases that were held or stuck for their code, and cases that have asked for an operator. */
   readonly #misfits = new Set<string>();
   readonly #doubted = new Set<string>();
+  /** Cases that the new version has begun, and that were held by code without that version. */
+  readonly #tooNew = new Set<string>();
   /** Cases with a report that the result of a run is gone, for lack of a row in kit_runs. */
   readonly #forgotten = new Set<string>();
   /**
@@ -312,6 +314,7 @@ class World {
     if (kit.KvorumError.is(error, 'ERR_RUN_STUCK')) {
       this.#held.add(id);
       (/nobody knows|an invalid message/u.test(error.message) ? this.#doubted : this.#misfits).add(id);
+      if (error.message.includes('the code lacks it')) this.#tooNew.add(id);
     }
     const lacksRows = this.#plan.databaseEvents.includes('switched off');
     if (lacksRows && String(error).includes('nothing undoes it')) this.#forgotten.add(id);
@@ -730,9 +733,12 @@ class World {
   }
 
   #judgeDeadlines(since: number): void {
+    const runsOldCode = this.#code === 'old' || this.#apps.length > 1;
     for (const { id, edit } of this.#plan.cases) {
       const isJudged = keepsDeadlines(edit) || (this.#plan.isStrict && !this.#isMisfit(id));
       if (!isJudged || this.#cancelledAt.has(id)) continue;
+      // The deadline stays, so the wait must end as soon as its function is back.
+      if (excused('Code changes without a version', runsOldCode && this.#tooNew.has(id))) continue;
       for (const wait of this.#booksOf(id, 1).deadlines.overdue(since)) this.#fault(id, `${wait} ends too late`);
     }
   }
