@@ -6,9 +6,10 @@ import { RequestKinds } from '../../src/lab/network/request-kinds.ts';
 import { Random } from '../../src/testing/random.ts';
 import { TEST_SEED } from '../support/seed.ts';
 
-const [BOOKING, POLL] = ['insert into ledger', 'select id from orders'];
+const [COMMIT, BOOKING, POLL] = ['commit', 'insert into ledger', 'select id from kit_outbox'];
 
-test('a write that stands still during its turn is hit when it returns', async () => {
+/** Returns the requests whose answers a tour loses. `traffic` gets the number of hits so far. */
+async function lostAnswers(before: string[], traffic: (hits: number) => string[]): Promise<string[]> {
   const scope = {
     lab: { signal: new AbortController().signal },
     instances: [{ name: 'shop-1', isServing: true, paused: false }],
@@ -20,13 +21,20 @@ test('a write that stands still during its turn is hit when it returns', async (
     const sorted = scope.requestKinds.sort('DB', request, '');
     for (const tap of scope.backendTaps) tap({ ...sorted, from: 'shop-1', drop: () => void lost.push(request) });
   };
-  for (let i = 0; i < 5; i++) for (const request of [BOOKING, POLL]) answer(request);
-  const traffic = setInterval(() => answer(lost.length === 0 ? POLL : BOOKING), 10);
-  onTestFinished(() => clearInterval(traffic));
+  for (let i = 0; i < 5; i++) before.forEach(answer);
+  const timer = setInterval(() => traffic(lost.length).forEach(answer), 10);
+  onTestFinished(() => clearInterval(timer));
 
   const tour = new BackendTour(scope, LOSE);
   do await tour.inject(new Random(TEST_SEED));
-  while (tour.continues(true));
+  while (tour.continues(lost.length < 2));
+  return lost;
+}
 
-  expect(lost).toEqual([POLL, BOOKING]);
+test('a write that stands still during its turn is hit when it returns', async () => {
+  expect(await lostAnswers([BOOKING, POLL], (hits) => [hits === 0 ? POLL : BOOKING])).toEqual([POLL, BOOKING]);
+});
+
+test('if the most promising kind has stopped, the next best is hit first', async () => {
+  expect(await lostAnswers([COMMIT, BOOKING, POLL], () => [POLL, BOOKING])).toEqual([BOOKING, POLL]);
 });

@@ -26,6 +26,8 @@ const MAX_KINDS_PER_ROUND = 100;
 const WAIT = { ms: 1000, answers: 30, maxMs: 4000 };
 /** Waits in vain for one kind in a round. Background work may stand still after the last fault. */
 const MAX_MISSES = 3;
+/** After so many waits for a promising kind, an injection takes any kind that comes. */
+const AIMED_WAITS = 2;
 /** Pause of an instance that holds nothing: time for the other instances to overtake it. */
 const PLAIN_PAUSE_MS = 1000;
 
@@ -107,16 +109,22 @@ export class BackendTour {
   }
 
   async inject(chance: Chance): Promise<Fault | null> {
-    const next = this.#next(chance);
-    const fault = next === undefined ? null : await this.#hitFirst((kind) => kind === next);
-    if (fault !== null) return fault;
-    const other = await this.#hitFirst((kind) => !this.#visited.has(kind));
-    for (const kind of this.#due().filter((each) => other === null || each === next)) {
-      const misses = (this.#misses.get(kind) ?? 0) + 1;
-      this.#misses.set(kind, misses);
-      if (misses === MAX_MISSES) this.#visited.add(kind);
+    for (let waits = 0; waits < AIMED_WAITS; waits++) {
+      const next = this.#next(chance);
+      if (next === undefined) break;
+      const fault = await this.#hitFirst((kind) => kind === next);
+      if (fault !== null) return fault;
+      this.#countMiss(next);
     }
+    const other = await this.#hitFirst((kind) => !this.#visited.has(kind));
+    if (other === null) for (const kind of this.#due()) this.#countMiss(kind);
     return other;
+  }
+
+  #countMiss(kind: RequestKind): void {
+    const misses = (this.#misses.get(kind) ?? 0) + 1;
+    this.#misses.set(kind, misses);
+    if (misses === MAX_MISSES) this.#visited.add(kind);
   }
 
   #due(): RequestKind[] {
@@ -140,7 +148,8 @@ export class BackendTour {
         rank: [
           turn,
           Number(isRare),
-          this.#strike.order.indexOf(kind.role),
+          // Each miss costs a place, so that a kind which has stopped does not hold up the others.
+          this.#strike.order.indexOf(kind.role) + (this.#misses.get(kind) ?? 0),
           counts.length,
           -chance.float() * kind.count,
         ],
