@@ -41,6 +41,8 @@ export class Books {
   trouble: { readonly step: string; readonly isUndo: boolean; readonly byHand: () => void } | null = null;
   /** Time of the first attempt of a slow undo. */
   undoFailsSince: number | null = null;
+  /** Times at which the provider has reversed a step. */
+  readonly undoneAt: number[] = [];
   calls = 0;
   /** Time of the first call of the function. */
   calledAt = Infinity;

@@ -292,7 +292,10 @@ class Execution {
     this.#surroundings.works(this.#run.id);
     // A child that was cancelled has undone its own steps.
     if (form === 'child' && result === undefined) return;
-    const reverse = (): void => books.reverse(key, { effect, result, results: this.#results });
+    const reverse = (): void => {
+      books.undoneAt.push(this.#now());
+      books.reverse(key, { effect, result, results: this.#results });
+    };
     if (trouble === 'refused undo') {
       books.trouble = { step: name, isUndo: true, byHand: reverse };
       throw new NonRetryableError('the account is closed');

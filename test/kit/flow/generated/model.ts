@@ -150,3 +150,15 @@ export function faultsOf(program: Program, run: Observed, checksResults: boolean
   }
   return faults;
 }
+
+/**
+ * Returns a booking that comes long after the cancel. A step that an earlier owner may have begun
+ * is repeated just before its undo, and undos take turns. So for a booking that is undone, the time
+ * counts from the undo before it, which a provider may have held up for an hour.
+ */
+export function lateBooking(run: Observed, cancelledAt: number, undoneAt: readonly number[]): Booking | undefined {
+  return run.bookings.find(({ effect, at }) => {
+    const isUndone = run.reversals.some((reversal) => reversal.effect === effect);
+    return at > Math.max(cancelledAt, ...undoneAt.filter((time) => isUndone && time <= at)) + HOUR_MS / 2;
+  });
+}

@@ -26,7 +26,7 @@ import { EDIT_MARK, keepsDeadlines } from './edits.ts';
 import { excused } from './excuses.ts';
 import { CHILD, childFlow, flowOf, INVALID, RIVAL, VERSIONED_CHILD } from './flow-code.ts';
 import type { Order, Surroundings } from './flow-code.ts';
-import { faultsOf } from './model.ts';
+import { faultsOf, lateBooking } from './model.ts';
 import type { Observed } from './model.ts';
 import { nodesOf } from './programs.ts';
 import type { Program } from './programs.ts';
@@ -719,7 +719,7 @@ class World {
         this.#fault(id, 'the run was past new');
       const isJudged = this.#plan.isStrict ? !this.#isMisfit(id) : edit.name === 'none' && !this.#held.has(id);
       const cancelledAt = life === 1 && isJudged ? this.#cancelledAt.get(id) : undefined;
-      const late = run.bookings.find(({ at }) => at > (cancelledAt ?? Infinity) + HOUR_MS / 2);
+      const late = lateBooking(run, cancelledAt ?? Infinity, this.#booksOf(id, life).undoneAt);
       if (late !== undefined) this.#fault(id, `${late.effect} is booked long after the cancel`);
       const wasQueued = this.#booksOf(id, life).calledAt > (cancelledAt ?? Infinity) + 500;
       if (wasQueued && run.bookings.length > 0)
