@@ -41,7 +41,7 @@ import type { RunHistory } from './record/run-history.ts';
 import type { FinishedRun } from './records.ts';
 import { RepairInbox } from './repair/repair-inbox.ts';
 import { NEVER } from './repair/repair-request.ts';
-import { DECISION_CAUSE } from './requests.ts';
+import { DECISION_CAUSE, NOW } from './requests.ts';
 import { UnknownFlows } from './run/replay/unknown-flows.ts';
 import type { ActiveRun } from './run/run-gauges.ts';
 import { GUARD_CAUSE, guardCause } from './run/waits/guard-timer.ts';
@@ -171,6 +171,8 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
    * `Resident.holds`.
    */
   readonly #absent = new Map<string, AbsentRun>();
+  /** Of evicted runs that do not rest, as at an added wait, by key. See `AbsentRun.written`. */
+  readonly #dueTimers = new Map<string, string>();
   /** By the key of a run that is between two rounds. */
   readonly #backlogs = new Map<string, Backlog>();
   readonly #unknownFlows: UnknownFlows;
@@ -432,6 +434,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
 
   async removeTimers({ flow, id, wakeUps }: Resident): Promise<boolean> {
     const timers = [...wakeUps.timers];
+    wakeUps.written.clear();
     do {
       const batch = timers.splice(0, MAX_TIMERS);
       if (!(await removeTimers(this.context, this.shard, { flow: flow.name, id }, batch))) return false;
@@ -534,9 +537,14 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     const retryAt = run.evict();
     if (!run.hasLeft) return;
     this.#evicted.add(run.resident);
-    if (retryAt === null) return;
-    // The waits beside a step have no timer in the cluster.
-    const due = Math.ceil(Math.min(retryAt, this.#alarms.get(run.resident)?.due ?? Infinity));
+    if (retryAt === null) {
+      const timer = this.context.keys.timer(NOW, run.flow.name, run.id, '');
+      if (!run.resident.wakeUps.written.has(timer)) return;
+      this.#dueTimers.set(run.journal.key, timer);
+    }
+    // The waits beside a step, and those of an incomplete replay, have no timer in the cluster.
+    const due = Math.ceil(Math.min(retryAt ?? Infinity, this.#alarms.get(run.resident)?.due ?? Infinity));
+    if (due === Infinity) return;
     void run.resident.left.then(() =>
       this.timer(this.context.keys.timer(due, run.flow.name, run.id, BACK_OFF_CAUSE), 0),
     );
@@ -621,6 +629,9 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
       absent?.holds,
     );
     for (const timer of absent?.written ?? []) run.wakeUps.written.add(timer);
+    const dueTimer = this.#dueTimers.get(key);
+    this.#dueTimers.delete(key);
+    if (dueTimer !== undefined) for (const timers of [run.wakeUps.timers, run.wakeUps.written]) timers.add(dueTimer);
     this.#runs.set(key, run);
     void run.left.then(() => this.#onLeft(key, run));
     void run.begin();

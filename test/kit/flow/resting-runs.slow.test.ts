@@ -89,3 +89,29 @@ test.each([undefined, 1])(
     expect(calls).toBeLessThan(15);
   },
 );
+
+test.each(['child', 'sleep'])('an evicted run at an added %s is loaded seldom, and in time', async (kind) => {
+  const world = await LedgerWorld.create();
+  let calls = 0;
+  const codeOf =
+    (hasReview: boolean): Code =>
+    (orders) => {
+      const review = orders.flow('review', (run) => run.sleep('1m'));
+      return orders.flow('checkout', async (run) => {
+        calls++;
+        if (hasReview && kind === 'child') await run.child(review, run.id, null, { added: 'run' });
+        else if (hasReview) await run.sleep('1m', { name: 'review', added: 'run' });
+        await run.step('charge', world.effect('charge'));
+        await run.waitFor('wake');
+      });
+    };
+  await world.up(codeOf(false));
+  await world.start();
+  await world.down();
+  await world.up(codeOf(true), { maxIdleBytes: 1 });
+  await world.wake();
+  await world.cluster.advance('1s');
+  expect(calls).toBeLessThan(10);
+  await world.cluster.advance('70s');
+  expect([(await world.order()).state, world.effects]).toEqual(['finished', ['charge']]);
+});
