@@ -1,6 +1,11 @@
 /**
  * Starts the runs of a scheduled flow. The owner of the flow's shard does this, and notes the time
  * up to which it has done so.
+ *
+ * A run may belong to another cell than that note. If only the run's cell is restored before the
+ * run has a copy, the note would hide that the run is lost. So a strict service repeats such a
+ * start at each look, and notes its time only when the run has ended. As with missed times, the
+ * next time takes its place.
  */
 import { pause } from '../../base/environment.ts';
 import { put } from '../../client/index.ts';
@@ -28,15 +33,16 @@ interface ScheduleRecord {
 /** Longest time between two looks at the clock, which may be set meanwhile. */
 const LOOK_MS = 60_000;
 
-/** Runs until `stop` aborts. Never rejects. */
+/** Runs until `stop` aborts. Never rejects. `knowsEnds`: kit_runs keeps a run from repeating. */
 export async function runSchedule(
   context: KitContext,
   shard: Shard,
   flow: ScheduledFlow,
+  knowsEnds: boolean,
   stop: AbortSignal,
 ): Promise<void> {
   await keepTrying(context, { part: `schedule of ${flow.name}`, signal: stop }, async () => {
-    await followSchedule(context, shard, flow, stop);
+    await followSchedule(context, shard, flow, knowsEnds, stop);
     return true;
   });
 }
@@ -45,6 +51,7 @@ async function followSchedule(
   context: KitContext,
   shard: Shard,
   flow: ScheduledFlow,
+  knowsEnds: boolean,
   stop: AbortSignal,
 ): Promise<void> {
   const { environment, client, keys } = context;
@@ -68,14 +75,22 @@ async function followSchedule(
       const id = runIdOf(flow.name, due);
       const start = { flow: flow.name, id, input: new Date(due).toISOString(), mayRepeat: true };
       // The run may belong to another cell. Its outage must not delay the handoff of this shard.
-      if (context.cell === undefined) await startRun(context, start, scheduledRunId(id));
-      else await startRun(context.cell.contextOf(id), { ...start, signal: stop }, scheduledRunId(id));
-      until = due;
-      if (!(await write(until))) return;
-      continue;
+      const cell = context.cell?.contextOf(id);
+      const { result } = await startRun(
+        cell ?? context,
+        { ...start, ...(cell && { signal: stop }) },
+        scheduledRunId(id),
+      );
+      const mayBeLost = result === null && cell !== undefined && cell.client !== client;
+      if (!(mayBeLost && knowsEnds && context.isStrict === true)) {
+        until = due;
+        if (!(await write(until))) return;
+        continue;
+      }
     }
     const next = flow.schedule.next(now);
-    await pause(environment, next === null ? LOOK_MS : Math.min(LOOK_MS, Math.max(1, next - now)), stop);
+    const leftMs = (next ?? Infinity) - environment.wallNow();
+    await pause(environment, Math.min(LOOK_MS, Math.max(1, leftMs)), stop);
   }
 }
 

@@ -160,7 +160,9 @@ export class Flows implements ServicePart {
 
   /** Starts the runs of a schedule as long as this instance owns its shard. */
   #follow(scheduled: ScheduledFlow, runs: ShardRuns): void {
-    this.#running.get(runs)?.push(runSchedule(this.#context, runs.shard, scheduled, runs.stopping));
+    this.#running
+      .get(runs)
+      ?.push(runSchedule(this.#context, runs.shard, scheduled, runs.history !== null, runs.stopping));
   }
 
   async execute(flow: string, id: string, given: unknown, options: ExecuteOptions = {}): Promise<unknown> {

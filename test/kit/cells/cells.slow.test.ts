@@ -4,7 +4,8 @@ import { z } from 'zod';
 
 import { Cells } from '../../../src/client/cells/cells.ts';
 import { cellOfKey } from '../../../src/kit/cells/cell-place.ts';
-import { service, topic } from '../../../src/kit/index.ts';
+import { service, topic, type Run } from '../../../src/kit/index.ts';
+import { runIdOf } from '../../../src/kit/flow/flow-schedule.ts';
 import { shardOf } from '../../../src/kit/keys.ts';
 import { listParked, requestParked } from '../../../src/kit/topic/inspection.ts';
 import { alone, keyIn, orderEvents, Shop } from './shop.ts';
@@ -87,6 +88,51 @@ test('a schedule starts each run once, in the cell of its id', async () => {
   await shop.cluster.until(() => ids.length === 8, '8 runs');
   expect(new Set(ids).size).toBe(8);
   expect(new Set(ids.map((id) => cellOfKey(id, 2))).size).toBe(2);
+});
+
+test('a strict schedule starts a run again that another cell has lost, and not after its end', async () => {
+  const { cluster, ordersDb: db } = await Shop.open();
+  const time = Date.parse('2023-11-15T00:00Z');
+  const names = Array.from({ length: 20 }, (_, at) => `report-${at}`);
+  const name = names.find((each) => cellOfKey(each, 2) === 0 && cellOfKey(runIdOf(each, time), 2) === 1)!;
+  let [calls, written] = [0, 0];
+  const start = () =>
+    cluster.startProcess(
+      async (options) => {
+        const reports = service('reports', { ...options, strict: true });
+        const report = async (run: Run): Promise<void> => {
+          calls++;
+          await run.sleep('5s');
+          await run.step('write', () => void written++);
+        };
+        reports.flow(name, report, { cron: '0 0 * * *' });
+        await reports.start();
+      },
+      { db },
+    );
+  const lose = (part: string) =>
+    cluster.run(
+      cluster
+        .cell(1)
+        .client()
+        .deleteRange({ prefix: `kit/s/reports/${part}/` }),
+    );
+  const first = await start();
+  await cluster.advance('5s');
+  await cluster.skip('2h');
+  await cluster.until(() => calls === 1, 'the run begins');
+  await cluster.advance('1s');
+  first.crash();
+  for (const runsOrTimers of ['f', 'w']) await lose(runsOrTimers);
+  db.exec('delete from kit_journals');
+
+  await start();
+  await cluster.advance('30s');
+  expect(written).toBe(1);
+  // The result is gone before the schedule has seen it.
+  await lose('d');
+  await cluster.advance('70s');
+  expect(written).toBe(1);
 });
 
 test('an instance without the handler delegates the events of both cells; a parked event is replayed', async () => {
