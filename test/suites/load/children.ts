@@ -87,7 +87,10 @@ async function prove(count: number): Promise<boolean> {
       [1, 0],
     ] as const) {
       while (booked(kind, parent) < share * count) {
-        if (hasWorkerFailed || performance.now() > end) throw new Error(`${parent} stands still before: ${kind}`);
+        if (hasWorkerFailed) throw new Error(`${parent}: a worker has ended by itself`);
+        if (performance.now() > end) {
+          throw new Error(`${parent}: ${kind} has reached ${booked(kind, parent)} of ${count} in ${PHASE_MS / 1000} s`);
+        }
         await sleep(250);
       }
       await kill(killed);
