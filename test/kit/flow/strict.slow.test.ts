@@ -386,3 +386,18 @@ test('a start for an ended run that a restore has brought back is reported', asy
   await world.cluster.advance('15s');
   expect(world.reports.filter((text) => text.includes('this start has no effect'))).toHaveLength(1);
 });
+
+test.each([true, false])('a start that a restore repeats is reported if it came late (%s)', async (isLate) => {
+  const world = await LedgerWorld.create();
+  const code: Code = (orders) => orders.flow('checkout', (run) => run.step('charge', world.effect('charge')));
+  await world.up(code, STRICT);
+  const snapshot = await world.snapshot();
+  if (isLate) await world.call(({ orders, flow }) => orders.execute(flow, ID, 1));
+  await world.cluster.advance('1s');
+  await world.start();
+  await world.restore(snapshot);
+  await world.up(code, STRICT);
+  await world.cluster.advance('15s');
+  expect([(await world.order()).state, world.effects]).toEqual(['finished', ['charge']]);
+  expect(world.doubts.has('repeated_id')).toBe(isLate);
+});

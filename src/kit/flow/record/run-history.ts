@@ -198,15 +198,17 @@ export class RunHistory implements ServicePart {
    * while the database does not answer: to go on would be a guess.
    */
   async endOf(name: RunName, run: StoredRun, stop: AbortSignal): Promise<FinishedRun | null> {
-    return recordedEnd(await this.#rowsOf(name, stop), run);
+    const rows = await this.#rowsOf(name, stop);
+    const end = recordedEnd(rows, run);
+    // The relay reports a start that meets a result. But the cluster may have been lost just then.
+    const isLateStart = end !== null && haveEndedBefore(rows, originOf(run.record), run.record.firstSentAt ?? 0);
+    if (isLateStart && this.#context.isStrict === true) reportDoubt(this.#context, 'repeated_id', name);
+    return end;
   }
 
   /** Whether a run of another start than `origin` has ended before `at`. Rejects like `endOf`. */
   async hasEndedBefore(name: RunName, origin: string, at: number): Promise<boolean> {
-    const rows = await this.#rowsOf(name, this.#end.signal);
-    return (
-      rows.length > 0 && rows.every(({ record, description }) => record?.origin !== origin && description.endedAt! < at)
-    );
+    return haveEndedBefore(await this.#rowsOf(name, this.#end.signal), origin, at);
   }
 
   /** Whether the run of a copy has ended. Rejects like `endOf`. */
@@ -442,4 +444,10 @@ export class RunHistory implements ServicePart {
     this.#reportedAt.set(kind, now);
     this.#context.report(error, { part: `table ${table}`, ...(key !== undefined && { key }) });
   }
+}
+
+function haveEndedBefore(rows: readonly EndedRow[], origin: string, at: number): boolean {
+  return (
+    rows.length > 0 && rows.every(({ record, description }) => record?.origin !== origin && description.endedAt! < at)
+  );
 }
