@@ -24,6 +24,7 @@ test('an order is charged once, wherever its process crashes', TIMEOUT, async ()
     expect(app.errors).toEqual([]);
   });
   expect(points).toBeGreaterThan(10);
+  expect(points).toBeLessThan(50);
 });
 
 test('a call to another service takes effect once, wherever one of the two crashes', TIMEOUT, async () => {
@@ -59,6 +60,7 @@ test('a call to another service takes effect once, wherever one of the two crash
     for (const { name, starts } of [payments, app]) if (starts > 1) crashed.add(name);
   });
   expect(points).toBeGreaterThan(10);
+  expect(points).toBeLessThan(50);
   expect([...crashed].toSorted()).toEqual(['orders', 'payments']);
 });
 

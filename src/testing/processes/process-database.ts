@@ -4,7 +4,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { DatabaseSync } from 'node:sqlite';
 
+import { FENCE_SQL } from '../../client/locks/fence.ts';
 import { KvorumError } from '../../errors.ts';
+import type { SqliteConnection } from '../../kit/database/sqlite-statement.ts';
 import type { sqlite as openSqlite } from '../../kit/database/sqlite.ts';
 import type { Database } from '../../kit/database/types.ts';
 import type { ProcessRuntime } from './process-runtime.ts';
@@ -51,15 +53,18 @@ export function openDatabase(
 ): Database {
   const connection = connect(file);
   runtime.onEnd(() => connection.close());
-  const database = sqlite(connection, { environment: runtime.clock.environment });
+  let claims = 0;
+  const observed = withNotedClaims(connection, (rows) => (claims += rows));
+  const database = sqlite(observed, { environment: runtime.clock.environment });
   // The end of a process loses no writes that the system has accepted.
   connection.exec('pragma synchronous = off');
   const changes = connection.prepare('select total_changes() as count');
-  let before: unknown = 0;
+  let before = 0;
   const received = async <T>(result: Promise<T>): Promise<T> => {
     const settled = result.finally(() => {
       if (runtime.hasEnded) return;
-      const { count } = changes.get() as { readonly count: unknown };
+      // The claims of all shards would be 256 crash points that are alike, so only the first counts.
+      const count = Number(changes.get()!['count']) - Math.max(0, claims - 1);
       if (count !== before) onCommit();
       before = count;
     });
@@ -72,6 +77,27 @@ export function openDatabase(
     transaction: (work, options) => received(database.transaction(work, options)),
     claim: (shard) => received(database.claim(shard)),
     isUnavailable: (error) => database.isUnavailable(error),
+  };
+}
+
+/** Returns a connection that calls `note` with the rows that each claim of a fence has changed. */
+function withNotedClaims(db: SqliteConnection, note: (rows: number) => void): SqliteConnection {
+  return {
+    get isTransaction() {
+      return db.isTransaction;
+    },
+    exec: (text) => db.exec(text),
+    prepare: (text) => {
+      const statement = db.prepare(text);
+      if (text !== FENCE_SQL.sqlite.claim) return statement;
+      const all = statement.all.bind(statement);
+      statement.all = (...values) => {
+        const rows = all(...values);
+        note(rows.length);
+        return rows;
+      };
+      return statement;
+    },
   };
 }
 
