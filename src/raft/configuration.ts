@@ -94,6 +94,12 @@ export function decodeConfiguration(data: Uint8Array): Configuration {
  */
 export class Configurations {
   #list: IndexedConfiguration[];
+  /**
+   * Fields of the last item, which each tick reads. An item lives so long that V8 may deprecate its
+   * shape, and then optimizes and deoptimizes the code that reads it without end.
+   */
+  #current: Configuration;
+  #currentIndex: number;
   #changed = false;
   /** Members of all listed configurations; null until needed. */
   #members: Set<NodeId> | null = null;
@@ -103,15 +109,16 @@ export class Configurations {
       invariant(initial[i - 1]!.index < initial[i]!.index, 'Configurations are not in the order of their indexes');
     }
     this.#list = initial.length > 0 ? [...initial] : [{ index: 0, configuration: EMPTY_CONFIGURATION }];
+    ({ configuration: this.#current, index: this.#currentIndex } = this.#list.at(-1)!);
   }
 
   /** Newest configuration in the log. It is in force whether or not it is committed. */
   get current(): Configuration {
-    return this.#list[this.#list.length - 1]!.configuration;
+    return this.#current;
   }
 
   get currentIndex(): number {
-    return this.#list[this.#list.length - 1]!.index;
+    return this.#currentIndex;
   }
 
   /** Whether any listed configuration has this member, in whatever part. */
@@ -177,6 +184,7 @@ export class Configurations {
   }
 
   #noteChange(): void {
+    ({ configuration: this.#current, index: this.#currentIndex } = this.#list.at(-1)!);
     this.#changed = true;
     this.#members = null;
   }
