@@ -95,8 +95,8 @@ export function decodeConfiguration(data: Uint8Array): Configuration {
 export class Configurations {
   #list: IndexedConfiguration[];
   /**
-   * Fields of the last item, which each tick reads. An item lives so long that V8 may deprecate its
-   * shape, and then optimizes and deoptimizes the code that reads it without end.
+   * Copies of the last item's fields, since each tick reads them. If V8 deprecates the shape of a
+   * long-lived item, V8 deoptimizes the readers of that item again and again.
    */
   #current: Configuration;
   #currentIndex: number;
