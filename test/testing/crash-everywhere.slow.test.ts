@@ -1,7 +1,7 @@
 /** Tests the crash of a service at each point, with correct services and with faulty ones. */
 import { expect, test } from 'vitest';
 
-import type { Client } from '../../src/client/index.ts';
+import type { Client, Shard } from '../../src/client/index.ts';
 import { service } from '../../src/kit/index.ts';
 import { CrashPointError, crashEverywhere } from '../../src/testing/index.ts';
 import type { SimCluster, SimProcessMain } from '../../src/testing/index.ts';
@@ -132,6 +132,28 @@ test('a counter that a repeated call adds to again is found', TIMEOUT, async () 
     expect(await cluster.run(cluster.client().counter('visits').get())).toBe(1);
   });
   await expect(failure).rejects.toThrow('with a crash of process 1, after a write to the cluster, of visits');
+});
+
+test.each(['claims', 'a read'])('a repeated insert is found, although it runs beside %s', TIMEOUT, async (beside) => {
+  const failure = crashEverywhere(async (cluster) => {
+    const file = cluster.database();
+    file.exec('create table visits (id int) strict');
+    const app = await cluster.startProcess(({ db, environment }) => ({ db: db!, clock: environment! }), { db: file });
+    await app.run(async ({ db, clock }) => {
+      await db.createTables();
+      const claim = (number: number) => db.claim({ space: 'visits', number, token: 1 } as Shard);
+      await claim(0);
+      await Promise.all([
+        ...(beside === 'claims' ? [claim(1), claim(2)] : [db.query('select 1')]),
+        db.transaction(async (sql) => {
+          await sql.query('insert into visits values (1)');
+          await new Promise<void>((resolve) => clock.after(10, resolve));
+        }),
+      ]);
+    });
+    expect(file.prepare('select id from visits').all()).toHaveLength(1);
+  });
+  await expect(failure).rejects.toThrow('with a crash of process 1, after a commit of its database');
 });
 
 test('a process that the scenario crashes stays down', TIMEOUT, async () => {

@@ -2,7 +2,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { DatabaseSync } from 'node:sqlite';
+import type { DatabaseSync, StatementSync } from 'node:sqlite';
 
 import { FENCE_SQL } from '../../client/locks/fence.ts';
 import { KvorumError } from '../../errors.ts';
@@ -53,20 +53,13 @@ export function openDatabase(
 ): Database {
   const connection = connect(file);
   runtime.onEnd(() => connection.close());
-  let claims = 0;
-  const observed = withNotedClaims(connection, (rows) => (claims += rows));
+  const observed = new ObservedConnection(connection, onCommit);
   const database = sqlite(observed, { environment: runtime.clock.environment });
   // The end of a process loses no writes that the system has accepted.
   connection.exec('pragma synchronous = off');
-  const changes = connection.prepare('select total_changes() as count');
-  let before = 0;
   const received = async <T>(result: Promise<T>): Promise<T> => {
     const settled = result.finally(() => {
-      if (runtime.hasEnded) return;
-      // The claims of all shards would be 256 crash points that are alike, so only the first counts.
-      const count = Number(changes.get()!['count']) - Math.max(0, claims - 1);
-      if (count !== before) onCommit();
-      before = count;
+      if (!runtime.hasEnded) observed.reportCommit();
     });
     return await runtime.receive(settled);
   };
@@ -80,25 +73,52 @@ export function openDatabase(
   };
 }
 
-/** Returns a connection that calls `note` with the rows that each claim of a fence has changed. */
-function withNotedClaims(db: SqliteConnection, note: (rows: number) => void): SqliteConnection {
-  return {
-    get isTransaction() {
-      return db.isTransaction;
-    },
-    exec: (text) => db.exec(text),
-    prepare: (text) => {
-      const statement = db.prepare(text);
-      if (text !== FENCE_SQL.sqlite.claim) return statement;
-      const all = statement.all.bind(statement);
-      statement.all = (...values) => {
-        const rows = all(...values);
-        note(rows.length);
-        return rows;
-      };
-      return statement;
-    },
-  };
+/**
+ * A connection that reports its commits. The claims of all shards would be 256 crash points that
+ * are alike, so only the first claim counts as a change.
+ */
+class ObservedConnection implements SqliteConnection {
+  readonly #db: SqliteConnection;
+  readonly #changes: StatementSync;
+  readonly #onCommit: () => void;
+  #claims = 0;
+  #reportedRows = 0;
+
+  constructor(db: DatabaseSync, onCommit: () => void) {
+    this.#db = db;
+    this.#changes = db.prepare('select total_changes() as count');
+    this.#onCommit = onCommit;
+  }
+
+  get isTransaction(): boolean {
+    return this.#db.isTransaction;
+  }
+
+  exec(text: string): void {
+    // The next transaction may begin before the caller of the last one has its answer.
+    this.reportCommit();
+    this.#db.exec(text);
+  }
+
+  prepare(text: string): ReturnType<SqliteConnection['prepare']> {
+    const statement = this.#db.prepare(text);
+    if (text !== FENCE_SQL.sqlite.claim) return statement;
+    const all = statement.all.bind(statement);
+    statement.all = (...values) => {
+      const rows = all(...values);
+      this.#claims += rows.length;
+      return rows;
+    };
+    return statement;
+  }
+
+  /** Calls `onCommit` if rows have changed since its last call, and no transaction is open. */
+  reportCommit(): void {
+    if (this.isTransaction) return;
+    const rows = Number(this.#changes.get()!['count']) - Math.max(0, this.#claims - 1);
+    if (rows !== this.#reportedRows) this.#onCommit();
+    this.#reportedRows = rows;
+  }
 }
 
 /** Loads `node:sqlite` only when it is used, since older versions of Node warn about it. */
