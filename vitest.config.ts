@@ -22,6 +22,18 @@ const DHT_STEP = new Set([
   'test/integration/no-members.process.test.ts',
 ]);
 
+/** Files that do not fit into the time of `.ci/run`. `.ci/nightly` runs them each night. */
+const NIGHTLY = new Set([
+  'test/integration/console-size.process.test.ts',
+  'test/integration/etcd-patroni.process.test.ts',
+  'test/integration/etcd-soak.process.test.ts',
+  'test/integration/peers.process.test.ts',
+  'test/integration/shop-outages.process.test.ts',
+  'test/integration/shop-page.process.test.ts',
+  'test/sim/churn.test.ts',
+  'test/sim/reactions.test.ts',
+]);
+
 /**
  * Sizes of the long runs, by `--mode`. A script of package.json cannot set variables on Windows.
  */
@@ -43,6 +55,7 @@ const COSTLY = new Set(sourceOf(COSTLY_LIST).match(/^test\S+/gm));
 
 function projectOf(file: string): string {
   if (/^test\/(?:sim|suites\/fuzz)\//.test(file)) return 'sim';
+  if (file.startsWith('test/integration/shop')) return 'shop';
   if (file.startsWith('test/integration/')) return 'integration';
   const source = sourceOf(file);
   if (REPLACES_MODULES.test(source)) return 'mocked';
@@ -60,24 +73,28 @@ function isSelected(file: string, mode: string): boolean {
   if (mode === 'dht' || DHT_STEP.has(file)) return mode === 'dht' && DHT_STEP.has(file);
   if (mode === 'wine')
     return file.startsWith('test/suites/platforms/') || (isBasic(file) && !NOT_UNDER_WINE.test(sourceOf(file)));
-  return mode !== (isBasic(file) && !COSTLY.has(file) ? 'rest' : 'quick');
+  if (!['quick', 'rest', 'nightly'].includes(mode)) return true;
+  if (NIGHTLY.has(file)) return mode === 'nightly';
+  return mode === (isBasic(file) && !COSTLY.has(file) ? 'quick' : 'rest');
 }
 
 /**
- * Five projects. `--mode quick` selects the files of `npm test` from all of them, `--mode rest` the
- * others, and `--mode wine` those of `.ci/release windows`.
+ * Six projects. The modes `quick` (`npm test`), `rest` (`.ci/run`) and `nightly` divide their files
+ * into three parts. `--mode wine` selects those of `.ci/release windows`.
  * - unit: one module, or a few nodes in this process. A worker loads each module once for all its
  *   files, with the loader of Node.js, so a test must restore every global that it changes.
  * - isolated: unit tests that observe the heap or the warnings. Each file gets its own worker.
  * - mocked: unit tests that replace modules. They also need the slower loader of Vite.
  * - sim: whole clusters on simulated time, disk and network; seeded.
  * - integration: real node processes on loopback.
+ * - shop: the example shop, last and alone. Each of its processes has its own session, and Linux
+ *   divides the CPU between sessions. All other tests together would get a tenth.
  */
 export default defineConfig(({ mode }) => {
   const found = globSync('test/**/*.test.ts', { cwd: import.meta.dirname, exclude: ['test/suites/orm'] });
   const all = found.map((file) => file.replaceAll('\\', '/'));
   const files = all.filter((file) => isSelected(file, mode));
-  const gone = [...BASIC, ...COSTLY].filter((file) => !all.includes(file));
+  const gone = [...BASIC, ...COSTLY, ...NIGHTLY].filter((file) => !all.includes(file));
   if (gone.length > 0) throw new Error(`vitest.config.ts or ${COSTLY_LIST} names missing files: ${gone.join(', ')}`);
   const project = (name: string, options: object) => ({
     extends: true as const,
@@ -106,6 +123,7 @@ export default defineConfig(({ mode }) => {
         project('mocked', { experimental: { viteModuleRunner: true } }),
         project('sim', { testTimeout: 60_000 }),
         project('integration', { testTimeout: 120_000, hookTimeout: 60_000 }),
+        project('shop', { testTimeout: 120_000, hookTimeout: 60_000, maxWorkers: 1, sequence: { groupOrder: 1 } }),
       ],
     },
   };

@@ -1,17 +1,7 @@
 /** The example shop: real processes are killed while customers order. */
-import { spawnSync } from 'node:child_process';
-import { join } from 'node:path';
-
 import { expect, test } from 'vitest';
 
-import { needs } from '../support/needs.ts';
-
-const MAIN = join(import.meta.dirname, '../../examples/shop/main.ts');
-
-function shop(...args: readonly string[]): { readonly status: number | null; readonly output: string } {
-  const { status, stdout, stderr } = spawnSync(process.execPath, [MAIN, ...args], { encoding: 'utf8' });
-  return { status, output: stdout + stderr };
-}
+import { shop } from './run-shop.ts';
 
 test('the books are consistent after six processes were killed', { timeout: 300_000 }, () => {
   const { status, output } = shop('--orders', '120', '--kill', '6', '--seed', '7');
@@ -19,33 +9,6 @@ test('the books are consistent after six processes were killed', { timeout: 300_
   expect(output).toMatch(/\n\d+ orders paid, \d+ cancelled, 0 open\n/u);
   expect(status).toBe(0);
 });
-
-test('the orders of one cell go on while the other cell is killed', { timeout: 300_000 }, () => {
-  const { status, output } = shop('--scenario', 'cell-killed', '--kill', '1', '--time', '1');
-  expect(output).toMatch(/ \d\d+ new orders of the other cells have ended; \d\d+ new orders of cell 1 wait\n/u);
-  expect(output).toContain('The books are consistent.');
-  expect(status).toBe(0);
-});
-
-test(
-  'the books are consistent after PostgreSQL was killed three times',
-  { ...needs('postgres'), timeout: 300_000 },
-  () => {
-    const { status, output } = shop('--scenario', 'database-killed', '--kill', '3');
-    expect(output).toContain('The books are consistent.');
-    expect(status).toBe(0);
-  },
-);
-
-test(
-  'each event that needs a person is named after PostgreSQL has lost its last second',
-  { ...needs('postgres'), timeout: 300_000 },
-  () => {
-    const { status, output } = shop('--scenario', 'database-failover');
-    expect(output).toMatch(/books (?:is|are) consistent\./u);
-    expect(status).toBe(0);
-  },
-);
 
 test.for([
   [['--orders', 'many'], '--orders must be a whole number, not "many"'],

@@ -52,7 +52,8 @@ test(
 
     // Proves the snapshot: the log begins after every entry that the follower had before.
     expect(await away.api.metric('kvorum_raft_first_index')).toBeGreaterThan(lastIndex + 1);
-    for (const node of cluster.nodes) expect([node.name, (await node.api.cluster()).term]).toEqual([node.name, term]);
+    for (const node of cluster.nodes)
+      expect([node.name, (await node.api.cluster()).term], cluster.logTails()).toEqual([node.name, term]);
     expect((await leader.api.cluster()).leader).toBe(leader.name);
 
     const { revision } = await leader.api.cluster();

@@ -17,8 +17,9 @@ export function setup({ config }: TestProject): (() => void) | undefined {
   Object.assign(process.env, NO_AWS);
   // Two test files that build the console at the same time would delete each other's files.
   execFileSync(process.execPath, [join(ROOT, 'scripts/build-console.ts')]);
+  const isLong = config.mode === 'rest' || config.mode === 'nightly';
   // This runs once for each project.
-  return config.mode === 'rest' && process.env['BUNDLED_KVORUM'] === undefined ? bundleCommand() : undefined;
+  return isLong && process.env['BUNDLED_KVORUM'] === undefined ? bundleCommand() : undefined;
 }
 
 /**
