@@ -90,7 +90,8 @@ const ON_CONFLICT = `on conflict (${KEY.join(', ')})
   where (kit_runs.token, kit_runs.ended_at) <= (excluded.token, excluded.ended_at)`;
 const INSERT_ONE = insertText(1);
 const SELECT = `select revision, ${VALUES.join(', ')} from kit_runs where service = $1 and flow = $2 and id = $3`;
-const NEWEST = 'order by ended_at desc, revision desc';
+/** With `+ 0`, SQLite uses the primary key. With kit_runs_ended_at, it would read all rows. */
+const NEWEST = 'order by ended_at + 0 desc, revision desc';
 const DELETE: RowStatement = {
   columns: ['text', 'text', 'bigint'],
   text: (rows) =>
@@ -183,9 +184,9 @@ export async function selectRows(
   const range = [0, Number.MAX_SAFE_INTEGER].map((revision) => tombstoneKey(service, { flow, id }, revision));
   // One statement, since a row may become a tombstone meanwhile.
   const { rows } = await sql.query<StoredRow>(
-    `${SELECT}
+    `select * from (${SELECT}
   union all select 0, 0, '', null, at, null, null, null, '', null, null, result from kit_done
-  where service = $1 and key between $4 and $5 ${NEWEST} limit ${limit}`,
+  where service = $1 and key between $4 and $5) as ends ${NEWEST} limit ${limit}`,
     [...[service, flow, id].map(withoutNul), ...range],
   );
   return rows.map((row) =>
