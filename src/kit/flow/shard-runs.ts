@@ -99,6 +99,11 @@ interface AbsentRun extends ActiveRun {
   readonly written: readonly string[];
 }
 
+interface Moment {
+  readonly wall: number;
+  readonly monotonic: number;
+}
+
 interface TimerPage {
   readonly entries: readonly { readonly key: string; readonly modRevision: number }[];
   readonly revision: number;
@@ -139,7 +144,6 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
   readonly repairs: RepairInbox;
   readonly ends: ShardEnds;
   readonly keptIds: KeptIds;
-  deliveredUntil = -Infinity;
   scans = 0;
   readonly #options: ShardRunsOptions;
   readonly #stop = new AbortController();
@@ -159,6 +163,8 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
   readonly #timers: FutureTimers;
   /** Tasks of the runs that wait for deliveries, by key. Null for a run that was evicted. */
   readonly #afterDeliveries = new Map<string, { task: (() => void) | null }>();
+  /** Moments at which the last complete deliveries were asked for. */
+  readonly #delivered: { ownShard: Moment | null; allShards: Moment | null } = { ownShard: null, allShards: null };
   readonly #alarms = new Map<Resident, { readonly due: number; readonly cancel: () => void }>();
   /** Results that this owner has written, the oldest first: key → key of the whole input. */
   readonly #results = new Map<string, string | null>();
@@ -206,6 +212,15 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
 
   get capacity(): RunOwner['capacity'] {
     return this.#options.capacity;
+  }
+
+  get deliveredUntil(): RunOwner['deliveredUntil'] {
+    const { environment } = this.context;
+    // If the clock was set back since a moment, the time of that moment goes back with it.
+    const offset = environment.wallNow() - environment.now();
+    const timeOf = (moment: Moment | null): number =>
+      moment === null ? -Infinity : Math.min(moment.wall, Math.ceil(moment.monotonic + offset));
+    return { ownShard: timeOf(this.#delivered.ownShard), allShards: timeOf(this.#delivered.allShards) };
   }
 
   /** `hasFlows`: the shard may have runs. */
@@ -469,18 +484,20 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
   }
 
   afterDeliveries({ flow, id }: OwnedRun, isForAllShards: boolean, task: () => void): void {
-    const until = this.context.environment.wallNow();
+    const { environment } = this.context;
+    const until = { wall: environment.wallNow(), monotonic: environment.now() };
     const key = this.context.keys.run(flow.name, id);
     this.#afterDeliveries.set(key, { task });
     this.#awaitDeliveries(flow, id, isForAllShards ? null : this.shard.number, until);
   }
 
   /** Keeps no reference to the run: it may be evicted, and the database may be away for hours. */
-  #awaitDeliveries(flow: DeclaredFlow, id: string, shard: number | null, until: number): void {
+  #awaitDeliveries(flow: DeclaredFlow, id: string, shard: number | null, until: Moment): void {
     const key = this.context.keys.run(flow.name, id);
     const waiter = this.#afterDeliveries.get(key)!;
     this.#options.deliveries.wait(shard, this.stopping, () => {
-      this.deliveredUntil = until;
+      this.#delivered.ownShard = until;
+      if (shard === null) this.#delivered.allShards = until;
       if (this.#afterDeliveries.get(key) !== waiter) return;
       this.#afterDeliveries.delete(key);
       waiter.task?.();

@@ -4,6 +4,7 @@ import { onTestFinished } from 'vitest';
 import { put } from '../../../src/client/index.ts';
 import type { Entry } from '../../../src/client/index.ts';
 import { repairRun } from '../../../src/kit/flow/repair/repair-calls.ts';
+import type { Repair } from '../../../src/kit/flow/repair/repair-request.ts';
 import { service, sqlite } from '../../../src/kit/index.ts';
 import type { Database, Flow, RunDescription, Service, ServiceOptions, StepAttempt } from '../../../src/kit/index.ts';
 import { simCluster } from '../../../src/testing/index.ts';
@@ -107,6 +108,10 @@ export class LedgerWorld {
   /** The newest instance loses the cluster, and its statements take this time from now on. */
   cutOff(delayMs: number): void {
     this.#app!.disconnect();
+    this.slowDown(delayMs);
+  }
+
+  slowDown(delayMs: number): void {
     this.#link.delayMs = delayMs;
   }
 
@@ -149,9 +154,13 @@ export class LedgerWorld {
   }
 
   async cancel(): Promise<void> {
-    const settings = { author: 'ada', waitMs: 0, environment: kitEnvironment(this.cluster) };
+    await this.repair({ action: 'cancel' });
+  }
+
+  async repair(repair: Repair, waitMs = 0): Promise<void> {
+    const settings = { author: 'ada', waitMs, environment: kitEnvironment(this.cluster) };
     const run = { service: 'orders', flow: 'checkout', id: ID };
-    await this.cluster.run(repairRun(this.cluster.client(), run, { action: 'cancel' }, settings));
+    await this.cluster.run(repairRun(this.cluster.client(), run, repair, settings));
   }
 
   async order(): Promise<RunDescription> {

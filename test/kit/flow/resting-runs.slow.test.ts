@@ -115,3 +115,46 @@ test.each(['child', 'sleep'])('an evicted run at an added %s is loaded seldom, a
   await world.cluster.advance('70s');
   expect([(await world.order()).state, world.effects]).toEqual(['finished', ['charge']]);
 });
+
+test('a repair that waits behind an added child does not load its run again and again', async () => {
+  const world = await LedgerWorld.create();
+  let calls = 0;
+  const codeOf =
+    (hasReview: boolean): Code =>
+    (orders) => {
+      const review = orders.flow('review', (run) => run.sleep('1m'));
+      return orders.flow('checkout', async (run) => {
+        // Virtual time stands still during such loads.
+        if (++calls > 50) world.crash();
+        if (hasReview) await run.child(review, run.id, null, { added: 'run' });
+        await run.step('charge', world.effect('charge'));
+        await run.step('ship', () => Promise.reject(new Error('the carrier is down')));
+      });
+    };
+  await world.up(codeOf(false));
+  await world.start();
+  await world.down();
+  await world.up(codeOf(true), { maxIdleBytes: 1 });
+  const settled = world.repair({ action: 'settle', step: 'ship', note: 'by hand' }, 20_000);
+  await expect(settled).rejects.toThrow('it is not at the step ship');
+  expect(calls).toBeLessThan(15);
+});
+
+test('an evicted run with an open child ends its sleep on time', async () => {
+  const world = await LedgerWorld.create();
+  let calls = 0;
+  const code: Code = (orders) => {
+    const review = orders.flow('review', (run) => run.waitFor('never'));
+    return orders.flow('checkout', async (run) => {
+      if (++calls > 50) world.crash();
+      await Promise.race([run.child(review, run.id, null), run.sleep('20s')]);
+      await run.step('remind', world.effect('remind'));
+    });
+  };
+  await world.up(code, { maxIdleBytes: 1 });
+  await world.start();
+  world.slowDown(50);
+  await world.cluster.advance('25s');
+  expect(calls).toBeLessThan(15);
+  expect(world.effects).toEqual(['remind']);
+});

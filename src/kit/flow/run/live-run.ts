@@ -300,6 +300,8 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
 
   /** Removes an idle run from the memory, unless it has work. See `OwnedRun.evict`. */
   evict(): number | null {
+    // An operator's unanswered request would load the run again at once.
+    if (this.resident.requests.unanswered.size > 0) return null;
     const { activity } = this.#attempts;
     // A run without attempts becomes idle during its own check.
     const isQuiet = !this.#scheduler.isDue && (activity === null || !this.#scheduler.isWorking);

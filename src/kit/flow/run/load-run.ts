@@ -9,13 +9,14 @@ import { startForMessages } from '../loops/idle-loops.ts';
 import type { FinishedRun } from '../records.ts';
 import { Journal } from './journal.ts';
 import { isUnbegun } from './replay/flow-code.ts';
+import { NO_DELIVERIES } from './run-types.ts';
 import type { Backlog, MessagesRead, ReadJournal, Resident, RunOwner } from './run-types.ts';
 
 export interface LoadedRun {
   readonly journal: Journal;
   /** Revision of the read, and `RunOwner.deliveredUntil` before it. */
   readonly revision: number;
-  readonly deliveredUntil: number;
+  readonly deliveredUntil: RunOwner['deliveredUntil'];
   readonly messagesRead: MessagesRead;
   /** No step of the run can have begun before the read. */
   readonly isFirst: boolean;
@@ -37,7 +38,7 @@ export async function loadRun(owner: RunOwner, run: Resident): Promise<LoadedRun
       const { count } = wakeUps;
       const { scans } = owner;
       const backlog = owner.takeBacklog(run);
-      const deliveredUntil = backlog === null ? owner.deliveredUntil : -Infinity;
+      const deliveredUntil = backlog === null ? owner.deliveredUntil : NO_DELIVERIES;
       const { journal, revision } = await owner.load(run, () => readJournal(context.client, key, backlog));
       if (backlog !== null && journal?.createRevision !== backlog.createRevision) continue;
       const messagesRead = { revision: backlog?.revision ?? revision, scans: backlog?.scans ?? scans };

@@ -90,8 +90,7 @@ export interface RunOwner {
   takeBacklog(run: Resident): Backlog | null;
   /** Changes whenever the watch of the timers may have missed one, or may lag behind a scan. */
   readonly scans: number;
-  /** The cluster has the messages to this shard that were committed before this time. */
-  readonly deliveredUntil: number;
+  readonly deliveredUntil: DeliveredUntil;
   /**
    * Calls `task` and wakes the run when the messages that were committed until now are in the
    * cluster: those to its shard, or to all shards.
@@ -293,3 +292,11 @@ export interface FailedRun {
   /** Reports the doubt whether this step has taken effect. */
   reportUnknown(step: string): void;
 }
+
+/** The cluster has the messages that were committed before these times. */
+export interface DeliveredUntil {
+  readonly ownShard: number;
+  readonly allShards: number;
+}
+
+export const NO_DELIVERIES: DeliveredUntil = { ownShard: -Infinity, allShards: -Infinity };

@@ -21,6 +21,7 @@ import { Journal } from '../journal.ts';
 import { KeptAttempts } from '../kept-attempts.ts';
 import { LiveRun } from '../live-run.ts';
 import { ResidentRun } from '../resident-run.ts';
+import { NO_DELIVERIES } from '../run-types.ts';
 import type { DeclaredFlow, RunOwner } from '../run-types.ts';
 import { StallWatch } from '../stall-watch.ts';
 
@@ -78,7 +79,7 @@ export class DryRuns {
       restart: nothing,
       takeBacklog: () => null,
       scans: 0,
-      deliveredUntil: -Infinity,
+      deliveredUntil: NO_DELIVERIES,
       afterDeliveries: nothing,
       wakeAt: nothing,
       resume: nothing,
@@ -114,7 +115,7 @@ export class DryRuns {
       journal,
       revision: 0,
       messagesRead: { revision: 0, scans: 0 },
-      deliveredUntil: -Infinity,
+      deliveredUntil: NO_DELIVERIES,
       isFirst: true,
       mayBeRestored: false,
       recorded: null,

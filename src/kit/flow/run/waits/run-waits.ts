@@ -106,7 +106,6 @@ export class RunWaits {
   #delivery: { readonly until: number; isComplete: boolean } | null = null;
 
   constructor(owner: RunOwner, run: WaitingRun, writer: JournalWriter, loaded: LoadedRun) {
-    const { deliveredUntil } = loaded;
     const { context } = owner;
     const { flow, id, journal } = run;
     this.#owner = owner;
@@ -120,8 +119,10 @@ export class RunWaits {
     else if (this.timers.has(this.#timerOfNow)) this.#written.add(this.#timerOfNow);
     this.#writer = writer;
     this.reader = new MessageReader(owner, run, loaded);
-    // The clock may have been set back. The children are in other shards.
-    if (deliveredUntil <= context.environment.wallNow() && !run.children.hasOpen) this.#deliveredUntil = deliveredUntil;
+    // The children are in other shards.
+    const deliveredUntil = run.children.hasOpen ? loaded.deliveredUntil.allShards : loaded.deliveredUntil.ownShard;
+    // The clock may have been set back.
+    if (deliveredUntil <= context.environment.wallNow()) this.#deliveredUntil = deliveredUntil;
     const isOverdue = ({ due = Infinity, order }: JournalEntry): boolean =>
       order === undefined && due <= this.#deliveredUntil;
     if ([...journal.entries.values()].some(isOverdue))
