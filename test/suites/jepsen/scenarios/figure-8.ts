@@ -4,6 +4,11 @@ import type { Scenario } from './scenario.ts';
 import { everywhere } from './scenario.ts';
 
 const ROUNDS = 6;
+/**
+ * Further rounds are played until S5 has won once. The kernel may deliver the entry of the killed
+ * S5 when its links return, and then any node can win.
+ */
+const MAX_ROUNDS = 20;
 
 /**
  * Figure 8 of the Raft paper, as far as it can be forced from outside: an entry of an old term is
@@ -21,7 +26,7 @@ export const figure8: Scenario = {
     const { recorder, chance, lab } = stage;
     stage.startLoad({ rate: 60, clients: 5 });
     let overwritten = 0;
-    for (let round = 1; round <= ROUNDS; round++) {
+    for (let round = 1; round <= (overwritten > 0 ? ROUNDS : MAX_ROUNDS); round++) {
       const key = `figure-8/${round}`;
       const open: Promise<unknown>[] = [];
       const put = (node: LabNode, value: string): void => void open.push(recorder.put(node, key, value));
@@ -87,6 +92,6 @@ export const figure8: Scenario = {
       stage.must(seen.size === 1, `all nodes answer the same for ${key}`);
     }
     stage.needs(overwritten > 0, 'the one with an entry of its own came back as leader');
-    stage.say(`${overwritten} of ${ROUNDS} times the one with the entry of its own came back as leader`);
+    stage.say(`${overwritten} times the one with the entry of its own came back as leader`);
   },
 };
