@@ -7,7 +7,6 @@ import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { createInterface } from 'node:readline';
-import { setTimeout as sleep } from 'node:timers/promises';
 
 import { initCells } from '../../../src/client/cells/init-cells.ts';
 import { connect, put } from '../../../src/client/index.ts';
@@ -16,6 +15,7 @@ import { inParallel } from '../../../src/kit/in-parallel.ts';
 import { service } from '../../../src/kit/index.ts';
 import { ServiceKeys, shardOf } from '../../../src/kit/keys.ts';
 import { Cluster, STABLE } from '../../integration/cluster.ts';
+import { until } from '../../integration/until.ts';
 import { spawnBound } from '../../support/processes/bound-child.ts';
 
 const COMMAND = path.join(import.meta.dirname, '../../../cmd/kvorum.ts');
@@ -39,8 +39,10 @@ async function startWorker(cluster: Client | Cells) {
 
 async function copyFirstRun(client: Client, runs: number): Promise<void> {
   const read = async (prefix: string) => (await client.list({ prefix })).entries;
-  // The timer of the wait replaces that of the start.
-  while (!(await read(KEYS.allTimers)).some(({ key }) => key.endsWith('/wait'))) await sleep(100);
+  const isResting = async (): Promise<boolean> =>
+    (await read(KEYS.allTimers)).every(({ key }) => key.endsWith('/wait'));
+  // The timers of the start and of the guard go away.
+  await until(isResting, { what: 'the run has only the timer of its wait', timeoutMs: 120_000, pollMs: 100 });
   const entries = [...(await read(KEYS.allRuns)), ...(await read(KEYS.allTimers))];
   const copyOf = (id: string): PutOperation[] =>
     entries.map(({ key, value }) =>
