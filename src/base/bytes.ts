@@ -1,5 +1,5 @@
 /**
- * Comparison of byte strings, and big-endian numbers in them. A loop is faster than
+ * Comparison of byte strings, and numbers in them. A loop is faster than
  * `Buffer.compare` for keys as short as ours.
  */
 
@@ -44,4 +44,16 @@ export function readU64BE(bytes: Uint8Array, at: number): number {
 export function writeU64BE(bytes: Uint8Array, at: number, value: number): void {
   writeU32BE(bytes, at, Math.floor(value / 2 ** 32));
   writeU32BE(bytes, at + 4, value >>> 0);
+}
+
+/** Reads a varint, and moves `position` behind it. Null if it is cut off or too long. */
+export function readVarint(bytes: Uint8Array, position: { at: number }, maxBytes = 10): number | null {
+  let value = 0;
+  for (let scale = 1, count = 0; count < maxBytes; scale *= 128, count++) {
+    const byte = bytes[position.at++];
+    if (byte === undefined) break;
+    value += (byte & 0x7f) * scale;
+    if (byte < 0x80) return value;
+  }
+  return null;
 }

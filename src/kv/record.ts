@@ -18,7 +18,7 @@
  * place of another one fails the check. The head is all before the value. Its hash stands for the
  * record in the sum of the state, and includes the checksum, and with it the value.
  */
-import { readU32BE, writeU32BE } from '../base/bytes.ts';
+import { readU32BE, readVarint, writeU32BE } from '../base/bytes.ts';
 import { KvorumError, invariant } from '../errors.ts';
 import { xxh32 } from '../base/xxh32.ts';
 import { bytesToKey, writeKey } from './keys.ts';
@@ -200,7 +200,7 @@ export class RecordReader {
   /** The whole memory of the last record. At a start, many records share it. */
   #view = EMPTY_VIEW;
   #flags = 0;
-  #at = 0;
+  readonly #position = { at: 0 };
   #revision = 0;
   #subOperation = 0;
   #createRevision = 0;
@@ -235,7 +235,7 @@ export class RecordReader {
     }
     this.#bytes = bytes;
     this.#flags = bytes[CHECKED_FROM] as number;
-    this.#at = CHECKED_FROM + 1;
+    this.#position.at = CHECKED_FROM + 1;
     this.#revision = revision;
     this.#subOperation = subOperation;
     this.#createRevision = revision - this.#readVarint();
@@ -245,7 +245,7 @@ export class RecordReader {
     const typeLength = (this.#flags & FLAG_CONTENT_TYPE) === 0 ? 0 : this.#readVarint();
     const hasAuthor = (this.#flags & FLAG_AUTHOR) !== 0;
     const authorLength = hasAuthor ? this.#readVarint() : 0;
-    this.#keyStart = this.#at;
+    this.#keyStart = this.#position.at;
     this.#leaseStart = this.#keyStart + keyLength;
     this.#typeStart = this.#leaseStart + leaseLength;
     this.#authorStart = this.#typeStart + typeLength;
@@ -331,16 +331,9 @@ export class RecordReader {
   }
 
   #readVarint(): number {
-    let value = 0;
-    let unit = 1;
-    for (let i = 0; i < 8; i++) {
-      const byte = this.#bytes[this.#at++];
-      if (byte === undefined) break;
-      value += (byte & 0x7f) * unit;
-      if (byte < 0x80) return value;
-      unit *= 0x80;
-    }
-    throw corrupt(this.#revision, 0, 'is malformed');
+    const value = readVarint(this.#bytes, this.#position, 8);
+    if (value === null) throw corrupt(this.#revision, 0, 'is malformed');
+    return value;
   }
 }
 

@@ -2,7 +2,7 @@
  * Decompresses Snappy blocks (format_description.txt of google/snappy), the compression of
  * LevelDB's tables.
  */
-import { readVarint } from '../leveldb/field-reader.ts';
+import { readVarint } from '../../base/bytes.ts';
 
 const ELEMENT = { literal: 0, copy1: 1, copy2: 2, copy4: 3 } as const;
 /** From this value on, the length of a literal is in the 1 to 4 bytes after the tag. */

@@ -1,4 +1,5 @@
 /** Reads the fields that all files of LevelDB consist of (util/coding.cc). */
+import { readVarint } from '../../base/bytes.ts';
 import { Damage } from '../file-check/checked-file.ts';
 
 /** Place of a block in a table file. */
@@ -6,18 +7,6 @@ export interface Handle {
   readonly offset: number;
   /** Without the trailer. */
   readonly size: number;
-}
-
-/** Reads a varint, and moves `position` behind it. Null if it is cut off or too long. */
-export function readVarint(bytes: Uint8Array, position: { at: number }): number | null {
-  let value = 0;
-  for (let scale = 1, count = 0; count < 10; scale *= 128, count++) {
-    const byte = bytes[position.at++];
-    if (byte === undefined) break;
-    value += (byte & 0x7f) * scale;
-    if (byte < 0x80) return value;
-  }
-  return null;
 }
 
 export class FieldReader {
