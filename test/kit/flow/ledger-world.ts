@@ -115,6 +115,10 @@ export class LedgerWorld {
     this.#link.delayMs = delayMs;
   }
 
+  jumpClock(ms: number): void {
+    this.#app!.jumpClock(ms);
+  }
+
   exec(statement: string): void {
     this.#db.exec(statement);
   }

@@ -158,3 +158,30 @@ test('an evicted run with an open child ends its sleep on time', async () => {
   expect(calls).toBeLessThan(15);
   expect(world.effects).toEqual(['remind']);
 });
+
+test('a message in the outbox wins against a deadline after the clock was set back', async () => {
+  const world = await LedgerWorld.create();
+  const code: Code = (orders) =>
+    orders.flow('checkout', async (run) => {
+      await Promise.race([run.waitFor('early'), run.sleep('5s')]);
+      await run.step('set back', () => world.jumpClock(-8000));
+      // By the clock, this deadline is before the deliveries for the first one.
+      const outcome = await Promise.race([run.waitFor('paid').then(() => 'ship'), run.sleep('4s')]);
+      await run.step('end', world.effect(outcome ?? 'cancel'));
+    });
+  await world.up(code, { maxIdleBytes: 1 });
+  await world.start();
+  await world.cluster.advance('6s');
+  await world.call(({ orders, flow }) =>
+    orders.tx((tx) => {
+      tx.send(flow, ID, 'paid');
+      world.intercept = () => Promise.reject(world.outage);
+    }),
+  );
+  await world.cluster.advance('10s');
+  await world.wake();
+  await world.cluster.advance('5s');
+  world.intercept = () => null;
+  await world.cluster.advance('30s');
+  expect(world.effects).toEqual(['ship']);
+});
