@@ -113,7 +113,7 @@ export class CellsSimulation {
         await new Promise<void>((resolve) => void options.environment!.after(600, resolve));
         if (this.#attempts.get(run.id) === attempt) this.#attempts.delete(run.id);
       });
-      await run.sleep(200);
+      await run.sleep(200, { name: 'pause' });
       await run.tx('pay', async (tx) => {
         await tx.query('insert into paid values ($1)', [run.id]);
         const { rows } = await tx.query<{ readonly last: number }>(
