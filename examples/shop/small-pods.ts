@@ -9,9 +9,8 @@ import { deploy, until } from './operations.ts';
 import { SERVICES } from './shop.ts';
 import type { Stage } from './stage.ts';
 
+/** Pause after each order: a load that such instances can carry. */
 const PAUSE_MS = 500;
-/** A tenth of a slow core cannot carry two orders a second, so the customer also waits for ends. */
-const MAX_OPEN = 2;
 /** Orders that must end before the deploy, and again after it. */
 const ORDERS = 20;
 /** The only output of a healthy instance: a declined card, and Node's hint after a warning. */
@@ -22,8 +21,7 @@ export async function smallPods({ shop, random, log }: Stage): Promise<readonly 
   const customer = async (): Promise<void> => {
     for (let number = 1; !isOver; number++) {
       await shop.order(randomOrder(`order-${number}`, random), number);
-      do await sleep(PAUSE_MS);
-      while (!isOver && number - (await ended()) >= MAX_OPEN);
+      await sleep(PAUSE_MS);
     }
   };
   const ended = async (): Promise<number> =>
