@@ -9,7 +9,7 @@ import { history } from '../support/processes/released-version.ts';
 
 const SEARCH = path.join(import.meta.dirname, '../kit/flow/generated/search.ts');
 
-for (const commit of ['637b3d1', '1899bae', 'ed32444', '4ff985d', '7570615']) {
+for (const commit of ['637b3d1', '1899bae', 'ed32444', '4ff985d', '7570615', 'b5c3880']) {
   test(
     `unchanged flows of version ${commit} end with the right effects, and are never held`,
     { ...needs(history(commit)), timeout: 180_000 },
