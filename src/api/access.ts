@@ -59,7 +59,7 @@ export interface LoginOptions extends CallOptions {
 export interface NodeAccess {
   /** Revision of the policy that this node knows; 0 without one. */
   readonly revision: number;
-  /** True while a member with an initial policy knows no policy. It refuses restricted callers. */
+  /** True while a member does not know the policy yet. It refuses restricted callers. */
   readonly awaitsPolicy?: boolean;
   /** Limits of the callers of this node; null before it has joined its cluster. */
   readonly limits: CallerLimits | null;

@@ -96,6 +96,8 @@ const GROUP = 1;
 /** Interval of `MemberPart.tick`. A multiple of `KEEPER_EVERY_MS`, so that both share wake-ups. */
 const TICK_EVERY_MS = 200;
 const DRAIN_TIMEOUT_MS = 2000;
+/** Longest wait of a restricted caller at a new member. A small state arrives within it. */
+const POLICY_WAIT_MS = 1000;
 /** Longest time that a start waits for a repair. It is longer than the search for a donor. */
 const REPAIR_WAIT_MS = 10_000;
 /** Longest time that a closing node waits for the others to learn that it leaves. */
@@ -362,6 +364,8 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
    * callers handle one kind.
    */
   async #serving<T>(action: (joined: JoinedNode) => Promise<T>): Promise<T> {
+    if (this.#joined?.keptPolicy.isKnown === false && currentCaller() !== null)
+      await until(this.#runtime.env, () => this.#joined?.keptPolicy.isKnown !== false, POLICY_WAIT_MS);
     if (this.#closing !== null || this.#failure !== null) {
       const options = this.#failure === null ? {} : { cause: this.#failure };
       throw new KvorumError('ERR_CLOSED', 'the node is closed', options);
@@ -382,8 +386,9 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     return !this.#isRefilling && !this.#joined.splitGuard.isLooking;
   }
 
-  /** See initial-policy.ts. */
+  /** See kept-policy.ts and initial-policy.ts. */
   get #awaitsPolicy(): boolean {
+    if (this.#joined?.keptPolicy.isKnown === false) return true;
     return this.#options.initialPolicy !== null && lacksPolicy(this.#joined?.keptPolicy.rules() ?? null);
   }
 

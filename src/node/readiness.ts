@@ -14,7 +14,7 @@ export interface NodeState {
   /** Null until the node has joined its cluster. */
   readonly replica: Replica | null;
   readonly stall: StallReason | null;
-  /** The node has an initial policy, and its state has no policy yet. */
+  /** The node does not know the access policy yet. */
   readonly awaitsPolicy: boolean;
   /** Null without the option `voters`. `reason`: why the node waits for a vote to move. */
   readonly votes: { readonly reason: string | null } | null;

@@ -61,7 +61,8 @@ export class SnapshotExporter implements MemberPart {
     this.#waiting++;
     try {
       await confirm(options);
-      await this.#flushed(replica.machine.appliedIndex, deadline, options.signal);
+      // A member that has just joined has no state before its first entry.
+      await this.#flushed(Math.max(1, replica.machine.appliedIndex), deadline, options.signal);
       return await this.#start();
     } finally {
       this.#waiting--;

@@ -22,7 +22,7 @@ import type { Pledge } from './founding/pledge.ts';
 import { isProvenMember } from './peer-standing.ts';
 import { decodeJoined, encodeJoin } from './join-frames.ts';
 import type { Invitation, JoinRole } from './join-frames.ts';
-import { stageAgentKey, stageContacts, stageSecret } from '../records/join-records.ts';
+import { stageAgentKey, stageCaughtUpAt, stageContacts, stageSecret } from '../records/join-records.ts';
 
 export interface JoinClientOptions {
   readonly store: Store;
@@ -405,6 +405,7 @@ export class JoinClient {
     try {
       stageClusterMap(store, map);
       stageContacts(store, contacts);
+      stageCaughtUpAt(store.node, null);
       if ('secret' in invitation) stageSecret(store, invitation.secret);
       else stageAgentKey(store, invitation.agentKey);
       await commit(store);

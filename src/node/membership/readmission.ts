@@ -14,7 +14,7 @@ import { ownRecord } from '../identity/own-record.ts';
 import type { ResolvedOptions } from '../options/options.ts';
 import { PeerRuntime } from '../peers/peer-runtime.ts';
 import { loadClusterMap, stageClusterMap, type ClusterMap } from '../records/cluster-map.ts';
-import { loadContacts, loadSecret, stageContacts, stageSecret } from '../records/join-records.ts';
+import { loadContacts, loadSecret, stageCaughtUpAt, stageContacts, stageSecret } from '../records/join-records.ts';
 import { JoinClient } from './join-client.ts';
 import { voteFields } from './votes/vote-frames.ts';
 
@@ -38,6 +38,7 @@ export async function readmit(former: PeerRuntime, options: ResolvedOptions): Pr
     await platform.replaceStore!(former.store, options.dataDir, async (store) => {
       await openIdentity(store, () => Promise.resolve(applicant.identity.privateKey), applicant.process);
       stageClusterMap(store, map);
+      stageCaughtUpAt(store.node, null);
       copyContacts(applicant.store, store);
       await commit(store);
     });

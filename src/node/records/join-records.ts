@@ -3,11 +3,12 @@
  * members, and the secret that it received. An agent keeps the agent key instead of the secret.
  */
 import { KvorumError } from '../../errors.ts';
-import type { Store } from '../../storage/types.ts';
+import type { NodeRecords, Store } from '../../storage/types.ts';
 
 const CONTACTS = 'cluster/contacts';
 const SECRET = 'cluster/secret';
 const AGENT_KEY = 'cluster/agentKey';
+const CAUGHT_UP_AT = 'cluster/caughtUpAt';
 
 /**
  * Loads the last known peer addresses of the members; none before the first were noted. Throws
@@ -45,6 +46,16 @@ export function loadAgentKey(store: Store): string | null {
 export function stageAgentKey(store: Store, key: string): void {
   store.node.set(AGENT_KEY, key);
   store.node.set(SECRET, undefined);
+}
+
+/** Loads the index at which a joined member first caught up: null before, 0 for other members. */
+export function loadCaughtUpAt(records: NodeRecords): number | null {
+  const stored = records.get(CAUGHT_UP_AT) ?? 0;
+  return typeof stored === 'number' ? stored : null;
+}
+
+export function stageCaughtUpAt(records: NodeRecords, index: number | null): void {
+  records.set(CAUGHT_UP_AT, index ?? false);
 }
 
 function damaged(record: string): KvorumError {

@@ -4,6 +4,7 @@
  */
 import { AccessRules, type AccessRecord } from '../../../machine/access/policy.ts';
 import type { NodeRecords } from '../../../storage/types.ts';
+import { loadCaughtUpAt, stageCaughtUpAt } from '../../records/join-records.ts';
 import type { Replica } from '../../replica/replica.ts';
 import type { MemberPart } from '../../types/member-part.ts';
 
@@ -16,7 +17,7 @@ interface Kept {
 }
 
 export interface KeptPolicyOptions {
-  readonly replica: Pick<Replica, 'machine' | 'trust' | 'loading'>;
+  readonly replica: Pick<Replica, 'machine' | 'trust' | 'loading' | 'caughtUp'>;
   readonly records: NodeRecords;
   /** Something was staged for the next commit of the store, which need not be synced. */
   readonly staged: () => void;
@@ -26,10 +27,22 @@ export class KeptPolicy implements MemberPart {
   readonly #options: KeptPolicyOptions;
   #kept: Kept | undefined;
   #rules: AccessRules | null = null;
+  #caughtUpAt: number | null;
 
   constructor(options: KeptPolicyOptions) {
     this.#options = options;
     this.#kept = options.records.get(RECORD) as Kept | undefined;
+    this.#caughtUpAt = loadCaughtUpAt(options.records);
+  }
+
+  /**
+   * False until a member that has joined has caught up once, whatever restarts come between. Its
+   * state replays the past of the cluster until then, in which everything may have been allowed.
+   */
+  get isKnown(): boolean {
+    const { caughtUp, machine, trust } = this.#options.replica;
+    if (this.#caughtUpAt === null) return caughtUp;
+    return machine.appliedIndex >= this.#caughtUpAt || !trust.isUsable;
   }
 
   /** Returns the policy of the state, or the copy while the state cannot be used. */
@@ -43,6 +56,11 @@ export class KeptPolicy implements MemberPart {
   tick(): void {
     const { records, replica, staged } = this.#options;
     const { machine } = replica;
+    if (!this.isKnown) return;
+    if (this.#caughtUpAt === null) {
+      stageCaughtUpAt(records, (this.#caughtUpAt = machine.appliedIndex));
+      staged();
+    }
     const revision = machine.accessRevision;
     if (revision === (this.#kept?.revision ?? 0) || replica.trust.mark !== null || replica.loading) return;
     const { access } = machine;

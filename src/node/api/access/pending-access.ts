@@ -9,6 +9,8 @@ export function pendingAccess(
   awaitsPolicy: () => boolean,
   isStarting: () => boolean,
 ): NodeAccess {
+  const isRefused = (needs: readonly unknown[]): boolean =>
+    needs.length > 0 && awaitsPolicy() && currentCaller() !== null;
   return {
     get revision() {
       return current()?.revision ?? 0;
@@ -20,7 +22,7 @@ export function pendingAccess(
       return current()?.limits ?? null;
     },
     get isPending() {
-      return isStarting();
+      return isStarting() || awaitsPolicy();
     },
     now: () => current()?.now() ?? null,
     policy: () => current()?.policy() ?? null,
@@ -40,9 +42,9 @@ export function pendingAccess(
     ended: (caller) => current()?.ended(caller) ?? null,
     explain: (principal, needs) => current()?.explain(principal, needs) ?? null,
     allows: (caller, needs) => !awaitsPolicy() && (current()?.allows(caller, needs) ?? false),
-    permits: (needs) => current()?.permits(needs) ?? true,
+    permits: (needs) => current() === null || (!isRefused(needs) && current()!.permits(needs)),
     check: (needs) => {
-      if (needs.length > 0 && awaitsPolicy() && currentCaller() !== null) throw awaitingPolicy();
+      if (isRefused(needs)) throw awaitingPolicy();
       current()?.check(needs);
     },
   };
