@@ -20,6 +20,7 @@ import { reads } from './reads.ts';
 import { replica } from './replica.ts';
 import { replication } from './replication.ts';
 import { shards } from './shards.ts';
+import { starts } from './starts.ts';
 import { storage } from './storage.ts';
 import { transport } from './transport.ts';
 import { waits } from './waits.ts';
@@ -38,6 +39,7 @@ export const DEFECTS: readonly Defect[] = [
   ...transport,
   ...gossip,
   ...members,
+  ...starts,
   ...shards,
   ...kit,
   ...flows,
