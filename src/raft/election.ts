@@ -175,6 +175,7 @@ export function onVoteRequest(state: RaftState, request: VoteRequest): void {
     (state.vote === null && state.leader === null) ||
     // A pre-vote for a later term does not depend on the vote in this term.
     (preVote && request.term > state.term);
+  if (state.leader === null) state.blocksCandidate ||= !state.log.isUpToDate(request.lastIndex, request.lastTerm);
   if (!state.mayVote || !free || !state.log.isUpToDate(request.lastIndex, request.lastTerm)) {
     refuseVote(state, request);
     return;

@@ -260,10 +260,16 @@ export function appendNoop(state: RaftState, leadership: Leadership): number {
   return index;
 }
 
+/** Such a leader takes no commands: it only spreads its log, and hands over (ADR 0077). */
+function isElectedWithoutVote({ configurations, id }: RaftState, leadership: Leadership): boolean {
+  return configurations.currentIndex < leadership.firstIndex && !isVoter(configurations.current, id);
+}
+
 export function propose(state: RaftState, data: readonly Uint8Array[]): ProposeResult {
   const { leadership, log, term } = state;
   if (leadership === null) return { status: 'notLeader', leader: state.leader };
   if (leadership.transferTo !== null) return { status: 'refused', reason: 'transferring' };
+  if (isElectedWithoutVote(state, leadership)) return { status: 'refused', reason: 'transferring' };
   let bytes = 0;
   for (const item of data) bytes += item.length;
   const inherited = state.commit < leadership.firstIndex - 1;

@@ -90,6 +90,8 @@ function leaveJoint(state: RaftState, leadership: Leadership): boolean {
  */
 function retire(state: RaftState, leadership: Leadership): void {
   if (isVoter(state.configuration, state.id) || !state.configurationCommitted) return;
+  // A learner was elected to spread its log. Before that, no voter may be able to win.
+  if (!leadership.committedInTerm) return;
   if (!leadership.retiring) {
     leadership.retiring = true;
     if (transferLeadership(state, null)) return;

@@ -92,6 +92,8 @@ export class RaftState {
   standsBack = false;
   /** Election time-outs that this node has let pass since it knew a leader, as it stands back. */
   passedTimeouts = 0;
+  /** A candidate with an older log has asked for the vote, since this node last knew a leader. */
+  blocksCandidate = false;
 
   // Content of the next Ready.
   messages: Message[] = [];
@@ -172,6 +174,7 @@ export class RaftState {
     this.leader = leader;
     this.crashHintIn = null;
     if (leader !== null) this.passedTimeouts = 0;
+    if (leader !== null) this.blocksCandidate = false;
     for (const token of this.followerReads.drain()) this.readStates.push({ token, index: null });
   }
 
@@ -284,10 +287,15 @@ export class RaftState {
    * this node may be in its own log only. Then no other node can be elected (thesis §4.2.2 and
    * figure 4.6: the leader of two nodes removes itself and fails). Its own vote does not count in
    * that case, since it is in no set of voters.
+   *
+   * It also holds for a learner that has refused a candidate with an older log. An uncommitted
+   * entry makes the learner a voter for that candidate, which may in turn block all others. The
+   * learner needs a quorum of the voters like any candidate, and then hands over (ADR 0077).
    */
   get #mayBeNeeded(): boolean {
     const { current, previous } = this.configurations;
     if (isVoter(current, this.id)) return true;
+    if (this.blocksCandidate && current.learners.includes(this.id)) return true;
     return !this.configurationCommitted && previous !== null && isVoter(previous, this.id);
   }
 

@@ -154,6 +154,7 @@ export class Host implements NodeView {
 
   step(message: Message): void {
     this.#clock();
+    if (message.type === 'VoteRequest') this.#environment.event({ type: 'voteAsked', node: this, request: message });
     this.core.step(message);
     this.#touched();
   }

@@ -370,7 +370,10 @@ export class ObservedNode implements NodeView {
         input(() => core.tick());
       },
       ticksUntilDue: () => core.ticksUntilDue(),
-      step: (message) => input(() => core.step(message)),
+      step: (message) => {
+        if (message.type === 'VoteRequest') this.#observer.observe({ type: 'voteAsked', node: this, request: message });
+        input(() => core.step(message));
+      },
       announceCommit: () => input(() => core.announceCommit()),
       roundTripMs: () => core.roundTripMs(),
       listensTo: (from) => core.listensTo(from),

@@ -50,6 +50,7 @@ export class TraceHash {
       case 'acknowledged':
         this.#mix(event.index);
         break;
+      case 'voteAsked':
       case 'started':
       case 'crashed':
     }

@@ -14,6 +14,7 @@ import type {
   RaftStatus,
   Ready,
   SnapshotMeta,
+  VoteRequest,
 } from '../../../src/raft/types.ts';
 import type { HardState } from '../../../src/raft/types.ts';
 
@@ -55,6 +56,8 @@ export type WorldEvent =
   | { readonly type: 'ready'; readonly node: NodeView; readonly ready: Ready }
   /** A message leaves its node, after the write that it had to wait for. */
   | { readonly type: 'sent'; readonly node: NodeView; readonly message: Message }
+  /** A request for a vote or a pre-vote is about to reach the core. */
+  | { readonly type: 'voteAsked'; readonly node: NodeView; readonly request: VoteRequest }
   | { readonly type: 'applied'; readonly node: NodeView; readonly entry: Entry }
   | { readonly type: 'installed'; readonly node: NodeView; readonly snapshot: SnapshotMeta }
   | {
