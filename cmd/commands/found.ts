@@ -3,7 +3,7 @@ import type { CommandDeclaration } from '../command.ts';
 import { EXIT, UsageError } from '../exit.ts';
 import { printAnswer } from '../output/output.ts';
 import { option, type Options } from '../parsing/options.ts';
-import { addresses, duration, filePath } from '../parsing/parse.ts';
+import { addresses, duration, filePath, flag } from '../parsing/parse.ts';
 import { BACKUP_TIME_OPTION, FILE, OUTPUT_OPTION, endedLeasesText, tokensText } from '../snapshot/snapshot-input.ts';
 import { readSecret } from './secret.ts';
 import { NEW_CLUSTER_OPTIONS } from './snapshot-restore.ts';
@@ -20,6 +20,14 @@ const OPTIONS = {
     description: 'file with the secret of the instances; the secret may be in KVORUM_SECRET',
     parse: filePath,
     fallback: undefined,
+  }),
+  ifNeeded: option({
+    flags: '--if-needed',
+    description:
+      'do nothing if the instances have a cluster; found from their newest backup if it is final; else refuse',
+    parse: flag,
+    fallback: false,
+    callOnly: true,
   }),
   timeout: option({
     flags: '--timeout <duration>',
@@ -40,6 +48,7 @@ export const found: CommandDeclaration<typeof OPTIONS> = {
   description:
     'Found a cluster for instances that wait with the option voters: empty, or from a snapshot.\n' +
     'A majority of the voters must answer, and no instance may have a cluster. If the instances have backups, FILE is required.\n' +
+    'With --if-needed, one instance is enough, and FILE is by default the place of its backups.\n' +
     'The command is the first member, and removes itself when the instances have the votes. It only dials, and needs no open port.',
   args: [['[FILE]', FILE[1]]],
   options: OPTIONS,
@@ -47,27 +56,40 @@ export const found: CommandDeclaration<typeof OPTIONS> = {
   examples: [
     ['kvorum found --join orders.internal:7201', 'the first cluster of a service'],
     ['kvorum found s3://backups/orders --join orders.internal:7201', 'after the loss of all instances'],
+    ['kvorum found --if-needed --join orders.internal:7201', 'in each deploy, and after a scale to zero'],
   ],
   run: async ({ args: [file], values }) => {
-    const { join, above = null, endTokens, timeout: timeoutMs } = values;
+    const { join, ifNeeded, above = null, endTokens, timeout: timeoutMs } = values;
     const secret = readSecret(values.secretFile, process.env);
     if (join === undefined) throw new UsageError('--join is missing: give the peer addresses of the instances');
     if (secret === undefined) throw new UsageError('the secret is missing: give --secret-file FILE or KVORUM_SECRET');
-    if (file === undefined && (values.time !== undefined || above !== null || endTokens))
+    if (file === undefined && !ifNeeded && (values.time !== undefined || above !== null || endTokens))
       throw new UsageError('--time, --above and --end-tokens concern a snapshot, but FILE is missing');
     if (file?.trim() === '')
       throw new UsageError('FILE is empty: name a snapshot, or leave it out for an empty cluster');
+    if (ifNeeded && values.time !== undefined)
+      throw new UsageError('--if-needed takes only the newest backup: leave out --time');
     const { findSnapshot } = await import('../snapshot/snapshot-address.ts');
-    const input = file === undefined ? null : await findSnapshot(file, values);
-    const { foundCluster } = await import('../start/founder.ts');
-    const { clusterId, voters, restored } = await foundCluster({ join, secret, timeoutMs, input, above, endTokens });
+    const input = file === undefined || ifNeeded ? null : await findSnapshot(file, values);
+    const { foundCluster, resumeCluster } = await import('../start/founder.ts');
+    const options = { join, secret, timeoutMs, input, above, endTokens };
+    const result = await (ifNeeded ? resumeCluster(options, file, values.config) : foundCluster(options));
+    if (typeof result === 'string') {
+      await printAnswer(
+        values,
+        { clusterId: result, founded: false },
+        `nothing to found: the instances have cluster ${result}\n`,
+      );
+      return EXIT.ok;
+    }
+    const { clusterId, voters, restored } = result;
     const origin =
       restored === null
         ? ''
         : `restored revision ${restored.revision} of ${new Date(restored.time).toISOString()}; ` +
           `${endedLeasesText(restored.endedLeases)}\n${tokensText(restored.tokens)}`;
     const text = `${origin}founded cluster ${clusterId}; voters: ${voters.join(', ')}\n`;
-    await printAnswer(values, { ...restored, file: input?.address ?? null, clusterId, voters }, text);
+    await printAnswer(values, { ...restored, file: result.file, clusterId, voters, founded: true }, text);
     return EXIT.ok;
   },
 };

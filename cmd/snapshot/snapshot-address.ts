@@ -71,16 +71,19 @@ async function backupsIn(repository: Repository): Promise<readonly ListedBackup[
   throw new KvorumError('ERR_NOT_FOUND', `there is no backup in ${address}: ${advice}`);
 }
 
+/** Rejects with a UsageError if the address is that of a file. */
+export async function findRepository(given: string, { config }: PlaceOptions, advice = ''): Promise<Repository> {
+  const place = await placeOf(given, config);
+  if ('file' in place || place.name !== null) throw new UsageError(`${given} is no folder and no prefix${advice}`);
+  return place.repository;
+}
+
 /** Returns the backups of a repository, the oldest first. Rejects as `backupsIn`. */
 export async function findBackups(
   given: string,
-  { config }: PlaceOptions,
+  options: PlaceOptions,
 ): Promise<readonly (ListedBackup & { readonly address: string })[]> {
-  const place = await placeOf(given, config);
-  if ('file' in place || place.name !== null) {
-    throw new UsageError(`${given} is no folder and no prefix; \`kvorum snapshot ls\` lists the keys of one snapshot`);
-  }
-  const { repository } = place;
+  const repository = await findRepository(given, options, '; `kvorum snapshot ls` lists the keys of one snapshot');
   return (await backupsIn(repository)).map((backup) => ({ ...backup, address: repository.addressOf(backup.name) }));
 }
 

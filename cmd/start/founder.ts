@@ -6,12 +6,14 @@ import path from 'node:path';
 import type { Logger, NodeOptions } from '../../src/api/kvorum-node.ts';
 import type { NewCluster, NewClusterOptions } from '../../src/node/backup/new-cluster.ts';
 import { restoreSnapshot } from '../../src/node/backup/restore.ts';
+import { foundIfNeeded } from '../../src/node/membership/founding/resumption.ts';
 import { withdraw } from '../../src/node/membership/founding/withdrawal.ts';
 import { Node } from '../../src/node/node.ts';
+import type { Resumption } from '../../src/node/platform/platform.ts';
 import { realPlatform } from '../../src/node/platform/real-platform.ts';
 import { EXIT } from '../exit.ts';
 import { listenForStop } from '../process/shutdown.ts';
-import type { SnapshotInput } from '../snapshot/snapshot-address.ts';
+import { findRepository, findSnapshot, type SnapshotInput } from '../snapshot/snapshot-address.ts';
 import { refuseEtcdSnapshot } from '../snapshot/snapshot-input.ts';
 import { workFolder } from '../undo/work-folder.ts';
 
@@ -21,23 +23,33 @@ export interface FounderOptions
   readonly input: SnapshotInput | null;
   /** Limit on the wait for the pledges of the instances. */
   readonly timeoutMs: number;
+  readonly resumption?: Resumption;
 }
 
 export interface Founded {
   readonly clusterId: string;
   readonly voters: readonly string[];
   readonly restored: NewCluster | null;
+  readonly file: string | null;
 }
 
 const NAME = 'founder';
+/** A signal during the first founder of `resumeCluster` also stops the second one. */
+const stopped = new AbortController();
 
 /** Rejects as `restoreSnapshot`, `Canvass.run` and `withdraw`. */
-export async function foundCluster({ input, join, secret, timeoutMs, ...numbers }: FounderOptions): Promise<Founded> {
+export async function foundCluster({
+  input,
+  join,
+  secret,
+  timeoutMs,
+  resumption,
+  ...numbers
+}: FounderOptions): Promise<Founded> {
   if (typeof input?.path === 'string') await refuseEtcdSnapshot(input.path);
   const dataDir = await mkdtemp(path.join(workFolder(), 'found-'));
   process.once('exit', () => rmSync(dataDir, { recursive: true, force: true }));
   // At Ctrl-C, the founder gives its pledges back.
-  const stopped = new AbortController();
   listenForStop({ stop: () => stopped.abort(), force: () => process.exit(EXIT.failure) });
   const member = { ...numbers, dataDir, name: NAME, listen: null, advertise: null };
   const restored = (await input?.read((bytes) => restoreSnapshot(bytes, member, realPlatform))) ?? null;
@@ -45,15 +57,32 @@ export async function foundCluster({ input, join, secret, timeoutMs, ...numbers 
   const timer = setTimeout(() => late.abort(), timeoutMs);
   const signal = AbortSignal.any([stopped.signal, late.signal]);
   const options = { name: NAME, dataDir, join, secret, signal, backup: false, logger: PROGRESS } as const;
-  const node = await Node.open(options, { ...realPlatform, isFounder: true });
+  const node = await Node.open(options, { ...realPlatform, isFounder: true, resumption });
   try {
     await node.join();
     if (restored !== null) console.error('kvorum: copying the data to the instances');
-    return { clusterId: node.clusterId, voters: await withdraw(node, realPlatform.env, stopped.signal), restored };
+    const voters = await withdraw(node, realPlatform.env, stopped.signal, resumption !== undefined);
+    return { clusterId: node.clusterId, voters, restored, file: input?.address ?? null };
   } finally {
     clearTimeout(timer);
     await node.close();
   }
+}
+
+/** See `foundIfNeeded`. `given`: the place of the backups, under its name on this machine. */
+export function resumeCluster(
+  options: Omit<FounderOptions, 'input'>,
+  given: string | undefined,
+  config: string | undefined,
+): Promise<Founded | string> {
+  return foundIfNeeded({
+    ask: () => foundCluster({ ...options, input: null, resumption: { backup: null } }),
+    open: (place) => findRepository(given ?? `${place}/`, { config }),
+    found: async (repository, backup) => {
+      const input = await findSnapshot(repository.addressOf(backup), { config });
+      return await foundCluster({ ...options, input, resumption: { backup } });
+    },
+  });
 }
 
 /** Shows why the command waits. The rest of a node's log would only confuse here. */

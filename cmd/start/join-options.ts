@@ -2,7 +2,7 @@
 import type { NodeOptions } from '../../src/api/kvorum-node.ts';
 import { UsageError } from '../exit.ts';
 import { option, type Options, type Values } from '../parsing/options.ts';
-import { addresses, filePath, integer, nodeName, oneOf, reachableAddress, text } from '../parsing/parse.ts';
+import { addresses, filePath, flag, integer, nodeName, oneOf, reachableAddress, text } from '../parsing/parse.ts';
 import { readJoinToken } from '../commands/secret.ts';
 
 const JOINING = 'Joining a running cluster:';
@@ -31,6 +31,14 @@ export const JOIN_OPTIONS = {
     parse: integer(3, 9),
     fallback: undefined,
     shown: 'each member keeps its vote',
+    group: JOINING,
+  }),
+  ephemeral: option({
+    flags: '--ephemeral',
+    description:
+      'with --voters: the disk ends with this node, so it always gives up its vote when it stops; the last voter stores a final backup',
+    parse: flag,
+    fallback: false,
     group: JOINING,
   }),
   replace: option({
@@ -65,7 +73,10 @@ export const JOIN_OPTIONS = {
   }),
 } satisfies Options;
 
-type JoinNodeOptions = Pick<NodeOptions, 'join' | 'role' | 'voters' | 'replaces' | 'joinToken' | 'advertise'>;
+type JoinNodeOptions = Pick<
+  NodeOptions,
+  'join' | 'role' | 'voters' | 'ephemeral' | 'replaces' | 'joinToken' | 'advertise'
+>;
 
 /**
  * Checks and converts the options. Only the node knows whether it needs a secret or a token: it
@@ -76,7 +87,7 @@ export function joinOptions(
   values: Values<typeof JOIN_OPTIONS>,
   environment: Readonly<Record<string, string | undefined>>,
 ): JoinNodeOptions {
-  const { join, role, voters, replace, advertise, joinTokenFile } = values;
+  const { join, role, voters, ephemeral, replace, advertise, joinTokenFile } = values;
   if (values.joinToken !== undefined && joinTokenFile !== undefined) {
     throw new UsageError('give --join-token or --join-token-file, not both');
   }
@@ -93,6 +104,7 @@ export function joinOptions(
     ...(join !== undefined && { join }),
     ...(role !== undefined && { role }),
     ...(voters !== undefined && { voters }),
+    ...(ephemeral && { ephemeral }),
     ...(replace !== undefined && { replaces: replace }),
     ...(joinToken !== undefined && { joinToken }),
     ...(advertise !== undefined && { advertise }),

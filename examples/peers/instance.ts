@@ -2,6 +2,7 @@
  * One instance of an order service, with a Kvorum node inside. All instances run this file with the
  * same settings, and together they are the cluster: there is no other server.
  */
+import { isIPv6 } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import Fastify from 'fastify';
 
@@ -9,8 +10,9 @@ import Fastify from 'fastify';
 import { missing, put, token } from '../../src/client/index.ts';
 import { startNode } from '../../src/index.ts';
 
-const { HOST = '127.0.0.1', PORT = '8080', PEER_PORT = '7201', API_PORT = '7101', JOIN = '' } = process.env;
+const { HOST = '127.0.0.1', PORT = '8080', PEER_PORT = '7201', API_PORT = '7101', JOIN } = process.env;
 const { BACKUP_TO, DATA_DIR, KVORUM_HTTP_TOKEN, KVORUM_SECRET, VERSION, ZONE } = process.env;
+const addressOf = (port: string): string => `${isIPv6(HOST) ? `[${HOST}]` : HOST}:${port}`;
 const stopping = new AbortController();
 const { signal } = stopping;
 for (const name of ['SIGINT', 'SIGTERM']) process.once(name, () => stopping.abort());
@@ -43,10 +45,14 @@ app.post<Payment>(`/owned${PAYMENT}`, afterStart, ({ params: { id, account, cent
 await app.listen({ host: HOST, port: Number(PORT) });
 
 const node = await startNode({
-  join: JOIN.split(','), // one DNS name for all instances
-  listen: `${HOST}:${PEER_PORT}`,
+  // Without JOIN, as on a laptop, the instance is a cluster of its own.
+  ...(JOIN !== undefined && {
+    join: JOIN.split(','), // one DNS name for all instances
+    voters: 5, // further instances are spares, which take over the votes of those that go
+    ephemeral: true, // the disk ends with the instance
+  }),
+  listen: addressOf(PEER_PORT),
   secret: KVORUM_SECRET,
-  voters: 5, // further instances are spares, which take over the votes of those that go
   metadata: ZONE ? { zone: ZONE } : undefined,
   dataDir: DATA_DIR,
   backup: BACKUP_TO ? { to: BACKUP_TO } : undefined,
@@ -60,7 +66,7 @@ const client = node.client({ timeout: '20s' });
 const orders = client.shards('orders');
 const instance = await orders.join({
   instance: node.name,
-  address: `${HOST}:${PORT}`,
+  address: addressOf(PORT),
   version: VERSION,
   shards: 64,
   onAcquire: () => undefined, // a real service loads the open orders of the shard here
@@ -85,10 +91,13 @@ while (!signal.aborted) {
     });
 }
 
-await instance.close(); // hands over the shards
-await app.close();
-await client.close();
-await node.close(); // hands over the vote
+try {
+  await instance.close(); // hands over the shards
+  await app.close();
+  await client.close();
+} finally {
+  await node.close(); // hands over the vote, or stores the final backup
+}
 
 /** Charges an order once. The orders of an account have different owners, so it needs a lock. */
 function pay(order: string, account: string, cents: number): Promise<string> {

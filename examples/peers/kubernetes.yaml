@@ -5,8 +5,8 @@
 #   kubectl apply --filename kubernetes.yaml
 #   kubectl exec deployment/orders -- kvorum found --join orders-peers:7201   # once, when the pods run
 #
-# The data ends with the last pod. For backups, add BACKUP_TO=s3://BUCKET/PREFIX and the AWS_*
-# variables to the secret. Never scale below three.
+# The data ends with the last pod, unless you add BACKUP_TO=s3://BUCKET/PREFIX and the AWS_*
+# variables to the secret. Then you can scale to zero, and apply this file again to resume.
 apiVersion: v1
 kind: Service
 metadata:
@@ -45,7 +45,8 @@ metadata:
 spec:
   replicas: 5
   # An old pod stops only when a new one is ready, which means that it could take the vote.
-  # A service that stops without `node.close()` also needs `minReadySeconds: 45`.
+  # The wait stops the deploy of a release that crashes soon, and outlasts the 30 s of a newcomer.
+  minReadySeconds: 45
   strategy:
     type: RollingUpdate
     rollingUpdate: { maxSurge: 1, maxUnavailable: 0 }
@@ -55,9 +56,11 @@ spec:
     metadata:
       labels: { app: orders }
     spec:
-      # 5 s for preStop, up to 10 s for the shards, and up to 20 s for the vote.
+      # 5 s for preStop, up to 10 s for the shards, and up to 20 s for the vote or the final backup.
       terminationGracePeriodSeconds: 45
       automountServiceAccountToken: false
+      # A Service named api would set API_PORT to a URL.
+      enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
         runAsUser: 1000
@@ -93,7 +96,7 @@ spec:
             # Empty unless Kubernetes copies this label from the machine (PodTopologyLabelsAdmission).
             - name: ZONE
               valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
-            # For commands such as `kubectl exec deployment/orders -- kvorum doctor`.
+            # For commands such as `kubectl exec deployment/orders -- kvorum doctor`. IPv6 needs [$(HOST)].
             - { name: KVORUM_ENDPOINTS, value: 'http://$(HOST):7101' }
           ports:
             - { name: http, containerPort: 8080 }
@@ -122,4 +125,43 @@ spec:
             - { name: tmp, mountPath: /tmp }
       volumes:
         - { name: data, emptyDir: {} }
+        - { name: tmp, emptyDir: {} }
+---
+# Founds the cluster from its final backup after a scale to zero, and does nothing while it runs. The
+# Job fails if a person must decide, as before the first founding: `kubectl logs job/orders-found`.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: orders-found
+spec:
+  # `kubectl apply` runs the Job again only if it is gone.
+  ttlSecondsAfterFinished: 0
+  backoffLimit: 10
+  template:
+    spec:
+      restartPolicy: Never
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 1000
+        seccompProfile: { type: RuntimeDefault }
+      containers:
+        - name: found
+          image: kvorum
+          imagePullPolicy: IfNotPresent
+          command: [kvorum, found, --if-needed, --join, 'orders-peers:7201', --timeout, 10m]
+          workingDir: /tmp
+          envFrom:
+            - secretRef: { name: orders }
+          resources:
+            requests: { cpu: 250m, memory: 512Mi }
+            limits: { memory: 2Gi }
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          volumeMounts:
+            - { name: tmp, mountPath: /tmp }
+      volumes:
         - { name: tmp, emptyDir: {} }

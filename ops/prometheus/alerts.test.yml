@@ -128,6 +128,22 @@ tests:
                 Another failure may stop the cluster. Start the node, or replace the member.
       - { eval_time: 8m, alertname: KvorumVoterUnreachable, exp_alerts: [] }
 
+  - name: fewer than three instances vote
+    interval: 1m
+    input_series:
+      - series: 'kvorum_finding{job="kvorum", instance="n1", alert="KvorumFewVoters"}'
+        values: '_ 1x6 stale'
+    alert_rule_test:
+      - { eval_time: 5m, alertname: KvorumFewVoters, exp_alerts: [] }
+      - eval_time: 6m
+        alertname: KvorumFewVoters
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kvorum }
+            exp_annotations:
+              summary: 'Fewer than three instances vote'
+              description: The loss of one voter ends the cluster. Run at least three instances.
+      - { eval_time: 8m, alertname: KvorumFewVoters, exp_alerts: [] }
+
   - name: elections follow each other, and a member is sick
     interval: 1m
     input_series:

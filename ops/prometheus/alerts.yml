@@ -58,6 +58,14 @@ groups:
           summary: 'The voter {{ $labels.subject }}{{ with $labels.cell }} in cell {{ . }}{{ end }} is unreachable'
           description: Another failure may stop the cluster. Start the node, or replace the member.
 
+      - alert: KvorumFewVoters
+        expr: max by (job, cell) (kvorum_finding{alert="KvorumFewVoters"})
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Fewer than three instances vote{{ with $labels.cell }} in cell {{ . }}{{ end }}'
+          description: The loss of one voter ends the cluster. Run at least three instances.
+
       - alert: KvorumFrequentElections
         # Each node that was restarted or replaced explains one election. Its counters begin again,
         # or they end, as in a deploy with new names.

@@ -166,6 +166,13 @@ export interface NodeOptions {
    * given up joins again, with another `id`. Default: each member keeps its vote until its removal.
    */
   readonly voters?: number | undefined;
+  /**
+   * With `voters`: the disk of this node ends with it, as in a container without a volume. The node
+   * then always gives up its vote in `close()`, down to one voter. The last voter stops all writes,
+   * and stores a final `backup` for `kvorum found --if-needed`. If that fails, `close()` still
+   * resolves, and logs an error. Default false: the last three voters keep their votes.
+   */
+  readonly ephemeral?: boolean | undefined;
   /** With `join`: id or name of the member that this node replaces. */
   readonly replaces?: string | undefined;
   /**

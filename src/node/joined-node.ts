@@ -10,6 +10,9 @@ import type { Channel } from '../transport/types.ts';
 import { KeptPolicy } from './api/access/kept-policy.ts';
 import { GroupApi } from './api/group-api.ts';
 import { BackupSchedule } from './backup/backup-schedule.ts';
+import { FinalBackup, isSoleVoter } from './backup/final-backup.ts';
+import { MarkGuard } from './backup/mark-guard.ts';
+import { RepositoryAttempts } from './backup/repository-attempts.ts';
 import { LastBackup } from './backup/last-backup.ts';
 import { openRepository } from './backup/repository/open-repository.ts';
 import { SnapshotExporter } from './backup/snapshot-exporter.ts';
@@ -30,7 +33,7 @@ import { Messenger } from './peers/messenger.ts';
 import type { PeerHistory } from './peers/peer-history.ts';
 import type { PeerRuntime } from './peers/peer-runtime.ts';
 import type { SecretUpdates } from './peers/secret-updates.ts';
-import type { BackupPlan } from './options/backup-options.ts';
+import { formatPlace, parsePlace, type BackupPlan } from './options/backup-options.ts';
 import type { ClusterMap } from './records/cluster-map.ts';
 import { tokenIssuersOf } from './records/lineage.ts';
 import type { Platform } from './platform/platform.ts';
@@ -63,6 +66,8 @@ export interface JoinedNode {
   readonly lastBackup: LastBackup;
   /** Null without the option `backup`. */
   readonly backups: BackupSchedule | null;
+  readonly finalBackup: FinalBackup;
+  readonly markGuard: MarkGuard;
   readonly stateLead: StateLead;
   readonly health: HealthMonitor;
   readonly keptPolicy: KeptPolicy;
@@ -103,7 +108,7 @@ export interface JoinedNodeOptions {
   /** This node was removed from its cluster, or must leave its place to another cluster. */
   readonly removed: (error: KvorumError) => void;
   /** The state of this node cannot be used, and there is no other member to repair it from. */
-  readonly lost: (error: KvorumError) => void;
+  readonly lost: (error: Error) => void;
 }
 
 export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
@@ -206,6 +211,7 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
     forget: options.forget,
     remembered: () => history.ids(),
     isNew: options.isNew,
+    obstacle: () => joined.markGuard.reason,
     own: voteOptionsOf(runtime.hello(null, voteFields(runtime.options, runtime.platform.isFounder === true))),
     zoneOf: (id) => zoneIn(joined.discovery.gossip.member(id)?.metadata),
     removed: options.removed,
@@ -253,6 +259,7 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
     }),
     lastBackup,
     backups: backup === null || backup === false ? null : scheduleBackups(backup, options, () => joined),
+    ...finalBackupParts(options, () => joined),
     stateLead,
     health: new HealthMonitor({
       logger,
@@ -344,6 +351,35 @@ function scheduleBackups(plan: BackupPlan, options: JoinedNodeOptions, joined: (
     isAnotherAtWork: () => joined().health.isAnotherBackingUp(),
     confirm: () => joined().health.confirmBackup(),
     snapshot: () => joined().exporter.open({}),
-    open: (signal) => openRepository(plan.to, signal, runtime.options.dataDir),
+    open: (signal) => (runtime.platform.openRepository ?? openRepository)(plan.to, signal, runtime.options.dataDir),
   });
+}
+
+function finalBackupParts(
+  { map, replica, runtime, lost }: JoinedNodeOptions,
+  joined: () => JoinedNode,
+): Pick<JoinedNode, 'finalBackup' | 'markGuard'> {
+  const { env, identity, platform, store } = runtime;
+  const { backup, dataDir, ephemeral, logger, name: node } = runtime.options;
+  const { clusterId } = map;
+  const place = backup === null || backup === false ? null : formatPlace(backup.to);
+  const open = (at: string, signal: AbortSignal) =>
+    (platform.openRepository ?? openRepository)(parsePlace(at), signal, dataDir);
+  const warn = (message: string): void => logger.warn({ node }, message);
+  const isRestored =
+    ephemeral && map.lineage !== undefined && map.members[0]?.id === identity.id && isSoleVoter(replica);
+  const markGuard = new MarkGuard({ env, replica, store, clusterId, place, isRestored, open, warn, fail: lost });
+  // If the instances stop before they have the votes, the writes would end with the command.
+  if (platform.isFounder === true && map.lineage !== undefined) replica.holdsBack = 'commands';
+  const finalBackup = new FinalBackup({
+    replica,
+    clusterId,
+    now: () => env.now(),
+    attempts: place === null ? null : new RepositoryAttempts({ env, warn, open: (signal) => open(place, signal) }),
+    guard: markGuard,
+    hasSpare: () => joined().members.hasSpare,
+    snapshot: () => joined().exporter.open({}),
+    log: (fields, message) => logger.info({ node, ...fields }, message),
+  });
+  return { finalBackup, markGuard };
 }

@@ -32,6 +32,8 @@ export function listParts(joined: JoinedNode, runtime: PeerRuntime, staged: () =
     clockPart(runtime, replica),
     joined.stateLead,
     ...(joined.backups === null ? [] : [joined.backups]),
+    joined.markGuard,
+    joined.finalBackup,
     budgetPart(runtime),
     secretsPart(joined),
     dataFormatPart(runtime, replica, staged),

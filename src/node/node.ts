@@ -251,6 +251,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       address: () => runtime.addresses.advertised,
       featureLevel: runtime.supportedLevel,
       isFounder: this.#platform.isFounder === true,
+      platform: this.#platform,
     });
   }
 
@@ -472,8 +473,8 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       if (this.#joined === null || this.#rejoining !== null) return false;
       const { members, replica } = this.#joined;
       if (members.ownVote.reason === null && replica.caughtUp) return true;
-      // The program may start the other members after this one.
-      return this.#startup.joining === null && members.ownVote.isStranded;
+      // The program may start the other first members after this one.
+      return !this.#options.joins && this.#startup.joining === null && members.ownVote.isStranded;
     };
     await until(this.#runtime.env, isOver, Infinity);
     signal?.throwIfAborted();
@@ -649,8 +650,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
   /** The loop has stopped after an error. Nothing is acknowledged any more. */
   #stopped(error: KvorumError): void {
     this.#failure = error;
-    this.#joined?.hosts.stop();
-    this.#joined?.backups?.stop();
+    for (const part of ['hosts', 'backups', 'markGuard', 'finalBackup'] as const) this.#joined?.[part]?.stop();
     this.#options.logger.error(
       { node: this.name, code: error.code, err: error },
       `the node has stopped: ${error.message}`,
@@ -678,7 +678,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       await this.#rejoining;
     }
     if (this.#joined?.members.movesVotes === true && this.#failure === null && !this.#joined.splitGuard.isLooking)
-      await sayGoodbye(this.#runtime, this.#joined.members.ownVote, () => this.#failure !== null);
+      await sayGoodbye(this.#runtime, this.#joined, () => this.#failure !== null);
     const deadline = this.#runtime.env.now() + drainTimeoutMs;
     const left = (): number => Math.max(0, deadline - this.#runtime.env.now());
     const server = this.#runtime.server;

@@ -1,7 +1,9 @@
 /** Steps of a graceful shutdown, each with a time limit. */
+import { warn as emitWarning } from '../base/warning.ts';
 import { KvorumError } from '../errors.ts';
 import type { Store } from '../storage/types.ts';
-import type { OwnVote } from './membership/votes/own-vote.ts';
+import type { JoinedNode } from './joined-node.ts';
+import { silent } from './options/options.ts';
 import type { PeerRuntime } from './peers/peer-runtime.ts';
 import type { Environment } from './platform/env.ts';
 import type { Replica } from './replica/replica.ts';
@@ -15,26 +17,47 @@ const FLUSH_BYTES = 4 * 1024 * 1024;
 const WRITE_TIMEOUT_MS = 20_000;
 const LOOK_AT_DISK_MS = 200;
 
-/** Longest wait of a closing member for its vote to move. The drain must fit into 30 s, too. */
+/** Longest wait of a closing member for its vote to move, or for its final backup. */
 export const GOODBYE_MS = 20_000;
 
 export type Warn = (error: unknown, message: string) => void;
 
-/** Waits until the vote of this member has moved, or until the leader lets it keep the vote. */
+/**
+ * Waits until the vote of this member has moved, until the leader lets it keep the vote, or until
+ * it has stored the final backup as the last ephemeral voter.
+ */
 export async function sayGoodbye(
   { env, options }: PeerRuntime,
-  vote: OwnVote,
+  { backups, finalBackup, members: { ownVote: vote } }: JoinedNode,
   hasFailed: () => boolean,
 ): Promise<void> {
+  const { ephemeral, logger, name: node } = options;
   vote.sayGoodbye();
-  await until(env, () => vote.reason === null || vote.isStranded || hasFailed(), GOODBYE_MS);
-  if (vote.reason !== null)
-    options.logger.warn({ node: options.name }, `stopping without the leader's consent: ${vote.reason}`);
+  if (ephemeral) {
+    backups?.stop();
+    finalBackup.begin(GOODBYE_MS);
+  }
+  await until(env, () => vote.reason === null || vote.isStranded || finalBackup.isOver || hasFailed(), GOODBYE_MS);
+  if (vote.reason !== null && !finalBackup.isOver)
+    logger.warn({ node }, `stopping without the leader's consent: ${vote.reason}`);
+  if (!vote.endsMajority) return;
+  if (!ephemeral) {
+    const advice = 'If the disks end with the instances, set the option ephemeral';
+    return logger.warn(
+      { node },
+      `this stop leaves no majority: writes wait until voters return with their disks. ${advice}`,
+    );
+  }
+  if (finalBackup.loss === null) return;
+  const message = `the cluster has ended with this voter: ${finalBackup.loss}`;
+  if (logger === silent) emitWarning(message);
+  else logger.error({ node }, message);
 }
 
 /** Transfers the leadership of a closing leader to another member. */
 export async function handOver(replica: Replica, transfer: Transfer, timeoutMs: number, warn: Warn): Promise<void> {
   if (replica.softState.role !== 'leader' || replica.core.status().progress.length === 0) return;
+  if (replica.holdsBack === 'all') return;
   try {
     await transfer.transfer(null, timeoutMs);
   } catch (error) {

@@ -43,6 +43,8 @@ export interface SimClusterOptions {
   readonly cells?: number | undefined;
   /** The option `voters` of all nodes, also of those that are added. Default: none. */
   readonly voters?: number | undefined;
+  /** The option `ephemeral` of all nodes. It needs `voters`. Default false. */
+  readonly ephemeral?: boolean | undefined;
   readonly timing?: PartialOptions<Timing> | undefined;
   readonly limits?: PartialOptions<Limits> | undefined;
   /** Settings of gossip between the nodes. */
@@ -64,7 +66,10 @@ export interface SimClusterOptions {
 export type { SimClientOptions };
 
 /** Options of a node that joins: its role, the member that it replaces, and others. */
-export type SimJoinOptions = Pick<NodeOptions, 'role' | 'voters' | 'replaces' | 'joinToken' | 'metadata'> & {
+export type SimJoinOptions = Pick<
+  NodeOptions,
+  'role' | 'voters' | 'ephemeral' | 'replaces' | 'joinToken' | 'metadata'
+> & {
   readonly cell?: number | undefined;
 };
 
@@ -119,7 +124,7 @@ export class SimCluster {
   }
 
   #make(name: string, cell: number, given: Partial<NodeOptions>): SimNode {
-    const { timing, gossip, limits, store, voters, writeMs, clockRate, platform, ended } = this.#options;
+    const { timing, gossip, limits, store, voters, ephemeral, writeMs, clockRate, platform, ended } = this.#options;
     const rate = clockRate?.(name);
     return new SimNode({
       name,
@@ -136,6 +141,7 @@ export class SimCluster {
         ...(limits === undefined ? {} : { limits }),
         ...(store === undefined ? {} : { store }),
         ...(voters === undefined || given.role === 'agent' ? {} : { voters }),
+        ...(ephemeral === undefined || given.role === 'agent' ? {} : { ephemeral }),
         ...given,
       },
       writeMs: () => writeMs?.(name) ?? 0.3,

@@ -301,6 +301,7 @@ test('options that kvorum start passes to the node', () => {
     join: undefined,
     role: undefined,
     voters: undefined,
+    ephemeral: false,
     replace: undefined,
     joinToken: undefined,
     joinTokenFile: undefined,

@@ -6,7 +6,7 @@
  * itself runs on these records.
  */
 import { createHash } from 'node:crypto';
-import { CHECKSUM, parseName, type Backup, type ListedBackup } from './repository/catalog.ts';
+import { CHECKSUM, CONTINUED_BY, FINAL, parseName, type Backup, type ListedBackup } from './repository/catalog.ts';
 import { failure, type Repository } from './repository/repository.ts';
 
 export interface Progress {
@@ -38,8 +38,13 @@ export async function storeBackup(
     await repository.delete(name).catch(progress.warn);
     throw error;
   }
-  await write(repository, name + CHECKSUM, [Buffer.from(`${sha256}  ${name}\n`)], progress);
+  await storeLine(repository, name + CHECKSUM, `${sha256}  ${name}`, progress);
   return size;
+}
+
+/** Stores a file of one line. */
+export async function storeLine(repository: Repository, name: string, line: string, progress: Progress): Promise<void> {
+  await write(repository, name, [Buffer.from(`${line}\n`)], progress);
 }
 
 async function write(
@@ -80,11 +85,13 @@ export async function dropOlder(
   const isOwn = (backup: Backup | null): boolean =>
     backup?.clusterId === latest.clusterId && !backup.isManual && backup.number <= latest.number;
   let newer = 1;
-  for (const { name, isVerified } of earlier.filter(isOwn).toReversed()) {
+  for (const { name, isVerified, final } of earlier.filter(isOwn).toReversed()) {
     if (newer < keep) {
       newer += Number(isVerified);
       continue;
     }
+    if (final !== undefined) await repository.delete(name + FINAL);
+    for (const clusterId of final?.continuedBy ?? []) await repository.delete(name + CONTINUED_BY + clusterId);
     await repository.delete(name + CHECKSUM);
     await repository.delete(name);
     step();

@@ -57,7 +57,11 @@ export const checkVoters: Check = ({ cluster, nodes, manual }) => {
   const { wantedVoters } = cluster;
   const spares = cluster.members.filter(({ isSpare, health }) => isSpare === true && health !== 'unreachable').length;
   const able = voters.length - down.length + spares;
-  if (wantedVoters !== undefined && able < 3 && left >= 0) {
+  if (wantedVoters !== undefined && voters.length < 3 && left >= 0) {
+    const message = `only ${voters.length} of the members can vote: the loss of a voter ends the cluster`;
+    const help = 'run at least three instances; a new one gets its vote within 30 s of its start';
+    problems.push(warn(message, help, 'KvorumFewVoters'));
+  } else if (wantedVoters !== undefined && able < 3 && left >= 0) {
     const message = `only ${able} of the members can vote: the next failure costs the majority`;
     problems.push(warn(message, 'run at least three instances; the new ones get their votes by themselves'));
   }
@@ -84,9 +88,9 @@ function adviceForLostVoter(name: string, cluster: ClusterView, manual: Facts['m
 function adviceWithoutMajority({ wantedVoters }: ClusterView, manual: Facts['manual']): string {
   const rescue =
     wantedVoters === undefined
-      ? ''
-      : 'run `kvorum snapshot save --stale survivor.kvorum` before you stop any instance: ';
-  return `start them; if their data is lost, ${rescue}${manual('Loss of the majority', 'backup.md')}`;
+      ? manual('Loss of the majority', 'backup.md')
+      : `run \`kvorum snapshot save --stale survivor.kvorum\` before you stop any instance: ${manual('After a loss', 'embedding.md')}`;
+  return `start them; if their data is lost, ${rescue}`;
 }
 
 /**

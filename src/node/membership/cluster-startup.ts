@@ -12,6 +12,7 @@ import { Bootstrap, bootstrapAlone } from './bootstrap.ts';
 import type { ClusterMap } from '../records/cluster-map.ts';
 import type { Credentials } from '../identity/credentials.ts';
 import type { Environment } from '../platform/env.ts';
+import type { Platform } from '../platform/platform.ts';
 import { stageFirstEntries } from '../replica/first-entry.ts';
 import type { Identity } from '../identity/identity.ts';
 import { FirstStartCheck } from './first-start-check.ts';
@@ -37,6 +38,7 @@ export interface ClusterStartupOptions {
   readonly featureLevel: number;
   /** The node founds a cluster for the instances at `join`. */
   readonly isFounder: boolean;
+  readonly platform: Pick<Platform, 'openRepository' | 'resumption'>;
 }
 
 const POLL_INTERVAL_MS = 20;
@@ -59,7 +61,14 @@ export class ClusterStartup {
     const { advertise, initialCluster, join, joins, listen, logger, name, signal } = options.options;
     this.#log = (message) => logger.info({ node: name }, message);
     this.#canvass = options.isFounder
-      ? new Canvass({ env, id: identity.id, addresses: join ?? [], signal, log: this.#log })
+      ? new Canvass({
+          env,
+          id: identity.id,
+          addresses: join ?? [],
+          signal,
+          log: this.#log,
+          resumption: options.platform.resumption,
+        })
       : null;
     // The canvass has tried all addresses before this check.
     this.firstStart = new FirstStartCheck(
@@ -97,10 +106,13 @@ export class ClusterStartup {
   }
 
   #joinClient(addresses: readonly string[], isWiped: boolean): JoinClient {
-    const { store, identity, env, options } = this.#options;
+    const { store, identity, env, options, platform } = this.#options;
     const { name, replaces, role, voters } = options;
     const { bootEpoch } = identity;
-    const votes = voters === null ? {} : { hasVoters: true, ...(!isWiped && { pledge: new Pledge(options, env) }) };
+    const votes =
+      voters === null
+        ? {}
+        : { hasVoters: true, ...(!isWiped && { pledge: new Pledge(options, env, platform.openRepository) }) };
     return new JoinClient({
       store,
       env,

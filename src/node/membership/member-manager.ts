@@ -23,11 +23,11 @@ import type { AuditTrail } from '../../api/audit.ts';
 import type { Limits } from '../../api/kvorum-node.ts';
 import { versionsOf } from '../types/versions.ts';
 import { OwnVote, type OwnVoteOptions } from './votes/own-vote.ts';
-import { decodeVote, encodeVote, knowsVotes, type VoteMessage } from './votes/vote-frames.ts';
+import { decodeVote, encodeVote, knowsEphemeral, knowsVotes, type VoteMessage } from './votes/vote-frames.ts';
 import { VoteKeeper, type VoteKeeperOptions } from './votes/vote-keeper.ts';
 
 export interface MemberManagerOptions
-  extends NodeContext, Pick<VoteKeeperOptions, 'own' | 'zoneOf'>, Pick<OwnVoteOptions, 'isNew'> {
+  extends NodeContext, Pick<VoteKeeperOptions, 'own' | 'zoneOf'>, Pick<OwnVoteOptions, 'isNew' | 'obstacle'> {
   readonly map: ClusterMap;
   readonly replica: Replica;
   readonly electionTimeoutMs: number;
@@ -107,8 +107,9 @@ export class MemberManager implements MemberPart {
     this.#forgotten = new ForgottenMembers({ ...options, inForce: () => this.#membership.state.map });
     const send = (to: NodeId, message: VoteMessage): void => {
       const peer = transport.peer(to);
+      const canRead = message.phase === 'proven' ? knowsEphemeral : knowsVotes;
       if (to === ownId) this.#takeVote(to, message);
-      else if (peer !== undefined && knowsVotes(peer.hello)) transport.send(to, 'client', encodeVote(message));
+      else if (peer !== undefined && canRead(peer.hello)) transport.send(to, 'client', encodeVote(message));
     };
     this.#votes = new VoteKeeper({ ...options, membership: this.#membership, send });
     this.ownVote = new OwnVote({ ...options, membership: this.#membership, keeper: this.#votes, send });
@@ -127,6 +128,11 @@ export class MemberManager implements MemberPart {
   /** True if the option `voters` applies to this member. */
   get movesVotes(): boolean {
     return this.#votes.isOn && !this.#options.own.isFounder;
+  }
+
+  /** See `VoteKeeper.hasSpare`. */
+  get hasSpare(): boolean {
+    return this.#votes.hasSpare;
   }
 
   hasSaidGoodbye(id: NodeId): boolean {

@@ -54,7 +54,8 @@ export class MemberReconciler {
     const { state } = membership;
     if (state.configuration.votersOutgoing.length > 0 || state.map.clusterId === null) return;
     const shortfalls: Shortfall[] = [];
-    const isSafe = (planned: ConfigurationChange): boolean => this.#isSafe(planned, shortfalls);
+    const isSafe = (planned: ConfigurationChange, leaving: readonly NodeId[] = []): boolean =>
+      this.#isSafe(planned, leaving, shortfalls);
     // With `voters`, a learner that replaces no certain member is a spare.
     const isDue = (id: NodeId): boolean =>
       (!votes.isOn || findMember(state, id)?.replaces !== undefined) && membership.caughtUp(id);
@@ -72,8 +73,8 @@ export class MemberReconciler {
   }
 
   /** Adds the reason to `shortfalls` if the roll call has not passed. */
-  #isSafe(change: ConfigurationChange, shortfalls: Shortfall[]): boolean {
-    const shortfall = this.#rollCall.check(change);
+  #isSafe(change: ConfigurationChange, leaving: readonly NodeId[], shortfalls: Shortfall[]): boolean {
+    const shortfall = this.#rollCall.check(change, leaving);
     if (shortfall !== null) shortfalls.push(shortfall);
     return shortfall === null;
   }

@@ -58,8 +58,9 @@ export class RollCall {
   /**
    * Returns null if the change may be proposed. The first check of a change begins the roll call,
    * so call it again until the result is null or final. The configuration must not be joint.
+   * `leaving`: voters that stop for good, with or without the change. They count as unfit.
    */
-  check(change: ConfigurationChange): Shortfall | null {
+  check(change: ConfigurationChange, leaving: readonly NodeId[] = []): Shortfall | null {
     const { appendNoop, electionTimeoutMs, now, voters: view } = this.#options;
     const status = this.#options.status();
     const next = nextConfiguration(status.configuration, change);
@@ -74,7 +75,7 @@ export class RollCall {
     const silent = after.filter(({ flaws }) => flaws.includes('silent'));
     if (isOverdue && !isMajority(after.length - silent.length, after))
       return { error: votersSilent(status, next.voters, silent), isFinal: true, waitedMs };
-    const error = refusalOf(status, before, after);
+    const error = refusalOf(status, before, after, leaving);
     if (error !== null) {
       // The entry would be old when the other flaws have passed.
       if (!after.some(({ flaws }) => flaws.includes('behind'))) call.isOwnEntry = false;
@@ -103,6 +104,7 @@ function refusalOf(
   status: RaftStatus,
   before: readonly JudgedVoter[],
   after: readonly JudgedVoter[],
+  leaving: readonly NodeId[],
 ): KvorumError | null {
   // Without this leader, the voters have only their links to each other.
   const staysLeader = after.some(({ id }) => id === status.id);
@@ -110,7 +112,7 @@ function refusalOf(
   if (!isMajority(working.length, after)) return votersUnfit(status, after);
   if (bestStateOf(after) < bestStateOf(before)) return onlyDamaged();
   const newcomers = after.filter(({ id }) => !status.configuration.voters.includes(id));
-  const isSafe = newcomers.every(isFit) && marginOf(after) >= Math.min(1, marginOf(before));
+  const isSafe = newcomers.every(isFit) && marginOf(after) >= Math.min(1, marginOf(before, leaving));
   return isSafe ? null : votersUnfit(status, after);
 }
 
@@ -119,8 +121,8 @@ function isMajority(count: number, voters: readonly unknown[]): boolean {
 }
 
 /** Returns the number of fit voters minus that of the others. */
-function marginOf(voters: readonly JudgedVoter[]): number {
-  return 2 * voters.filter(isFit).length - voters.length;
+function marginOf(voters: readonly JudgedVoter[], leaving: readonly NodeId[] = []): number {
+  return 2 * voters.filter((voter) => isFit(voter) && !leaving.includes(voter.id)).length - voters.length;
 }
 
 /** Ranks the best state among the voters. The state of a silent voter is unknown. */

@@ -4,6 +4,7 @@ import type { NodeOptions } from '../../api/kvorum-node.ts';
 import { parseDuration } from '../../base/duration.ts';
 import { cleanText } from '../../base/outside-text.ts';
 import { KvorumError } from '../../errors.ts';
+import type { BucketAddress } from '../types/backup-place.ts';
 
 export const BACKUP_EVERY_BOUNDS = [1000, 366 * 86_400_000] as const;
 export const MAX_KEPT_BACKUPS = 100_000;
@@ -11,11 +12,7 @@ const DEFAULT_EVERY_MS = 3_600_000;
 /** Three days at the default interval, so that a mistake of Friday can be undone on Monday. */
 const DEFAULT_KEEP = 72;
 
-export interface BucketAddress {
-  readonly bucket: string;
-  /** Key of an object, or a prefix. It has no slash at its ends. */
-  readonly key: string;
-}
+export type { BucketAddress };
 
 export interface BackupPlan {
   /** Absolute path of a folder, or a prefix in a bucket. */
@@ -42,6 +39,16 @@ export function parseBucketAddress(text: string): BucketAddress {
   // A URL would drop these parts, and so name another object.
   if (parts.some((part) => part === '.' || part === '..')) throw bad('the prefix of a backup cannot contain . or ..');
   return { bucket, key: parts.join('/') };
+}
+
+/** Returns the path or URL of a place, as commands take it. */
+export function formatPlace(to: BackupPlan['to']): string {
+  return typeof to === 'string' ? to : `s3://${to.bucket}/${to.key}`;
+}
+
+/** The reverse of `formatPlace`. */
+export function parsePlace(place: string): BackupPlan['to'] {
+  return hasScheme(place) ? parseBucketAddress(place) : place;
 }
 
 /** Returns null without the option. Throws ERR_CONFIG. */

@@ -14,6 +14,7 @@ const NODE_TYPES: Types<NodeOptions> = {
   limits: 'an object',
   store: 'an object',
   timing: 'an object',
+  ephemeral: 'a boolean',
   keepLead: 'a boolean',
   metadata: 'an object',
   gossip: 'an object',

@@ -79,7 +79,7 @@ const STORE_BOUNDS: Readonly<Record<keyof StoreOptions, readonly [number, number
 
 const PROGRESS_BOUNDS = { watchProgressMs: [100, 86_400_000] } as const;
 
-const silent: Logger = { debug() {}, info() {}, warn() {}, error() {} };
+export const silent: Logger = { debug() {}, info() {}, warn() {}, error() {} };
 
 export interface ResolvedOptions {
   readonly name: string;
@@ -96,6 +96,7 @@ export interface ResolvedOptions {
   readonly role: 'voter' | 'learner' | 'agent';
   /** Null: each member keeps its vote. */
   readonly voters: number | null;
+  readonly ephemeral: boolean;
   readonly replaces: string | null;
   readonly joinToken: string | null;
   readonly advertise: string | null;
@@ -169,6 +170,7 @@ const KNOWN: readonly (keyof NodeOptions)[] = [
   'join',
   'role',
   'voters',
+  'ephemeral',
   'replaces',
   'joinToken',
   'advertise',
@@ -244,6 +246,7 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
     name,
     derivesName,
     voters,
+    ephemeral: options.ephemeral ?? false,
     dataDir,
     listen,
     initialCluster,
@@ -271,7 +274,9 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
   };
 }
 
-function resolveVoters({ voters, role, join, initialCluster }: NodeOptions): number | null {
+function resolveVoters({ voters, ephemeral, role, join, initialCluster }: NodeOptions): number | null {
+  if (ephemeral === true && voters === undefined)
+    throw bad('ephemeral needs voters, such as 5: without that option, a member that stops keeps its vote');
   if (voters === undefined) return null;
   if (!VOTER_COUNTS.some((count) => count === voters))
     throw bad(

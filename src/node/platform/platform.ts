@@ -9,6 +9,7 @@ import type { OpenOptions, Store } from '../../storage/types.ts';
 import type { Credential, Transport, TransportHandlers } from '../../transport/types.ts';
 import type { AuditTrail } from '../../api/audit.ts';
 import type { AuditLogOptions } from './audit/audit-log.ts';
+import type { OpenRepository } from '../types/backup-place.ts';
 import type { Environment } from './env.ts';
 import type { Logger } from '../../api/kvorum-node.ts';
 
@@ -23,6 +24,12 @@ export interface Slicing {
   readonly stepWork: number;
   /** Time after which the next slice begins. */
   readonly sliceMs: number;
+}
+
+/** Task of the node of `kvorum found --if-needed`. */
+export interface Resumption {
+  /** Name of the final backup that the node has restored. Null: it only asks for their place. */
+  readonly backup: string | null;
 }
 
 export interface Platform {
@@ -60,6 +67,10 @@ export interface Platform {
   readonly featureLevel?: number;
   /** Set by `kvorum found` only: the node founds a cluster for the instances at `join`. */
   readonly isFounder?: boolean;
+  /** Set by `kvorum found --if-needed` only. */
+  readonly resumption?: Resumption | undefined;
+  /** Replaces the folders and buckets of the option `backup`. Set by simulations only. */
+  readonly openRepository?: OpenRepository;
   /** Set by the simulator only. */
   readonly slicing?: Slicing | undefined;
 }

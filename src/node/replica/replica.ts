@@ -76,6 +76,11 @@ export class Replica {
   stallError: KvorumError | null = null;
   /** Each new error of `LeaderlessMonitor` ends the open streams of clients. Null with a leader. */
   leaderlessError: KvorumError | null = null;
+  /**
+   * Entries that this node does not append as the leader, because of a final backup. `all` includes
+   * changes of the members. Their callers wait as for a leader.
+   */
+  holdsBack: 'nothing' | 'commands' | 'all' = 'nothing';
   readonly trust: StateTrust;
   readonly damage: DamageReporter;
   readonly #options: ReplicaOptions;
@@ -356,6 +361,7 @@ export class Replica {
   /** Proposes a change of the members. Only the leader can. */
   proposeConfig(change: ConfigurationChange): ProposeConfigResult {
     if (this.#closed || this.trust.refusal !== null) return { status: 'notLeader', leader: null };
+    if (this.holdsBack === 'all') return { status: 'refused', reason: 'changePending' };
     this.#options.beforeInput();
     const result = this.#core.proposeConfig(change);
     this.#options.wake();
@@ -569,7 +575,8 @@ export class Replica {
     for (let round = 0; ; round++) {
       // Entries are applied while the disk works, so a write of this turn begins first.
       if (!work.sync && !this.loading) this.#apply(now);
-      if (this.#soft.role !== 'leader' || this.#isActingLeader) this.#pipeline.submit(now, this.#soft);
+      const mayAppend = this.#isActingLeader && this.holdsBack === 'nothing';
+      if (this.#soft.role !== 'leader' || mayAppend) this.#pipeline.submit(now, this.#soft);
       const token = this.#reads.startRound(now);
       if (token !== null) this.#core.readIndex(token);
       if (!this.#core.hasReady()) break;

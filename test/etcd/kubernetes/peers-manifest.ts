@@ -14,7 +14,7 @@ export async function checkPeersManifest(plane: ControlPlane, bin: string, direc
   const access = [`--kubeconfig=${directory}/kubeconfig`, `--cache-dir=${directory}/cache`, '--namespace=peers'];
   const kubectl = (...args: readonly string[]): Promise<string> =>
     new ClientProcess([path.join(bin, 'kubectl'), ...access, ...args], WAIT.timeoutMs).output();
-  const pods = async () => (await plane.must('GET', '/api/v1/namespaces/peers/pods')).items!;
+  const pods = async () => (await plane.must('GET', '/api/v1/namespaces/peers/pods?labelSelector=app%3Dorders')).items!;
   const labels = { 'pod-security.kubernetes.io/enforce': 'restricted' };
   await plane.must('POST', '/api/v1/namespaces', { metadata: { name: 'peers', labels } });
 

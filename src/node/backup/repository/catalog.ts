@@ -10,6 +10,8 @@
  *
  * A scheduled backup gets a second file, with its SHA-256, after it was read back. A writer may die
  * before that, so only a backup with this file takes the place of an older one.
+ *
+ * A final backup has further files beside it: see final-mark.ts.
  */
 import { KvorumError } from '../../../errors.ts';
 import type { SnapshotHeader } from '../../../storage/snapshot-file/snapshot-format.ts';
@@ -20,6 +22,11 @@ const NAME = /^(\d{6,15})-(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z-(\d{1,20})(-ma
 
 /** End of the name of the file with the checksum, in the format of `sha256sum`. */
 export const CHECKSUM = '.sha256';
+
+/** End of the name of the mark of a final backup. */
+export const FINAL = '.final';
+/** Part of the name of the file that ends a mark. The id of a cluster follows it. */
+export const CONTINUED_BY = '.continued-by-';
 
 export interface Backup {
   readonly name: string;
@@ -32,6 +39,8 @@ export interface Backup {
 
 export interface ListedBackup extends Backup {
   readonly isVerified: boolean;
+  /** Present if its cluster has stopped with this backup: the clusters that have gone on since. */
+  readonly final?: { readonly continuedBy: readonly string[] };
 }
 
 /** Returns null for the name of any other file. */
@@ -43,8 +52,8 @@ export function parseName(name: string): Backup | null {
 }
 
 /** Returns the backup that follows all of `backups`. */
-export function nextBackup(backups: readonly Backup[], of: Omit<Backup, 'name' | 'number'>): Backup {
-  const number = String((backups.at(-1)?.number ?? 0) + 1).padStart(6, '0');
+export function nextBackup(backups: readonly Backup[], of: Omit<Backup, 'name' | 'number'>, step = 1): Backup {
+  const number = String((backups.at(-1)?.number ?? 0) + step).padStart(6, '0');
   const time = new Date(of.timeMs).toISOString().replaceAll(/[:-]|\.\d+/gu, '');
   return parseName(`${number}-${time}-${of.clusterId}${of.isManual ? '-manual' : ''}.kvorum`)!;
 }
@@ -52,14 +61,22 @@ export function nextBackup(backups: readonly Backup[], of: Omit<Backup, 'name' |
 /** Returns the backups of all clusters, the oldest first. */
 export async function listBackups(repository: Repository): Promise<ListedBackup[]> {
   const backups: Backup[] = [];
-  const checksums = new Set<string>();
+  const others = new Set<string>();
+  const continuations = new Map<string, string[]>();
   for await (const name of repository.list()) {
     const backup = parseName(name);
+    const [continued = '', clusterId = ''] = name.split(CONTINUED_BY);
     if (backup !== null) backups.push(backup);
-    else if (name.endsWith(`.kvorum${CHECKSUM}`)) checksums.add(name);
+    else if (/^\d+$/u.test(clusterId))
+      continuations.set(continued, [...(continuations.get(continued) ?? []), clusterId]);
+    else if (name.endsWith(`.kvorum${CHECKSUM}`) || name.endsWith(`.kvorum${FINAL}`)) others.add(name);
   }
   return backups
-    .map((backup) => ({ ...backup, isVerified: checksums.has(backup.name + CHECKSUM) }))
+    .map((backup): ListedBackup => {
+      const continuedBy = continuations.get(backup.name) ?? [];
+      const isFinal = others.has(backup.name + FINAL) || continuedBy.length > 0;
+      return { ...backup, isVerified: others.has(backup.name + CHECKSUM), ...(isFinal && { final: { continuedBy } }) };
+    })
     .sort((a, b) => a.number - b.number || a.timeMs - b.timeMs);
 }
 
@@ -72,11 +89,10 @@ export async function newestBackup(repository: Repository, backups: readonly Bac
   const newest = backups.at(-1)!;
   const byCluster = new Map(backups.map((backup) => [backup.clusterId, backup]));
   if (byCluster.size === 1) return newest;
-  const ancestors = (await headerOf(repository, newest.name)).lineage?.ancestors ?? [];
+  const ancestors = await ancestorsOf(repository, newest, byCluster);
   // An ancestor that still makes backups is alive, and the newer cluster is a copy for a drill.
   const first = backups.find(({ clusterId }) => clusterId === newest.clusterId)!;
-  const isContinued = ({ clusterId, number }: Backup): boolean =>
-    ancestors.includes(clusterId) && number < first.number;
+  const isContinued = ({ clusterId, number }: Backup): boolean => ancestors.has(clusterId) && number < first.number;
   const candidates = [...byCluster.values()].filter((backup) => !isContinued(backup));
   if (candidates.length === 1) return newest;
   const lines = candidates.map(({ name, clusterId }) => `\n  ${repository.addressOf(name)} (cluster ${clusterId})`);
@@ -84,6 +100,25 @@ export async function newestBackup(repository: Repository, backups: readonly Bac
     'ERR_CONFIG',
     `${repository.addressOf('')} has backups of ${candidates.length} clusters. Name the newest of the right one:${lines.join('')}`,
   );
+}
+
+/**
+ * A header names only the latest ancestors, and a service that scales to zero each night soon has
+ * more. The header of the oldest one names those before it.
+ */
+async function ancestorsOf(
+  repository: Repository,
+  newest: Backup,
+  byCluster: ReadonlyMap<string, Backup>,
+): Promise<ReadonlySet<string>> {
+  const ancestors = new Set<string>();
+  const isExplained = (id: string): boolean => id === newest.clusterId || ancestors.has(id);
+  for (let next: Backup | undefined = newest; next !== undefined && ![...byCluster.keys()].every(isExplained);) {
+    const named: readonly string[] = (await headerOf(repository, next.name)).lineage?.ancestors ?? [];
+    [next] = named.flatMap((id) => (isExplained(id) ? [] : (byCluster.get(id) ?? [])));
+    for (const id of named) ancestors.add(id);
+  }
+  return ancestors;
 }
 
 /**
@@ -111,7 +146,7 @@ export function backupAt(
   );
 }
 
-function headerOf(repository: Repository, name: string): Promise<SnapshotHeader> {
+export function headerOf(repository: Repository, name: string): Promise<SnapshotHeader> {
   return withFile(repository.read(name), async (file) => (await SnapshotReader.open(file)).header);
 }
 

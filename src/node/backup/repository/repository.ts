@@ -1,33 +1,7 @@
 /** A repository is the place of backups: a folder, or a prefix in a bucket of S3. */
 import { KvorumError } from '../../../errors.ts';
 
-/** A file that is being written. It appears under its name only when it is complete. */
-export interface SnapshotTarget {
-  write(bytes: Uint8Array): Promise<void>;
-  /** The snapshot is complete and undamaged. */
-  finish(): Promise<void>;
-  discard(): Promise<void>;
-}
-
-/** Incomplete file whose writer was interrupted, or is still writing. */
-export interface Leftover {
-  readonly name: string;
-  discard(): Promise<void>;
-}
-
-/** Methods reject with errors of `failure`. */
-export interface Repository {
-  /** Returns the path or URL of a file, or of the repository itself for ''. */
-  addressOf(name: string): string;
-  /** Names of the files, without those in folders below. */
-  list(): AsyncIterable<string>;
-  read(name: string): AsyncIterable<Uint8Array>;
-  create(name: string): Promise<SnapshotTarget>;
-  delete(name: string): Promise<void>;
-  leftovers(): AsyncIterable<Leftover>;
-  /** Whether the files are on the file system of the member's data. Only a folder can be. */
-  isOnDataDisk?(): Promise<boolean>;
-}
+export type { Leftover, Repository, SnapshotTarget } from '../../types/backup-place.ts';
 
 /** Why a backup can fail. The key is the label of the metric and of the alert. */
 export const BACKUP_FAILURES = {

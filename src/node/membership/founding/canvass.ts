@@ -5,6 +5,9 @@
  * a majority of `voters`, and of most addresses in `join`. An instance gives only one (pledge.ts).
  * The founder looks first, and asks for pledges only if no instance objects. If two founders have
  * both got some, the one with the larger id gives its pledges back.
+ *
+ * With all pledges, the founder lets the instances end the mark of a final backup. Only one cluster
+ * can claim such a backup (final-mark.ts), so a resumption needs no majority of `voters`.
  */
 import { KvorumError } from '../../../errors.ts';
 import type { NodeId } from '../../../raft/types.ts';
@@ -12,8 +15,9 @@ import { describeDialFailure, type DialFailure } from '../../../transport/dial-f
 import type { Hello, Peer, PeerEvent, Transport } from '../../../transport/types.ts';
 import { NameFollower } from '../../peers/name-follower.ts';
 import type { Environment } from '../../platform/env.ts';
+import type { Resumption } from '../../platform/platform.ts';
 import { joinRoleOf } from '../join-frames.ts';
-import { voteOptionsOf } from '../votes/vote-frames.ts';
+import { knowsEphemeral, voteOptionsOf } from '../votes/vote-frames.ts';
 import { decodePledgeAnswer, encodePledgeRequest, type PledgeAnswer, type PledgeRequest } from './founding-frames.ts';
 import { foundFromBackup } from './pledge.ts';
 
@@ -23,12 +27,14 @@ export interface CanvassOptions {
   readonly addresses: readonly string[];
   readonly signal: AbortSignal | undefined;
   readonly log: (message: string) => void;
+  readonly resumption: Resumption | undefined;
 }
 
 const ASK_EVERY_MS = 100;
 const LOG_EVERY_MS = 2000;
 /** Attempts to give the pledges back, before a founder that has failed ends. */
 const RELEASE_ATTEMPTS = 20;
+const UNANSWERED = 'not all instances have answered yet';
 
 export class Canvass {
   readonly #options: CanvassOptions;
@@ -38,16 +44,18 @@ export class Canvass {
   readonly #refusals = new Map<string, string>();
   /** Answers of the current round. */
   readonly #answers = new Map<NodeId, PledgeAnswer>();
-  #request: PledgeRequest = { round: 0, isBinding: false };
+  #request: PledgeRequest;
   #conflict: KvorumError | null = null;
 
   constructor(options: CanvassOptions) {
     this.#options = options;
+    this.#request = { round: 0, isBinding: false, isFounding: false, resumption: options.resumption };
   }
 
   /**
    * Resolves when the cluster may be founded. Rejects with ERR_BOOTSTRAP_CONFLICT,
-   * ERR_WRONG_SECRET, or with ERR_TIMEOUT at the signal.
+   * ERR_WRONG_SECRET, or with ERR_TIMEOUT at the signal. The details of a conflict have the
+   * `clusterId` of the instances, or the `place` that a resumption has asked for.
    */
   async run(transport: Transport): Promise<void> {
     const { addresses, env, log, signal } = this.#options;
@@ -84,6 +92,7 @@ export class Canvass {
     this.#conflict ??= conflict(
       `${name} at ${address} belongs to cluster ${clusterId}. If that cluster has lost its majority for good, save ` +
         'its state with `kvorum snapshot save --stale`, replace all instances by empty ones, and found from that file',
+      { clusterId },
     );
   }
 
@@ -104,7 +113,8 @@ export class Canvass {
   frame(from: NodeId, bytes: Uint8Array): void {
     const answer = decodePledgeAnswer(bytes);
     if (answer.round === this.#request.round) this.#answers.set(from, answer);
-    if (answer.backups !== null)
+    if (answer.refusal !== null) this.#conflict ??= conflict(answer.refusal);
+    if (answer.backups !== null && this.#options.resumption === undefined)
       this.#conflict ??= new KvorumError('ERR_BOOTSTRAP_CONFLICT', foundFromBackup(answer.backups));
   }
 
@@ -126,9 +136,31 @@ export class Canvass {
       const names = taken.map(({ name }) => name).join(', ');
       return `another \`kvorum found\` has reached ${names}. If that command has ended, restart these instances`;
     }
-    if (this.#request.isBinding && answers.every(({ pledgedTo }) => pledgedTo === ownId)) return null;
-    if (answers.every(({ round }) => round !== undefined)) this.#bind(true);
-    return 'not all instances have answered yet';
+    if (answers.some(({ round }) => round === undefined)) return UNANSWERED;
+    this.#checkResumption(instances);
+    if (!this.#request.isBinding) this.#bind(true);
+    else if (answers.every(({ pledgedTo }) => pledgedTo === ownId)) {
+      if (this.#request.isFounding) return null;
+      this.#bind(true, true);
+    }
+    const delayed = answers.find(({ delay }) => typeof delay === 'string');
+    return delayed === undefined ? UNANSWERED : `${delayed.name}: ${delayed.delay}`;
+  }
+
+  /** Throws unless the instances can claim the restored backup. All of them have answered. */
+  #checkResumption(instances: readonly Peer[]): void {
+    const { resumption } = this.#options;
+    if (resumption === undefined) return;
+    const advice = 'Run `kvorum found [BACKUP]` without --if-needed';
+    const places = instances.map(({ id, hello, name }) => {
+      const { backups } = this.#answers.get(id)!;
+      if (!knowsEphemeral(hello)) throw conflict(`${name} runs a release without final backups. ${advice}`);
+      if (backups === null) throw conflict(`${name} lacks the option backup, so it has no final backup. ${advice}`);
+      return backups;
+    });
+    const [place, other] = new Set(places);
+    if (other !== undefined) throw conflict(`the instances have different places for backups: ${place} and ${other}`);
+    if (resumption.backup === null) throw conflict(`no backup of ${place} is restored yet`, { place });
   }
 
   /** Returns why the linked instances are too few, or why an address may hide a cluster. */
@@ -147,8 +179,10 @@ export class Canvass {
     if (wanted.size > 1) return `the instances want different numbers of voters: ${[...wanted].join(' and ')}`;
     const [voters = 0] = wanted;
     const candidates = instances.filter(({ hello }) => joinRoleOf(hello) === 'voter').length;
-    if (2 * candidates > voters && instances.length > silent.length) return null;
-    const needed = `a majority of ${voters === 0 ? 'the' : voters} voters, and most addresses, must answer`;
+    const isResuming = this.#options.resumption !== undefined;
+    if (2 * candidates > (isResuming ? 0 : voters) && instances.length > silent.length) return null;
+    const least = isResuming ? 'one' : `a majority of ${voters === 0 ? 'the' : voters} voters`;
+    const needed = `${least}, and most addresses, must answer`;
     return [`${candidates} instances could vote, but ${needed}`, ...silent].join('; ');
   }
 
@@ -159,9 +193,9 @@ export class Canvass {
     return transport.peers().filter(({ id, hello }) => ids.has(id) && voteOptionsOf(hello).voters !== null);
   }
 
-  #bind(isBinding: boolean): void {
-    if (isBinding === this.#request.isBinding) return;
-    this.#request = { round: this.#request.round + 1, isBinding };
+  #bind(isBinding: boolean, isFounding = false): void {
+    if (isBinding === this.#request.isBinding && isFounding === this.#request.isFounding) return;
+    this.#request = { ...this.#request, round: this.#request.round + 1, isBinding, isFounding };
     this.#answers.clear();
   }
 
@@ -184,6 +218,6 @@ export class Canvass {
   }
 }
 
-function conflict(reason: string): KvorumError {
-  return new KvorumError('ERR_BOOTSTRAP_CONFLICT', `nothing was founded, because ${reason}`);
+export function conflict(reason: string, details = {}): KvorumError {
+  return new KvorumError('ERR_BOOTSTRAP_CONFLICT', `nothing was founded, because ${reason}`, { details });
 }

@@ -2,12 +2,16 @@
 import { isCount } from '../../../base/count.ts';
 import type { NodeId } from '../../../raft/types.ts';
 import { FRAME, malformedFrame, packFrame, unpackBody } from '../../peers/frame-kinds.ts';
+import type { Resumption } from '../../platform/platform.ts';
 
 export interface PledgeRequest {
-  /** Grows whenever `isBinding` changes, so that a late frame changes nothing. */
+  /** Grows with each change of the request, so that a late frame changes nothing. */
   readonly round: number;
   /** True asks for the pledge. False only looks, and gives back an earlier pledge. */
   readonly isBinding: boolean;
+  /** The founder has all pledges. An instance confirms when it has ended a final backup's mark. */
+  readonly isFounding: boolean;
+  readonly resumption: Resumption | undefined;
 }
 
 export interface PledgeAnswer {
@@ -16,31 +20,44 @@ export interface PledgeAnswer {
   readonly pledgedTo: NodeId | null;
   /** Why the instance cannot take part yet. */
   readonly objection: string | null;
-  /** Place with backups, which forbid an empty cluster. */
+  /** Place with backups, which forbid an empty cluster. For a resumption: the place in any case. */
   readonly backups: string | null;
+  /** Why the mark of a final backup has not ended yet. */
+  readonly delay: string | null;
+  /** Why the backup of a resumption is not final any more. */
+  readonly refusal: string | null;
 }
 
-export function encodePledgeRequest({ round, isBinding }: PledgeRequest): Uint8Array[] {
-  return packFrame(FRAME.pledge, [round, isBinding]);
+export function encodePledgeRequest({ round, isBinding, isFounding, resumption }: PledgeRequest): Uint8Array[] {
+  return packFrame(FRAME.pledge, [round, isBinding, isFounding, resumption !== undefined, resumption?.backup ?? null]);
 }
 
 /** Throws ERR_INVALID_ARGUMENT. */
 export function decodePledgeRequest(bytes: Uint8Array): PledgeRequest {
-  const [round, isBinding] = unpackBody(bytes, 'pledge');
-  if (!isCount(round) || typeof isBinding !== 'boolean') throw malformedFrame('pledge');
-  return { round, isBinding };
+  // A founder of 0.6.0 sends two fields, and founds as soon as it has the pledges.
+  const [round, isBinding, isFounding = isBinding, resumes, backup = null] = unpackBody(bytes, 'pledge');
+  if (!isCount(round) || typeof isBinding !== 'boolean' || !isTextOrNull(backup)) throw malformedFrame('pledge');
+  return { round, isBinding, isFounding: isFounding === true, resumption: resumes === true ? { backup } : undefined };
 }
 
-export function encodePledgeAnswer({ round, pledgedTo, objection, backups }: PledgeAnswer): Uint8Array[] {
-  return packFrame(FRAME.pledge, [round, pledgedTo, objection, backups]);
+export function encodePledgeAnswer({
+  round,
+  pledgedTo,
+  objection,
+  backups,
+  delay,
+  refusal,
+}: PledgeAnswer): Uint8Array[] {
+  return packFrame(FRAME.pledge, [round, pledgedTo, objection, backups, delay, refusal]);
 }
 
 /** Throws ERR_INVALID_ARGUMENT. */
 export function decodePledgeAnswer(bytes: Uint8Array): PledgeAnswer {
-  const [round, pledgedTo, objection, backups] = unpackBody(bytes, 'pledge');
+  const [round, pledgedTo, objection, backups, delay = null, refusal = null] = unpackBody(bytes, 'pledge');
   if (!isCount(round) || !isTextOrNull(pledgedTo) || !isTextOrNull(objection) || !isTextOrNull(backups))
     throw malformedFrame('pledge');
-  return { round, pledgedTo, objection, backups };
+  if (!isTextOrNull(delay) || !isTextOrNull(refusal)) throw malformedFrame('pledge');
+  return { round, pledgedTo, objection, backups, delay, refusal };
 }
 
 function isTextOrNull(value: unknown): value is string | null {

@@ -9,11 +9,15 @@ const STRAGGLERS_MS = 10_000;
 /** Time without a majority of the instances after which the founder gives up. */
 const ABSENT_MS = 120_000;
 
-/** Resolves with the names of the voters. Rejects with ERR_TIMEOUT or ERR_CLOSED. */
+/**
+ * Resolves with the names of the voters. Rejects with ERR_TIMEOUT or ERR_CLOSED. `isResuming`: one
+ * instance is enough, as for the canvass.
+ */
 export async function withdraw(
   founder: KvorumNode,
   env: Pick<Environment, 'after' | 'now'>,
   signal: AbortSignal,
+  isResuming = false,
 ): Promise<readonly string[]> {
   let reason = 'too few instances have caught up';
   let hopeMs = env.now();
@@ -23,12 +27,13 @@ export async function withdraw(
     const alive = members.filter(
       ({ id, health, isSpare, role }) => id !== founder.id && health === 'alive' && (isSpare ?? role === 'voter'),
     );
-    if (leader !== null && 2 * alive.length > wantedVoters) hopeMs = env.now();
+    const isEnough = ({ length }: readonly unknown[]): boolean => 2 * length > (isResuming ? 0 : wantedVoters);
+    if (leader !== null && isEnough(alive)) hopeMs = env.now();
     if (signal.aborted || env.now() - hopeMs > ABSENT_MS) {
       const advice = 'Unless they become ready, replace them by instances with empty data directories, and found again';
       throw new KvorumError('ERR_TIMEOUT', `the instances have not taken over: ${reason}. ${advice}`);
     }
-    if (2 * voters.length <= wantedVoters) continue;
+    if (!isEnough(voters)) continue;
     sinceMs = Math.min(sinceMs, env.now());
     const isComplete = voters.length >= wantedVoters || members.every(({ isSpare }) => isSpare !== true);
     if (!isComplete && env.now() - sinceMs < STRAGGLERS_MS) continue;

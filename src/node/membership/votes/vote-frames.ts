@@ -12,20 +12,30 @@ export interface VoteOptions {
   readonly neverVotes: boolean;
   /** It is the node of `kvorum found`. */
   readonly isFounder: boolean;
+  readonly isEphemeral: boolean;
   readonly version: string | null;
 }
 
 /** Returns the fields of `Hello.extra`. */
-export function voteFields({ role, voters }: ResolvedOptions, isFounder: boolean): Readonly<Record<string, unknown>> {
-  return { voters: voters ?? 0, ...(role === 'learner' && { neverVotes: true }), ...(isFounder && { isFounder }) };
+export function voteFields(
+  { ephemeral, role, voters }: ResolvedOptions,
+  isFounder: boolean,
+): Readonly<Record<string, unknown>> {
+  return {
+    voters: voters ?? 0,
+    ephemeral,
+    ...(role === 'learner' && { neverVotes: true }),
+    ...(isFounder && { isFounder }),
+  };
 }
 
 export function voteOptionsOf(hello: Hello): VoteOptions {
-  const { isFounder, neverVotes, voters } = hello.extra;
+  const { ephemeral, isFounder, neverVotes, voters } = hello.extra;
   return {
     voters: VOTER_COUNTS.find((count) => count === voters) ?? null,
     neverVotes: neverVotes === true,
     isFounder: isFounder === true,
+    isEphemeral: ephemeral === true,
     version: versionsOf(hello).version,
   };
 }
@@ -35,9 +45,14 @@ export function knowsVotes({ extra }: Hello): boolean {
   return extra['voters'] !== undefined;
 }
 
-const PHASES = ['joining', 'restarting', 'closing'] as const;
+/** False for a peer of 0.6.0 or before. It knows neither the phase `proven` nor final backups. */
+export function knowsEphemeral({ extra }: Hello): boolean {
+  return extra['ephemeral'] !== undefined;
+}
 
-/** A time in which a member waits for the leader. */
+const PHASES = ['joining', 'restarting', 'closing', 'proven'] as const;
+
+/** A time in which a member waits for the leader. `proven` is only a report, without an answer. */
 export type Phase = (typeof PHASES)[number];
 
 export interface Verdict {

@@ -10,9 +10,17 @@ import { isFit } from '../../replica/voter-fitness.ts';
 import type { VoterView } from '../../replica/voter-view.ts';
 import type { MemberChangeHandler } from '../member-change-handler.ts';
 import { Attendance, MAX_STEP_MS } from './attendance.ts';
-import { planLearners } from './learner-plan.ts';
-import { knowsVotes, voteOptionsOf, type VoteMessage, type VoteOptions } from './vote-frames.ts';
-import { LOST_AFTER_MS, planVotes, planWanted, type MemberFacts, type PlannedChange } from './vote-plan.ts';
+import { isGone, planLearners } from './learner-plan.ts';
+import { knowsEphemeral, knowsVotes, voteOptionsOf, type VoteMessage, type VoteOptions } from './vote-frames.ts';
+import {
+  isSpare,
+  leavesForGood,
+  LOST_AFTER_MS,
+  planVotes,
+  planWanted,
+  type MemberFacts,
+  type PlannedChange,
+} from './vote-plan.ts';
 import { reasonToWait } from './vote-waits.ts';
 
 export interface VoteKeeperOptions extends Pick<NodeContext, 'env' | 'identity' | 'logger' | 'name' | 'transport'> {
@@ -35,6 +43,8 @@ export class VoteKeeper {
   readonly #options: VoteKeeperOptions;
   /** Member → boot epoch of its process that has said goodbye. */
   readonly #goodbyes = new Map<NodeId, number>();
+  /** Member → boot epoch of its process that is no newcomer any more. */
+  readonly #proven = new Map<NodeId, number>();
   /** Member → its open question, and the last heartbeat round before it first asked. */
   readonly #questions = new Map<NodeId, VoteMessage & { readonly round: number }>();
   #leading: { readonly term: number; readonly attendance: Attendance } | null = null;
@@ -57,12 +67,19 @@ export class VoteKeeper {
     return wantedVoters !== undefined || members.some(({ id }) => Boolean(transport.peer(id)?.hello.extra['voters']));
   }
 
+  /** True if a learner may still take a vote, or if this node cannot tell. */
+  get hasSpare(): boolean {
+    const members = this.members();
+    return members.length === 0 || members.some((one) => isSpare(one) && !isGone(one));
+  }
+
   hasSaidGoodbye(id: NodeId): boolean {
     return this.#goodbyes.has(id);
   }
 
   asked(from: NodeId, question: VoteMessage): void {
     const { bootEpoch, phase } = question;
+    if (phase === 'proven') return void this.#proven.set(from, bootEpoch);
     if (phase === 'closing') this.#goodbyes.set(from, bootEpoch);
     this.linked(from);
     const open = this.#questions.get(from);
@@ -78,6 +95,7 @@ export class VoteKeeper {
 
   forget(id: NodeId): void {
     this.#goodbyes.delete(id);
+    this.#proven.delete(id);
   }
 
   /** Called at each tick, on all members. `leaderTerm`: null unless this node leads. */
@@ -133,6 +151,10 @@ export class VoteKeeper {
             (isVoter ? judged : view.judge([...answering, id], 0)).some((one) => one.id === id && isFit(one)));
         },
         isClosing: this.#goodbyes.has(id),
+        isNewcomer:
+          hello === undefined
+            ? !this.#proven.has(id)
+            : knowsEphemeral(hello) && this.#proven.get(id) !== hello.bootEpoch,
         options: isLeader ? own : hello === undefined ? null : voteOptionsOf(hello),
         zone: zoneOf(id),
       };
@@ -140,7 +162,7 @@ export class VoteKeeper {
   }
 
   /** Proposes the next change, or answers the waiting members. `isSafe`: runs the roll call. */
-  reconcile(isSafe: (change: ConfigurationChange) => boolean): void {
+  reconcile(isSafe: (change: ConfigurationChange, leaving: readonly NodeId[]) => boolean): void {
     const { env, membership, replica } = this.#options;
     if (this.#leading === null) return;
     const [members, status] = [this.members(), replica.core.status()];
@@ -148,7 +170,8 @@ export class VoteKeeper {
     if (members.length === 0 || !isSettled || this.#handOver(members, status)) return;
     const { map } = membership.state;
     const change = planWanted(map, members) ?? planVotes(map, members);
-    if (change !== null && isSafe(change)) {
+    const leaving = members.filter(leavesForGood).map(({ record }) => record.id);
+    if (change !== null && isSafe(change, leaving)) {
       this.#postponedMs = null;
       return this.#propose(change);
     }
@@ -180,7 +203,9 @@ export class VoteKeeper {
     const stays = (id: NodeId): boolean =>
       members.some(({ record, isClosing, steadyMs }) => record.id === id && !isClosing && steadyMs > 0) &&
       (isLast || knowsVotes(transport.peer(id)!.hello));
-    const successor = voters.candidates(0).find(({ id, flaws }) => stays(id) && !flaws.includes('withdrawn'));
+    const able = voters.candidates(0).filter(({ id, flaws }) => stays(id) && !flaws.includes('withdrawn'));
+    const isOld = (id: NodeId): boolean => members.some(({ record, isNewcomer }) => record.id === id && !isNewcomer);
+    const successor = able.find((one) => isFit(one) && isOld(one.id)) ?? able[0];
     if (successor === undefined) return false;
     // A transfer holds back all writes, so a failed one is not repeated at once.
     if (env.now() - this.#handoverMs >= 2 * electionTimeoutMs && replica.transferLeadership(successor.id))

@@ -4,6 +4,9 @@
  * A platform stops instances for good, and a vote that nobody casts makes the next loss fatal: of
  * five voters, the third that stops ends the majority. So the votes go to fit members that stay,
  * spread over the zones. A voter that is lost keeps its vote only as one of the last three.
+ *
+ * A bad release crashes soon after its start, in all its instances. So a newcomer, which has not
+ * run for 30 s yet, only fills up to three voters: beside two old voters, its crash stops nothing.
  */
 import type { MemberMap } from '../../../machine/members.ts';
 import type { MemberRecord } from '../../../machine/types.ts';
@@ -30,6 +33,8 @@ export interface MemberFacts extends Presence {
   readonly isFit: boolean;
   /** Its last process has said goodbye. */
   readonly isClosing: boolean;
+  /** Its process has not reported yet that it has run for 30 s since it became ready. */
+  readonly isNewcomer: boolean;
   /** Null while it is not linked. */
   readonly options: VoteOptions | null;
   /** Null if it has none, or if gossip has not told it yet. */
@@ -68,11 +73,14 @@ export function planVotes(
   // Until the members have agreed, each gets a vote, as without the option.
   const wanted = map.wantedVoters ?? Infinity;
   const voters = members.filter(({ isVoter }) => isVoter);
-  let next = chooseVoters(members, wanted, (member) => hasLeft(member) || isLost(member));
+  // At a founding, there are no older voters to protect.
+  const hasProbation = members.length === all.length && map.wantedVoters !== undefined;
+  const goal = { wanted, isNew: (member: MemberFacts) => hasProbation && member.isNewcomer };
+  let next = chooseVoters(members, goal, (member) => hasLeft(member) || isLost(member));
   // If a closing voter would take the majority with it, the silent ones cannot have their 30 s.
   const remaining = next.filter(isReliable);
   if (2 * remaining.length <= next.length && voters.some(({ isAnswering, isClosing }) => isAnswering && isClosing))
-    next = chooseVoters(members, wanted, (member) => !isReliable(member));
+    next = chooseVoters(members, goal, (member) => !isReliable(member));
   const lost = voters.filter((voter) => !next.includes(voter));
   if (lost.length > 0) return changeTo(map, members, next, lost.map(describeLoss).join(', '));
   const count = `the cluster has ${voters.length} voters, and wants ${map.wantedVoters ?? 'all members'}`;
@@ -93,7 +101,17 @@ export function isSpare({ isClosing, isVoter, options, record }: MemberFacts): b
   return !isVoter && !isClosing && record.wants === 'voter' && options?.neverVotes !== true;
 }
 
-function chooseVoters(members: Members, wanted: number, isLost: (member: MemberFacts) => boolean): Members {
+/** True for a member that closes, and could never cast a vote again. */
+export function leavesForGood({ isClosing, options }: MemberFacts): boolean {
+  return isClosing && options?.isEphemeral === true;
+}
+
+interface Goal {
+  readonly wanted: number;
+  readonly isNew: (member: MemberFacts) => boolean;
+}
+
+function chooseVoters(members: Members, { wanted, isNew }: Goal, isLost: (member: MemberFacts) => boolean): Members {
   const voters = members.filter(({ isVoter }) => isVoter);
   const next = voters.filter((voter) => voter.isLeader || !isLost(voter));
   const fill = (count: number, candidates: Members): void => {
@@ -104,12 +122,35 @@ function chooseVoters(members: Members, wanted: number, isLost: (member: MemberF
     }
   };
   const candidates = next.length < wanted ? members.filter(isCandidate) : [];
-  fill(wanted, candidates.filter(isProven));
+  fill(
+    wanted,
+    candidates.filter((one) => isSteady(one) && !isNew(one)),
+  );
+  fill(
+    MIN_VOTERS,
+    candidates.filter((one) => !isNew(one)),
+  );
+  const mayShrink = voters.some(leavesForGood);
+  const sole = mayShrink || voters.length === 1 ? soleVoterOf(next, isNew) : null;
+  if (sole !== null) return next.filter((one) => one === sole || one.isLeader);
   fill(MIN_VOTERS, candidates);
-  const lost = voters.filter((voter) => !next.includes(voter));
+  // Beside a single voter that stays, the vote of a lost one would end the majority.
+  if (mayShrink && next.filter(isReliable).length < 2) return next;
+  const lost = voters.filter((voter) => !next.includes(voter) && !leavesForGood(voter));
   // A voter that is only late is more likely to return than one that closes.
   lost.sort((a, b) => Number(hasLeft(a)) - Number(hasLeft(b)) || a.silentMs - b.silentMs || a.lagMs - b.lagMs);
   return [...next, ...lost.slice(0, Math.max(0, MIN_VOTERS - next.length))];
+}
+
+/**
+ * Returns the only voter that stays and can be trusted, or null. It must not depend on newcomers,
+ * not even on those that vote already. A leader that stays keeps its vote in any case.
+ */
+function soleVoterOf(voters: Members, isNew: Goal['isNew']): MemberFacts | null {
+  const staying = voters.filter(({ isClosing }) => !isClosing);
+  const [sole, ...others] = staying.filter((one) => !isNew(one) || one.isLeader);
+  if (sole === undefined || others.length > 0 || !isReliable(sole)) return null;
+  return isNew(sole) && staying.length > 1 ? null : sole;
 }
 
 /** Returns the voters after one vote has moved to an emptier zone; null if none can. */
@@ -119,13 +160,13 @@ function spreadOverZones(voters: Members, members: Members): Members | null {
   const emptier = members.filter(
     (one) => one.zone !== null && votesInZone(voters, one) + 1 < votesInZone(voters, from),
   );
-  const candidates = emptier.filter(isCandidate).filter(isProven);
+  const candidates = emptier.filter((one) => isCandidate(one) && isSteady(one) && !one.isNewcomer);
   return candidates.length === 0 ? null : [...without(voters, from), mostNeeded(voters, candidates)];
 }
 
-/** Returns the newest candidate of the emptiest zone: a deploy stops the older ones first. */
+/** Returns the oldest candidate of the emptiest zone: the newest may be of a bad release. */
 function mostNeeded(voters: Members, candidates: Members): MemberFacts {
-  return candidates.reduce((best, one) => (votesInZone(voters, one) <= votesInZone(voters, best) ? one : best));
+  return candidates.reduce((best, one) => (votesInZone(voters, one) < votesInZone(voters, best) ? one : best));
 }
 
 /** Returns the oldest follower of the fullest zone; an unfit one of that zone comes first. */
@@ -153,7 +194,7 @@ function isCandidate(member: MemberFacts): boolean {
 }
 
 /** False during the probation of a member that was lost before. Its link may flap. */
-function isProven({ record: { lapses = 0 }, steadyMs }: MemberFacts): boolean {
+function isSteady({ record: { lapses = 0 }, steadyMs }: MemberFacts): boolean {
   return lapses === 0 || steadyMs >= Math.min(MAX_PROBATION_MS, LOST_AFTER_MS * 4 ** (lapses - 1));
 }
 
@@ -173,7 +214,8 @@ function isAgreed(members: Members): boolean {
 function describeLoss({ isAnswering, isClosing, record: { name }, lagMs, silentMs }: MemberFacts): string {
   if (isClosing) return `${name} has said goodbye`;
   const seconds = Math.round(Math.max(silentMs, lagMs) / 1000);
-  if (seconds === 0) return `${name} has not answered yet`;
+  if (seconds === 0)
+    return `${name} ${isAnswering ? 'is too new to vote beside a sole voter' : 'has not answered yet'}`;
   return isAnswering ? `${name} lags by ${seconds} s` : `${name} has been silent for ${seconds} s`;
 }
 

@@ -7,7 +7,7 @@
 import type { MemberMap } from '../../../machine/members.ts';
 import { isGone } from './learner-plan.ts';
 import type { Phase } from './vote-frames.ts';
-import { isSpare, planVotes, type MemberFacts } from './vote-plan.ts';
+import { isSpare, leavesForGood, planVotes, type MemberFacts } from './vote-plan.ts';
 
 export interface WaitFacts {
   readonly map: MemberMap;
@@ -26,7 +26,9 @@ export function reasonToWait(member: MemberFacts, phase: Phase, facts: WaitFacts
     // A voter that will keep its vote is needed to commit the demotion of the others.
     if (planVotes(map, members) !== null) return 'the leader moves the votes';
     const spare = members.find((one) => isSpare(one) && !isGone(one));
-    return spare === undefined ? null : `${spare.record.name} cannot take the vote yet`;
+    if (spare !== undefined) return `${spare.record.name} cannot take the vote yet`;
+    // final-backup.ts ends this wait for the last voter.
+    return leavesForGood(member) ? 'no other member can take the vote' : null;
   }
   if (members.some(({ isVoter, options }) => isVoter && options?.isFounder === true))
     return '`kvorum found` still has a vote';

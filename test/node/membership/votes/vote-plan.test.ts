@@ -17,10 +17,11 @@ function member(at: number, isVoter: boolean, facts: Partial<MemberFacts> = {}):
     isAnswering: true,
     isClosing: false,
     isFit: true,
+    isNewcomer: false,
     silentMs: 0,
     lagMs: 0,
     steadyMs: 1000,
-    options: { voters: 3, neverVotes: false, isFounder: false, version: '1' },
+    options: { voters: 3, neverVotes: false, isFounder: false, isEphemeral: false, version: '1' },
     zone: 'a',
     ...facts,
   };
@@ -94,6 +95,8 @@ test('in a full cluster, a new node takes the place of a learner that is gone, a
 });
 
 test.each([
+  [{ ephemeral: true }, 'ephemeral needs voters'],
+  [{ voters: 3, ephemeral: 'false' as unknown as boolean }, 'ephemeral must be a boolean'],
   [{ voters: 4 }, 'voters must be 3, 5, 7 or 9, not 4'],
   [{ voters: Number.NaN }, 'not NaN'],
   [{ voters: '5' as unknown as number }, 'not the text "5"'],
