@@ -24,8 +24,6 @@ import { StallMonitor } from './health/stall-monitor.ts';
 import { DiskChecker } from './inspect/disk-checker.ts';
 import { Inspector } from './inspect/inspector.ts';
 import { MemberManager } from './membership/member-manager.ts';
-import type { OtherClusters } from './membership/other-clusters.ts';
-import { SplitGuard } from './membership/split-guard.ts';
 import { voteFields, voteOptionsOf } from './membership/votes/vote-frames.ts';
 import { zoneIn } from './options/metadata.ts';
 import type { CopyReports } from './peers/copy-reports.ts';
@@ -58,7 +56,6 @@ export interface JoinedNode {
   readonly services: GroupApi;
   readonly transfer: Transfer;
   readonly members: MemberManager;
-  readonly splitGuard: SplitGuard;
   readonly discovery: PeerDiscovery;
   readonly ackedIndexes: AckedIndexRecorder;
   readonly inspector: Inspector;
@@ -88,7 +85,6 @@ export interface JoinedNodeOptions {
   /** Number of the Raft group. */
   readonly group: number;
   readonly map: ClusterMap;
-  readonly others: OtherClusters;
   readonly history: PeerHistory;
   readonly copies: CopyReports;
   readonly secrets: SecretUpdates;
@@ -105,7 +101,7 @@ export interface JoinedNodeOptions {
   readonly forget: (id: NodeId) => void;
   /** The node has joined a running cluster since it started. */
   readonly isNew: boolean;
-  /** This node was removed from its cluster, or must leave its place to another cluster. */
+  /** This node was removed from its cluster. */
   readonly removed: (error: KvorumError) => void;
   /** The state of this node cannot be used, and there is no other member to repair it from. */
   readonly lost: (error: Error) => void;
@@ -207,7 +203,6 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
     secret: () => runtime.credentials.secret,
     audit: runtime.audit,
     given: runtime.addresses.contacts,
-    join: runtime.options.join ?? [],
     forget: options.forget,
     remembered: () => history.ids(),
     isNew: options.isNew,
@@ -283,14 +278,6 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
     }),
     transfer: new Transfer({ env, replica, bootEpoch, voters, hosts, send }),
     members,
-    splitGuard: new SplitGuard({
-      ...context,
-      dataDir: runtime.options.dataDir,
-      replica,
-      others: options.others,
-      connections: members.connections,
-      fail: options.removed,
-    }),
     discovery: new PeerDiscovery({
       ...context,
       metadata,

@@ -15,7 +15,6 @@ export function listParts(joined: JoinedNode, runtime: PeerRuntime, staged: () =
     joined.services,
     joined.transfer,
     joined.members,
-    joined.splitGuard,
     joined.ackedIndexes,
     joined.keptPolicy,
     joined.inspector,

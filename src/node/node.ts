@@ -32,11 +32,10 @@ import { pendingGroups } from './api/pending-api.ts';
 import type { ReplicaStatus } from '../api/replica-status.ts';
 import type { OwnDht } from '../api/dht.ts';
 import { DhtApi } from './dht/dht-api.ts';
-import { ClusterStartup } from './membership/cluster-startup.ts';
+import { Startup } from './startup/startup.ts';
+import { phaseOf, type NodePhase } from './node-phase.ts';
 import { readmit } from './membership/readmission.ts';
 import { namesAddedBy } from './types/registry.ts';
-import { stoppedBy } from './membership/other-clusters.ts';
-import { loadStopMark } from './records/stop-mark.ts';
 import { createJoinedNode, type JoinedNode, type NodePlatform } from './joined-node.ts';
 import { leastProtocolOf } from './frame-table.ts';
 import { briefingSourceOf } from './briefing-source.ts';
@@ -103,6 +102,7 @@ const REPAIR_WAIT_MS = 10_000;
 /** Longest time that a closing node waits for the others to learn that it leaves. */
 const LEAVE_TIMEOUT_MS = 1000;
 
+const NO_LEADER = 'its cluster has no leader. Start a majority of the voters, or run `kvorum doctor`';
 const IN_MEMORY =
   'the data directory is in memory (tmpfs): a restart of the machine loses all its data; move it to a disk';
 
@@ -125,7 +125,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
   // These four belong to one key of the node: see `#useRuntime`.
   #runtime: PeerRuntime;
   #loop!: Loop;
-  #startup!: ClusterStartup;
+  #startup!: Startup;
   #secrets!: SecretUpdates;
   /** Last Hello of each member. */
   readonly #lastHellos = new Map<NodeId, LastHello>();
@@ -206,7 +206,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       () => this.#joined?.services.access ?? null,
       (action) => this.#serving(({ services }) => action(services.access)),
       () => this.#awaitsPolicy,
-      () => !this.#mayServe,
+      () => this.#phase !== 'running',
     );
     this.dht = new DhtApi((action) => this.#serving(({ discovery }) => action(discovery.dht)));
     this.#remote = new RemoteServer({
@@ -241,18 +241,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       woke: (lateMs) => this.#joined?.hosts.meter.woke(lateMs),
       failed: (error) => this.#stopped(error),
     });
-    this.#startup = new ClusterStartup({
-      options,
-      store,
-      group: GROUP,
-      identity: runtime.identity,
-      env: runtime.env,
-      credentials: runtime.credentials,
-      address: () => runtime.addresses.advertised,
-      featureLevel: runtime.supportedLevel,
-      isFounder: this.#platform.isFounder === true,
-      platform: this.#platform,
-    });
+    this.#startup = new Startup(runtime, GROUP, () => this.#commitLater(true));
   }
 
   get #options(): ResolvedOptions {
@@ -367,11 +356,12 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
   async #serving<T>(action: (joined: JoinedNode) => Promise<T>): Promise<T> {
     if (this.#joined?.keptPolicy.isKnown === false && currentCaller() !== null)
       await until(this.#runtime.env, () => this.#joined?.keptPolicy.isKnown !== false, POLICY_WAIT_MS);
-    if (this.#closing !== null || this.#failure !== null) {
+    const phase = this.#phase;
+    if (phase === 'closing' || phase === 'failed') {
       const options = this.#failure === null ? {} : { cause: this.#failure };
       throw new KvorumError('ERR_CLOSED', 'the node is closed', options);
     }
-    if (this.#joined === null || !this.#mayServe)
+    if (this.#joined === null || phase !== 'running')
       throw new KvorumError('ERR_NO_LEADER', 'the node has not joined its cluster yet');
     // An unusable state must not even decide who may call.
     const { trust } = this.#joined.replica;
@@ -380,11 +370,9 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     return action(this.#joined);
   }
 
-  /** After a new join, the empty state would tell a running service that its keys are gone. */
-  get #mayServe(): boolean {
-    if (this.#joined === null) return false;
-    this.#isRefilling &&= !this.#joined.replica.caughtUp;
-    return !this.#isRefilling && !this.#joined.splitGuard.isLooking;
+  get #phase(): NodePhase {
+    const refilling = (this.#isRefilling &&= this.#joined?.replica.caughtUp !== true);
+    return phaseOf(this.#startup.stage, { failed: this.#failure !== null, closing: this.#closing !== null, refilling });
   }
 
   /** See kept-policy.ts and initial-policy.ts. */
@@ -428,9 +416,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
   readiness(): Readiness {
     return readinessOf({
       failure: this.#failure,
-      closing: this.#closing !== null,
-      listening: this.address !== '',
-      joining: this.#startup.joining !== null || this.#rejoining !== null,
+      phase: this.#phase,
       clusterId: this.clusterId,
       replica: this.#joined?.replica ?? null,
       stall: this.#joined?.stalls.reason ?? null,
@@ -451,7 +437,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       lastHellos: this.#lastHellos,
       joined: () => this.#joined,
       parts: () => this.#parts,
-      hasFailed: () => this.#failure !== null,
+      phase: () => this.#phase,
       closed: this.#leaving.signal,
       fail: (error, isMutual) => this.#refused(error, isMutual),
       staged: () => this.#commitLater(true),
@@ -460,10 +446,15 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
 
   /**
    * Opens the peer port, and joins the cluster. The first start waits for all first members.
-   * Rejects with ERR_ADDRESS_IN_USE, as `Bootstrap.run` or `SplitGuard.look`, or with the reason of
+   * Rejects with ERR_ADDRESS_IN_USE, as `Startup.enter` or `Startup.admit`, or with the reason of
    * the signal; close the node then.
    */
-  async join(): Promise<void> {
+  join(): Promise<void> {
+    const reason = (): string | null => (this.#joined?.replica.softState.leader === null ? NO_LEADER : null);
+    return this.#runtime.waits.watch(this.#join(), reason);
+  }
+
+  async #join(): Promise<void> {
     const { signal, voters } = this.#options;
     await this.#enter();
     if (voters === null) return;
@@ -483,12 +474,10 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
 
   async #enter(): Promise<void> {
     const { failure } = this.#runtime.store.group(GROUP).state;
-    const isRestart = this.#startup.bootstrap.map !== null;
-    if (failure !== null && !isRestart) throw failure;
-    const stopMark = loadStopMark(this.#runtime.store);
-    if (stopMark !== null) throw stoppedBy(stopMark, this.#options);
+    if (failure !== null && this.#startup.bootstrap.map === null) throw failure;
+    this.#startup.checkMark();
     const { admission, copies, history } = await this.#openPeerPort();
-    const map = await this.#startup.enter(this.#runtime.transport);
+    const map = await this.#startup.enter();
     const replica = await openReplica({
       group: GROUP,
       clusterId: map.clusterId,
@@ -502,10 +491,12 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     if (!isUsable && isAlone(replica)) throw lostAlone(mark!.reason);
     tickClock(this.#runtime, replica);
     this.#loop.add(replica);
+    const fail = (error: KvorumError): void => {
+      if (this.#closing === null) this.#loop.fail(error);
+    };
     const joined = createJoinedNode({
       group: GROUP,
       map,
-      others: this.#startup.others,
       history,
       copies,
       secrets: this.#secrets,
@@ -520,13 +511,11 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
         admission.forget(id);
         this.#lastHellos.delete(id);
       },
-      removed: (error) => {
-        if (this.#closing === null) this.#loop.fail(error);
-      },
+      removed: fail,
       lost: (error) => this.#loop.fail(error),
     });
     this.#joined = joined;
-    this.#parts = listParts(joined, this.#runtime, () => this.#commitLater());
+    this.#parts = [...listParts(joined, this.#runtime, () => this.#commitLater()), this.#startup];
     joined.discovery.subscribe(() => {
       for (const listener of Array.from(this.#memberListeners)) listener();
     });
@@ -542,9 +531,8 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     const { logger, name, signal } = this.#options;
     const hasEnded = (): boolean =>
       this.#closing !== null || this.#failure !== null || signal?.aborted === true || this.#joined !== joined;
-    // The founder has looked for other clusters already.
-    if (isRestart && this.#platform.isFounder !== true) await joined.splitGuard.look(hasEnded);
-    if (joined.splitGuard.isLooking || this.#joined !== joined) return signal?.throwIfAborted();
+    await this.#startup.admit({ replica, connections: joined.members.connections, fail }, hasEnded);
+    if (this.#startup.stage !== 'running' || this.#joined !== joined) return signal?.throwIfAborted();
     this.#loop.start();
     this.#startTicks(joined);
     logger.info({ node: name, id: this.id, cluster: map.clusterId, address: this.address }, 'joined the cluster');
@@ -562,7 +550,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     registerGossipMetrics(this.registry, joined.discovery.gossip, { links, agents: this.#agents });
     joined.discovery.dht.register(this.registry);
     joined.health.register();
-    joined.splitGuard.register(this.registry);
+    this.#startup.others.register(this.registry);
     joined.backups?.register(this.registry);
   }
 
@@ -677,7 +665,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       this.#leaving.abort();
       await this.#rejoining;
     }
-    if (this.#joined?.members.movesVotes === true && this.#failure === null && !this.#joined.splitGuard.isLooking)
+    if (this.#joined?.members.movesVotes === true && this.#failure === null && this.#startup.stage === 'running')
       await sayGoodbye(this.#runtime, this.#joined, () => this.#failure !== null);
     const deadline = this.#runtime.env.now() + drainTimeoutMs;
     const left = (): number => Math.max(0, deadline - this.#runtime.env.now());
@@ -692,7 +680,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       this.#options.logger.warn({ node: this.name, err: error }, message);
     const [joined, parts] = [this.#joined, this.#parts];
     const leaving = joined?.discovery.leave(Math.min(LEAVE_TIMEOUT_MS, left()));
-    if (joined !== null && this.#failure === null && !joined.splitGuard.isLooking) {
+    if (joined !== null && this.#failure === null && this.#startup.stage === 'running') {
       const { replica, transfer } = joined;
       await handOver(replica, transfer, Math.min(left(), this.#options.timing.electionTimeoutMs), warn);
       await until(env, () => replica.idle || this.#failure !== null, left());

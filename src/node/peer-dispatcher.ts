@@ -6,17 +6,16 @@ import { KvorumError } from '../errors.ts';
 import type { NodeId } from '../raft/types.ts';
 import type { AdmissionResult, Channel, Hello, PeerCredential, PeerEvent, Transport } from '../transport/types.ts';
 import { type AgentGate } from './peers/agent-gate.ts';
-import { isAgent } from './peers/peer-kinds.ts';
+import { isAgent, isClient, lastIndexOf, mayHaveLeader } from './peers/hello-fields.ts';
 import type { ClusterClock } from './peers/cluster-clock.ts';
 import type { CopyReports } from './peers/copy-reports.ts';
-import { dropForeignPeer, isOfOtherCluster, type ClusterStartup } from './membership/cluster-startup.ts';
-import { lastIndexOf, mayHaveLeader } from './membership/peer-standing.ts';
+import { dropForeignPeer, isOfOtherCluster } from './peers/foreign-links.ts';
+import type { Startup } from './startup/startup.ts';
 import { handleFrame } from './frame-table.ts';
 import { FRAME } from './peers/frame-kinds.ts';
 import { isMember, type JoinedNode } from './joined-node.ts';
 import type { LinkPool } from './peers/links.ts';
 import { type RemoteServer } from './remote/server.ts';
-import { isClient } from './peers/peer-kinds.ts';
 import { isAlone } from './replica/repair/repairer.ts';
 import { httpsOf } from '../transport/handshake/hello.ts';
 import type { Logger } from '../api/kvorum-node.ts';
@@ -36,7 +35,7 @@ export interface PeerDispatcherOptions {
   /** Name of this node. */
   readonly name: string;
   readonly logger: Logger;
-  readonly startup: ClusterStartup;
+  readonly startup: Startup;
   readonly agents: AgentGate;
   readonly clock: ClusterClock;
   readonly copies: CopyReports;
@@ -172,7 +171,7 @@ export class PeerDispatcher {
    * its name.
    */
   #refused(event: Extract<PeerEvent, { type: 'refused' }>): void {
-    const { fail, joined, logger, name, verdictOn } = this.#options;
+    const { fail, joined, logger, name, startup, verdictOn } = this.#options;
     // Instances that start together refuse each other until one has joined.
     const isRoutine =
       event.code === 'ERR_UNAVAILABLE' && event.hello?.clusterId === null && Boolean(event.hello.extra['voters']);
@@ -181,7 +180,6 @@ export class PeerDispatcher {
       event.message,
     );
     const cluster = joined();
-    cluster?.splitGuard.peerRefused(event);
     if (event.by !== 'them' || cluster === null) return;
     // Only the refusal of a member counts. Another cluster may have the same secret, and a member
     // may have lost its disk.
@@ -192,10 +190,15 @@ export class PeerDispatcher {
     if (verdict === undefined) return;
     if (code !== 'ERR_MEMBER_REPLACED' && code !== 'ERR_WRONG_CLUSTER' && code !== 'ERR_MEMBER_REMOVED') return;
     // Copies of two members admit each other, and then take the members themselves for copies.
-    if (!verdict.ok && !mayHaveLeader(hello) && !cluster.splitGuard.isLooking) return;
+    if (!verdict.ok && !mayHaveLeader(hello) && startup.stage === 'running') return;
     const error = new KvorumError(code, event.message);
     // A member that is alone has a majority at each start, and its log grows by itself.
-    if (verdict.ok && isAlone(replica)) return cluster.splitGuard.stopOldDisk(hello, error);
+    if (verdict.ok && isAlone(replica))
+      return startup.disown(
+        hello,
+        `its data is from before ${hello.name} joined, and the cluster has gone on since`,
+        error,
+      );
     // A removed member may know none of the current members: all may have been replaced meanwhile.
     const known = replica.machine.members.some(({ peerId }) => peerId === hello.peerId);
     // An old disk lacks the members that have joined since. Their logs are longer.

@@ -4,15 +4,15 @@ import { FIRST_FEATURE_LEVEL } from '../machine/feature-level.ts';
 import type { NodeId } from '../raft/types.ts';
 import type { AdmissionResult, Hello } from '../transport/types.ts';
 import type { JoinedNode } from './joined-node.ts';
-import type { ClusterStartup } from './membership/cluster-startup.ts';
+import type { Startup } from './startup/startup.ts';
+import { WAITING, type NodePhase } from './node-phase.ts';
 import { PeerAdmission } from './membership/peer-admission.ts';
-import { isProvenMember } from './membership/peer-standing.ts';
+import { isAgent, isClient, isProvenMember } from './peers/hello-fields.ts';
 import { voteFields } from './membership/votes/vote-frames.ts';
 import { PeerDispatcher, type LastHello } from './peer-dispatcher.ts';
 import type { AgentGate } from './peers/agent-gate.ts';
 import { CopyReports } from './peers/copy-reports.ts';
 import { PeerHistory } from './peers/peer-history.ts';
-import { isAgent, isClient } from './peers/peer-kinds.ts';
 import type { PeerRuntime } from './peers/peer-runtime.ts';
 import { ProcessConflicts } from './peers/process-conflicts.ts';
 import { tokenIssuersOf } from './records/lineage.ts';
@@ -23,7 +23,7 @@ export interface PeerPortOptions {
   /** Number of the Raft group. */
   readonly group: number;
   readonly runtime: PeerRuntime;
-  readonly startup: ClusterStartup;
+  readonly startup: Startup;
   readonly agents: AgentGate;
   /** Serves callers that are not members. */
   readonly remote: RemoteServer;
@@ -33,8 +33,7 @@ export interface PeerPortOptions {
   readonly joined: () => JoinedNode | null;
   /** Empty until then. */
   readonly parts: () => readonly MemberPart[];
-  /** The node has stopped after an error. */
-  readonly hasFailed: () => boolean;
+  readonly phase: () => NodePhase;
   /** Aborted when the node closes. */
   readonly closed: AbortSignal;
   /** Ends this member, which a peer has refused. `isMutual`: this node refuses that peer too. */
@@ -78,10 +77,10 @@ export async function openPeerPort(options: PeerPortOptions): Promise<PeerPort> 
     groups: new Map([[group, store.group(group)]]),
     bootstrap: startup.bootstrap,
     standing: () => ({
-      ...startup.firstStart.hello,
+      firstStart: startup.isFirstStart,
       ...voteFields(runtime.options, runtime.platform.isFounder === true),
-      ...joined()?.splitGuard.hello,
-      hasLeader: !options.hasFailed() && hasLeader(joined()),
+      tolerates: startup.others.tolerated,
+      hasLeader: hasLeader(options.phase(), joined()),
     }),
     joining: () => startup.joining,
     history,
@@ -107,7 +106,7 @@ export async function openPeerPort(options: PeerPortOptions): Promise<PeerPort> 
     transport: () => runtime.transport,
     links: () => runtime.links,
     verdictOn: (hello) => verdicts.get(hello),
-    hasFailed: options.hasFailed,
+    hasFailed: () => options.phase() === 'failed',
     fail: options.fail,
   });
   await runtime.listen(
@@ -122,11 +121,7 @@ export async function openPeerPort(options: PeerPortOptions): Promise<PeerPort> 
       },
       frame: (from, channel, frame, credential) => dispatcher.frame(from, channel, frame, credential),
       peer: (event) => dispatcher.peer(event),
-      dialled: (address, id, failure) => {
-        startup.dialled(address, id, failure);
-        joined()?.members.connections.dialled(address, failure);
-        joined()?.splitGuard.dialled(address, id, failure);
-      },
+      dialled: (address, id, failure) => startup.dialled(address, id, failure),
       transient: (hello) => isClient(hello) || isAgent(hello),
     },
     {
@@ -141,6 +136,6 @@ export async function openPeerPort(options: PeerPortOptions): Promise<PeerPort> 
   return { admission, history, copies };
 }
 
-function hasLeader(joined: JoinedNode | null): boolean {
-  return joined !== null && !joined.splitGuard.isLooking && joined.replica.softState.leader !== null;
+function hasLeader(phase: NodePhase, joined: JoinedNode | null): boolean {
+  return joined !== null && phase !== 'failed' && !(phase in WAITING) && joined.replica.softState.leader !== null;
 }

@@ -1,15 +1,12 @@
 /** Readiness of a node: one check for each condition, with the reason if it fails. */
+import { WAITING, type NodePhase } from './node-phase.ts';
 import type { Replica } from './replica/replica.ts';
 import type { Readiness } from '../api/kvorum-node.ts';
 import { STALL_REASONS, type StallReason } from '../api/replica-status.ts';
 
 export interface NodeState {
   readonly failure: Error | null;
-  readonly closing: boolean;
-  /** The peer port is open. */
-  readonly listening: boolean;
-  /** The node was started to join a running cluster. */
-  readonly joining: boolean;
+  readonly phase: NodePhase;
   readonly clusterId: string;
   /** Null until the node has joined its cluster. */
   readonly replica: Replica | null;
@@ -29,15 +26,14 @@ const STATES = {
 } as const;
 
 export function readinessOf(state: NodeState): Readiness {
-  const { failure, closing, listening, joining, clusterId, replica, stall } = state;
+  const { failure, phase, clusterId, replica, stall } = state;
+  const closing = phase === 'closing';
   const checks: { name: string; ok: boolean; detail: string }[] = [];
   const check = (name: string, ok: boolean, detail: string): void => void checks.push({ name, ok, detail });
   check('running', failure === null, failure?.message ?? 'no failure');
   check('open', !closing, closing ? 'the node is closing' : 'not closing');
-  if (!listening) {
-    check('joined', false, 'waiting for the address of its peer port');
-  } else if (replica === null) {
-    check('joined', false, joining ? 'waiting to join' : 'waiting for the first members of the cluster');
+  if (replica === null || phase in WAITING) {
+    check('joined', false, WAITING[phase] ?? 'waiting to join');
   } else {
     const { leader } = replica.softState;
     const { commit: committed } = replica.core.status();

@@ -74,13 +74,15 @@ export interface NetworkProcess {
 
 type FailedDial = Extract<DialResult, { type: 'port-closed' | 'failed' }>;
 
+/** Longer than a dial, so that a node which does not wait for its lookup goes wrong. */
+const LOOKUP_MS = 20;
 const LINK_TIMEOUT_MS = KEEPALIVE_INTERVAL_MS * KEEPALIVE_MISSED;
 
 export class MemoryNetwork {
   readonly options: Required<MemoryNetworkOptions>;
   readonly #hosts = new Map<string, MemoryTransport>();
-  /** Other name of an address → the address. */
-  readonly #aliases = new Map<string, string>();
+  /** DNS name with a port → its addresses. */
+  readonly #aliases = new Map<string, readonly string[]>();
   readonly #connections = new Set<MemoryConnection>();
   /** Directions that are cut, as `from to`, each with a token that identifies the cut. */
   readonly #cuts = new Map<string, object>();
@@ -107,9 +109,12 @@ export class MemoryNetwork {
     return transport;
   }
 
-  /** Lets nodes dial `address` as `alias`, too, as if a host name resolved to it. */
-  addAlias(alias: string, address: string): void {
-    this.#aliases.set(alias, address);
+  /**
+   * Makes `alias` a DNS name for one or more addresses. A dial to the name reaches only one of
+   * them: that of the dialer if the name has it, as resolvers sort by distance, else the first.
+   */
+  addAlias(alias: string, address: string, ...more: readonly string[]): void {
+    this.#aliases.set(alias, [address, ...more]);
   }
 
   /** Drops all traffic between the two, in both directions, until `heal`. */
@@ -169,6 +174,10 @@ export class MemoryNetwork {
 
   // The following methods are for the transports of this network.
 
+  addressesOf(name: string): readonly string[] {
+    return this.#aliases.get(name) ?? [name];
+  }
+
   remove(address: string): void {
     this.#hosts.delete(address);
   }
@@ -180,7 +189,8 @@ export class MemoryNetwork {
   /** Dials an address. The answer comes after one delay each way. */
   dial(dialer: MemoryTransport, address: string, done: (result: MemoryLink | FailedDial) => void): void {
     const from = dialer.address;
-    const to = this.#aliases.get(address) ?? address;
+    const found = this.addressesOf(address);
+    const to = found.includes(from) ? from : found[0]!;
     let answered = false;
     const answer = (result: MemoryLink | FailedDial): void => {
       if (answered) return;
@@ -522,6 +532,11 @@ class MemoryTransport extends BaseTransport<MemoryLink> {
 
   hello(): Hello {
     return this.handlers.hello();
+  }
+
+  lookUp(address: string, done: (found: readonly string[]) => void, limit = 32): void {
+    if (this.#network.addressesOf(address).length === 1) done([address]);
+    else this.process.schedule(LOOKUP_MS, () => done(this.#network.addressesOf(address).slice(0, limit)));
   }
 
   close(): Promise<void> {

@@ -19,9 +19,7 @@ test.each([
   };
   const state = {
     failure: null,
-    closing: false,
-    listening: true,
-    joining: false,
+    phase: 'running',
     clusterId: '7',
     stall: null,
     votes: null,

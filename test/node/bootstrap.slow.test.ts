@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { KvorumError } from '../../src/errors.ts';
 import { checkHello } from '../../src/node/membership/admission-rules.ts';
-import { Bootstrap, bootstrapAlone } from '../../src/node/membership/bootstrap.ts';
+import { Bootstrap } from '../../src/node/membership/bootstrap.ts';
 import { loadClusterMap } from '../../src/node/records/cluster-map.ts';
 import type { ClusterMap } from '../../src/node/records/cluster-map.ts';
 import { openMemoryStore } from '../../src/storage/memory/memory-store.ts';
@@ -115,6 +115,7 @@ class Member {
       name,
       initialCluster,
       schedule: this.#world.clock.schedule,
+      report: (message) => this.#world.logs.push(`${name}: ${message}`),
       log: (message) => this.#world.logs.push(`${name}: ${message}`),
     });
     const hello = (): Hello => ({
@@ -400,9 +401,9 @@ describe('a start', () => {
       initialCluster: { n1: '127.0.0.1:7201' },
       stage: (map: ClusterMap) => void staged.push(map.clusterId),
     };
-    const map = await bootstrapAlone(options);
+    const map = await new Bootstrap(options).formAlone('127.0.0.1:7201');
     expect(map.members).toEqual([{ id: '77', peerId: 'p', name: 'n1', address: '127.0.0.1:7201' }]);
-    expect(await bootstrapAlone({ ...options, store: await store.crash() })).toEqual(map);
+    expect(await new Bootstrap({ ...options, store: await store.crash() }).formAlone('other:1')).toEqual(map);
     expect(staged).toEqual([map.clusterId]);
   });
 

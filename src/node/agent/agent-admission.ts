@@ -6,7 +6,7 @@ import type { Hello, PeerCredential, AdmissionResult } from '../../transport/typ
 import { refusal } from '../membership/admission-rules.ts';
 import { checkProtocol } from '../peers/protocol-check.ts';
 import type { JoinClient } from '../membership/join-client.ts';
-import { isClient } from '../peers/peer-kinds.ts';
+import { isClient } from '../peers/hello-fields.ts';
 
 export interface AgentMembership {
   /** Null until the agent has joined. */

@@ -10,7 +10,7 @@ import { openMemoryStore } from '../../storage/memory/memory-store.ts';
 import { DEFAULT_SETTINGS } from '../../gossip/index.ts';
 import type { Channel, Hello, PeerCredential, PeerEvent } from '../../transport/types.ts';
 import { FRAME } from '../peers/frame-kinds.ts';
-import { isAgent } from '../peers/peer-kinds.ts';
+import { isAgent } from '../peers/hello-fields.ts';
 import { loadClusterMap, stageClusterMap, type ClusterMap } from '../records/cluster-map.ts';
 import type { AgentRules } from '../../api/access.ts';
 import type { AuditTrail } from '../../api/audit.ts';
@@ -18,7 +18,7 @@ import type { OwnDht } from '../../api/dht.ts';
 import { DhtApi } from '../dht/dht-api.ts';
 import { PeerDiscovery } from '../dht/peer-discovery.ts';
 import { PeerRuntime } from '../peers/peer-runtime.ts';
-import { dropForeignPeer, isOfOtherCluster, keepLinksOf } from '../membership/cluster-startup.ts';
+import { dropForeignPeer, isOfOtherCluster, keepLinksOf } from '../peers/foreign-links.ts';
 import { registerGossipMetrics } from '../gossip/metrics.ts';
 import { commit } from '../identity/identity.ts';
 import { loadContacts, stageContacts } from '../records/join-records.ts';
@@ -30,6 +30,7 @@ import { Observation } from '../api/observation.ts';
 import { resolveOptions, type ResolvedOptions } from '../options/options.ts';
 import { type Platform } from '../platform/platform.ts';
 import type { RemoteNode } from '../remote/remote-node.ts';
+import { namesAddedBy } from '../types/registry.ts';
 import type { NodeServer } from '../types/server.ts';
 import { isFirstRelease } from '../types/versions.ts';
 import type { AnswerHead, ClusterInfo, KvorumNode, Limits, NodeOptions, Readiness } from '../../api/kvorum-node.ts';
@@ -226,20 +227,11 @@ export class Agent extends MemberCalls implements KvorumNode {
   // Coming up.
 
   async #listen(): Promise<void> {
-    const { name, join, logger, replaces } = this.#options;
+    const { replaces } = this.#options;
     if (replaces !== null) throw new KvorumError('ERR_CONFIG', 'an agent takes nobody’s place: it has none');
     if (this.#map === null) {
       this.#runtime.credentials.assertAny();
-      this.#joining = new JoinClient({
-        store: this.#runtime.store,
-        env: this.#runtime.env,
-        name,
-        bootEpoch: this.#runtime.identity.bootEpoch,
-        addresses: join ?? [],
-        role: 'agent',
-        replaces: null,
-        log: (message) => logger.info({ node: name }, message),
-      });
+      this.#joining = JoinClient.of(this.#runtime);
     }
     await this.#runtime.listen(
       {
@@ -269,7 +261,11 @@ export class Agent extends MemberCalls implements KvorumNode {
    * Opens the peer port, and joins the cluster. Rejects with ERR_ADDRESS_IN_USE, as
    * `JoinClient.run`, or with the reason of the signal; close the agent then.
    */
-  async join(): Promise<void> {
+  join(): Promise<void> {
+    return this.#runtime.waits.watch(this.#join());
+  }
+
+  async #join(): Promise<void> {
     await this.#listen();
     const { signal } = this.#options;
     const { transport } = this.#runtime;
@@ -322,15 +318,15 @@ export class Agent extends MemberCalls implements KvorumNode {
       map,
       now: () => env.now(),
       leaderMs: () => view.leaderMs,
-      reachesMember: () => this.#upstream.size > 0,
+      memberMs: () => (this.#upstream.size > 0 ? env.now() : view.reportedMs),
     });
     this.#joined = { clusterId, succession, discovery, view, briefing, silent };
     for (const peer of transport.peers()) if (!isAgent(peer.hello)) this.#upstream.up(peer);
     for (const metric of this.#metrics) this.registry.removeSingleMetric(metric);
-    const others = new Set(this.registry.getMetricsAsArray());
-    registerGossipMetrics(this.registry, discovery.gossip, { links });
-    discovery.dht.register(this.registry);
-    this.#metrics = this.registry.getMetricsAsArray().flatMap((metric) => (others.has(metric) ? [] : metric.name));
+    this.#metrics = namesAddedBy(this.registry, () => {
+      registerGossipMetrics(this.registry, discovery.gossip, { links });
+      discovery.dht.register(this.registry);
+    });
     // An agent may have no handshake during a whole rotation, and must not miss its steps.
     this.#stopReading = env.every(READ_SECRET_EVERY_MS, () => void credentials.current());
     view.subscribe(() => {
@@ -371,10 +367,10 @@ export class Agent extends MemberCalls implements KvorumNode {
   #move({ map: successor, isCertain }: Successor, address: string): void {
     const { credentials, store, transport } = this.#runtime;
     const { logger, name } = this.#options;
-    const event = `cluster ${this.clusterId} has no leader, and cluster ${successor.clusterId} at ${address} serves its data`;
+    const event = `no member of cluster ${this.clusterId} answers, and cluster ${successor.clusterId} serves at ${address}`;
     const hasAccess = !credentials.isReceived || tokenIssuersOf(successor.lineage).includes(this.clusterId);
     if (!isCertain || !hasAccess) {
-      const advice = `To join that one, move the data of ${name} aside, and start it with the secret or a new join token`;
+      const advice = `Start the members. To join the other cluster instead, move the data of ${name} aside, and start it with the secret or a new join token`;
       this.#failure = new KvorumError('ERR_WRONG_CLUSTER', `${event}. ${advice}`);
       return this.#fail(this.#failure);
     }

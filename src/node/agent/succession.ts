@@ -1,17 +1,17 @@
 /**
  * Succession decides when an agent gives up its cluster for one that was restored from it.
  *
- * The successor may be a drill or a mistake, and a cluster has no leader for a moment in many a
- * restart. So the successor must serve for a while in which the agent's cluster has no leader.
+ * The successor may be a drill or a mistake. So it must serve for a while in which no member of the
+ * agent's cluster answers, not even a member without a leader.
  *
- * If the agent has seen both clusters work at once, it cannot tell a partition from the choice of
- * an operator. The same holds if it finds a predecessor. Then it never moves, but stops after a
- * minute without any of its members.
+ * If both clusters have worked at once, the agent cannot tell an outage from the choice of an
+ * operator. The same holds if it finds a predecessor or an unrelated cluster. Then it never moves,
+ * but fails after a minute without any of its members.
  */
 import type { Hello } from '../../transport/types.ts';
-import { hasServed, mapOf, mayHaveLeader, relationOf } from '../membership/peer-standing.ts';
-import { isAgent } from '../peers/peer-kinds.ts';
+import { fieldsOf, isAgent, mayHaveLeader } from '../peers/hello-fields.ts';
 import type { ClusterMap } from '../records/cluster-map.ts';
+import { relationOf } from '../startup/other-clusters.ts';
 
 /** Longer than an election, and than the usual restart of a member. */
 const PATIENCE_MS = 10_000;
@@ -27,7 +27,8 @@ export interface SuccessionOptions {
   readonly now: () => number;
   /** Returns the last time at which a member has reported a leader. */
   readonly leaderMs: () => number;
-  readonly reachesMember: () => boolean;
+  /** Returns the last time at which a member has answered. */
+  readonly memberMs: () => number;
 }
 
 export interface Successor {
@@ -54,18 +55,17 @@ export class Succession {
 
   /** Takes the Hello of a peer of another cluster. Returns null while the agent stays. */
   met(hello: Hello): Successor | null {
-    const { leaderMs, map: own, now, reachesMember } = this.#options;
-    const map = mapOf(hello);
-    if (map === undefined || isAgent(hello) || !hasServed(hello) || !mayHaveLeader(hello)) return null;
-    const relation = relationOf(hello, own);
-    if (relation === 'unrelated') return null;
+    const { leaderMs, map: own, memberMs, now } = this.#options;
+    const { firstStart, map, tolerates } = fieldsOf(hello);
+    if (map === undefined || isAgent(hello) || firstStart || !mayHaveLeader(hello)) return null;
+    const isLater = ['successor', 'sibling'].includes(relationOf(hello, own));
     const [nowMs, before] = [now(), this.#met.get(map.clusterId)];
     const firstMs = before !== undefined && nowMs - before.lastMs < GAP_MS ? before.firstMs : nowMs;
-    const isDoubtful =
-      before?.isDoubtful === true || relation === 'predecessor' || leaderMs() > firstMs + STALE_LEADER_MS;
+    const haveBothWorked = tolerates.includes(own.clusterId) || leaderMs() > firstMs + STALE_LEADER_MS;
+    const isDoubtful = before?.isDoubtful === true || !isLater || haveBothWorked;
     this.#met.set(map.clusterId, { firstMs, lastMs: nowMs, isDoubtful });
     if (this.#met.size > MAX_SUCCESSORS) this.#met.delete(this.#met.keys().next().value!);
-    if (nowMs - Math.max(firstMs, leaderMs()) < (isDoubtful ? PATIENCE_IN_DOUBT_MS : PATIENCE_MS)) return null;
-    return isDoubtful && reachesMember() ? null : { map, isCertain: !isDoubtful };
+    if (nowMs - Math.max(firstMs, memberMs()) < (isDoubtful ? PATIENCE_IN_DOUBT_MS : PATIENCE_MS)) return null;
+    return { map, isCertain: !isDoubtful };
   }
 }

@@ -8,14 +8,14 @@ import type { Member } from '../../gossip/index.ts';
 import type { NodeId } from '../../raft/types.ts';
 import type { GossipDriver } from '../gossip/driver.ts';
 import { decodeMetadata } from '../options/metadata.ts';
-import { NameFollower, type NameFollowerOptions } from '../peers/name-follower.ts';
+import { AddressTable } from '../peers/address-table.ts';
 import type { NodeContext } from '../peers/node-context.ts';
 import type { ClusterInfo, MemberInfo } from '../../api/kvorum-node.ts';
 import { AgentProcesses } from './agent-processes.ts';
 import type { Upstream } from './upstream.ts';
 
 export interface AgentViewOptions extends Pick<NodeContext, 'env' | 'clusterId' | 'name' | 'links' | 'logger'> {
-  readonly transport: NameFollowerOptions['transport'];
+  readonly transport: NodeContext['transport'];
   readonly gossip: GossipDriver;
   readonly upstream: Upstream;
   /** Addresses of members from earlier runs. They are dialled until gossip knows members. */
@@ -49,16 +49,17 @@ const FIND_EVERY_MS = 10_000;
 export class AgentView {
   /** Last time at which a member has reported a leader. */
   leaderMs = -Infinity;
+  /** Last time at which a member has answered. */
+  reportedMs = -Infinity;
   readonly #options: AgentViewOptions;
-  #kept: ReadonlySet<string> = new Set();
+  readonly #table: AddressTable;
   #members: ReadonlySet<NodeId> = new Set();
   readonly #processes = new AgentProcesses();
   /** Last answer of a member, without the agents. */
   #reported: ClusterInfo | null = null;
-  #reportedMs = -Infinity;
   #asking = false;
   /** Addresses from the options and the DHT, while no member is linked. */
-  #found: NameFollower | null = null;
+  #found: readonly string[] = [];
   /** Time since when no member is linked; null while one is. */
   #aloneMs: number | null = null;
   #findMs = -Infinity;
@@ -67,7 +68,8 @@ export class AgentView {
   #closed = false;
 
   constructor(options: AgentViewOptions) {
-    this.#options = options;
+    const { env, links, transport } = (this.#options = options);
+    this.#table = new AddressTable({ env, links, transport: () => transport });
   }
 
   start(): void {
@@ -105,7 +107,7 @@ export class AgentView {
 
   cluster(): ClusterInfo {
     const { clusterId, env, name, gossip, upstream } = this.#options;
-    const holds = env.now() - this.#reportedMs < REPORT_VALID_MS;
+    const holds = env.now() - this.reportedMs < REPORT_VALID_MS;
     if (this.#reported !== null && holds && upstream.size > 0) {
       // Gossip tells the agent sooner whether members are healthy.
       const members = this.#reported.members.map((reported) => {
@@ -133,9 +135,7 @@ export class AgentView {
   close(): void {
     this.#closed = true;
     this.#stop();
-    this.#found?.stop();
-    for (const address of this.#kept) this.#options.links.release(address);
-    this.#kept = new Set();
+    this.#table.dial([]);
     this.#listeners.clear();
   }
 
@@ -145,7 +145,7 @@ export class AgentView {
 
   /** Keeps links to some healthy members, and to those of earlier runs while none is known. */
   #choose(): void {
-    const { gossip, links } = this.#options;
+    const { gossip } = this.#options;
     const members = gossip
       .activeMembers()
       .filter(({ role, state }) => role !== 'agent' && state !== 'dead' && state !== 'left');
@@ -153,12 +153,9 @@ export class AgentView {
     const well = members.filter(({ state }) => state === 'alive');
     // Kept members stay the same, even if the list changes.
     const known = (well.length > 0 ? well : members).map(({ addresses: [first] }) => first ?? '').filter(Boolean);
-    const staying = known.filter((address) => this.#kept.has(address));
+    const staying = known.filter((address) => this.#table.rows.some((row) => row.address === address));
     const chosen = known.length === 0 ? this.#lastAddresses() : [...new Set([...staying, ...known])].slice(0, MAX_KEPT);
-    const wanted = new Set([...chosen, ...(this.#found?.addresses ?? [])]);
-    for (const address of wanted) if (!this.#kept.has(address)) links.keep(address);
-    for (const address of this.#kept) if (!wanted.has(address)) links.release(address);
-    this.#kept = wanted;
+    this.#table.dial(this.#found, chosen);
   }
 
   /** Returns the addresses at which members were last known. */
@@ -175,13 +172,13 @@ export class AgentView {
       // Gossip knows members by now. If they have no leader, the options may lead to a successor.
       const isLed = now - this.leaderMs < FIND_AFTER_MS;
       const mustDial = !isLed && given.length > 0;
-      const isDialling = this.#found !== null;
+      const isDialling = this.#found.length > 0;
       if (this.#aloneMs !== null || isDialling !== mustDial) this.#keepFound(mustDial ? given : []);
       this.#aloneMs = null;
       return;
     }
     this.#aloneMs ??= now;
-    if (this.#found === null && given.length > 0) this.#keepFound(given);
+    if (this.#found.length === 0 && given.length > 0) this.#keepFound(given);
     if (now - this.#aloneMs < FIND_AFTER_MS || now - this.#findMs < FIND_EVERY_MS) return;
     this.#findMs = now;
     findMembers().then(
@@ -200,11 +197,7 @@ export class AgentView {
   }
 
   #keepFound(addresses: readonly string[]): void {
-    const { env, transport } = this.#options;
-    const after = (delayMs: number, task: () => void): (() => void) => env.after(delayMs, task);
-    this.#found?.stop();
-    this.#found =
-      addresses.length === 0 ? null : new NameFollower(addresses, { transport, after, changed: () => this.#choose() });
+    this.#found = addresses;
     this.#choose();
   }
 
@@ -220,8 +213,8 @@ export class AgentView {
       .then((reported) => {
         this.#processes.add(reported.members.filter(({ role }) => role === 'agent'));
         this.#reported = { ...reported, members: reported.members.filter(({ role }) => role !== 'agent') };
-        this.#reportedMs = env.now();
-        if (reported.leader !== null) this.leaderMs = this.#reportedMs;
+        this.reportedMs = env.now();
+        if (reported.leader !== null) this.leaderMs = this.reportedMs;
       })
       // The next request follows soon. Until then the last answer is valid for a while.
       .catch(() => undefined)

@@ -6,7 +6,7 @@ import { DEFAULT_SETTINGS, type GossipSettings, type MemberEffect, type MemberRo
 import type { Channel, Peer } from '../../transport/types.ts';
 import { GossipDriver } from '../gossip/driver.ts';
 import type { NodeContext } from '../peers/node-context.ts';
-import { isAgent, isClient } from '../peers/peer-kinds.ts';
+import { isAgent, isClient } from '../peers/hello-fields.ts';
 import type { MemberPart } from '../types/member-part.ts';
 import { DhtNode, type DhtNodeOptions } from './dht-node.ts';
 import type { SeedContact } from './driver.ts';

@@ -124,7 +124,7 @@ export const checkClusters: Check = ({ nodes, manual }) => {
     const meets = (relation: string): boolean => (metrics?.max('kvorum_other_clusters', `"${relation}"`) ?? 0) > 0;
     const relative = ['successor', 'predecessor', 'sibling'].find(meets);
     if (relative !== undefined)
-      return fail(`a ${relative} of this cluster serves too, and grants the same locks`, help, 'KvorumTwoClusters');
+      return fail(`a ${relative} of this cluster runs too, and may grant the same locks`, help, 'KvorumTwoClusters');
     return meets('unrelated') ? warn('meets another cluster with the same secret', help, 'KvorumTwoClusters') : null;
   });
   return verdict === '' ? null : verdict;

@@ -5,11 +5,9 @@
 import type { MemberRecord, RemovedMember } from '../../machine/types.ts';
 import { checkProtocol } from '../peers/protocol-check.ts';
 import type { Hello, AdmissionResult } from '../../transport/types.ts';
-import { isAgent } from '../peers/peer-kinds.ts';
+import { fieldsOf, isAgent } from '../peers/hello-fields.ts';
 import { replaced } from './bootstrap-decision.ts';
-import { joinRoleOf } from './join-frames.ts';
 import { wasRemoved } from './change-plan.ts';
-import { mapOf } from './peer-standing.ts';
 import type { PeerRecord } from '../peers/peer-history.ts';
 import { startAt, startsOf } from '../identity/starts.ts';
 import { VERSION, versionsOf } from '../types/versions.ts';
@@ -89,7 +87,7 @@ function checkIdentity(context: AdmissionContext, hello: Hello): AdmissionResult
   // be stale (Raft §6).
   if (hello.clusterId !== null) return checkAge(context.remembered(hello.id), hello);
   // The leader decides whether the node becomes a member, when the node sends its join request.
-  if (joinRoleOf(hello) !== null) return { ok: true };
+  if (fieldsOf(hello).join !== null) return { ok: true };
   const named = members.find((one) => one.name === hello.name);
   if (named !== undefined) {
     const { code, message } = replaced(hello.name, named.peerId, hello.peerId);
@@ -105,10 +103,10 @@ function checkIdentity(context: AdmissionContext, hello: Hello): AdmissionResult
 
 /**
  * Refuses a node of another cluster. If that cluster began empty with this node alone, under the
- * name and at the address of a member, the node is a wiped member: see split-guard.ts.
+ * name and at the address of a member, the node is a wiped member: see startup.ts.
  */
 function otherCluster({ clusterId, members, firstMembers = [] }: AdmissionContext, hello: Hello): AdmissionResult {
-  const map = mapOf(hello);
+  const map = fieldsOf(hello).map;
   const hasFormedAlone = map?.lineage === undefined && map?.members.every(({ id }) => id === hello.id) === true;
   const isNamesake = ({ name, address }: MemberRecord): boolean => name === hello.name && address === hello.address;
   return refusal(
@@ -139,12 +137,10 @@ function checkAge(remembered: PeerRecord | undefined, hello: Hello): AdmissionRe
  * the boot epoch shows the age of a data directory.
  */
 function missingEntry({ indexes }: PeerRecord, hello: Hello): { group: string; last: number; index: number } | null {
-  const given = hello.extra['lastIndex'];
-  if (typeof given !== 'object' || given === null) return null;
-  const told = new Map<string, unknown>(Object.entries(given));
+  const { lastIndex } = fieldsOf(hello);
+  if (lastIndex === undefined) return null;
   for (const [group, index] of Object.entries(indexes)) {
-    const theirs = told.get(group);
-    const last = typeof theirs === 'number' ? theirs : 0;
+    const last = lastIndex[group] ?? 0;
     if (last < index) return { group, last, index };
   }
   return null;

@@ -24,7 +24,7 @@ import type { Store } from '../../storage/types.ts';
 import { decodeControl, encodeControl } from '../../transport/handshake/handshake.ts';
 import { parseAddress } from '../../transport/address.ts';
 import type { Channel, Hello, PeerEvent, Transport, AdmissionResult } from '../../transport/types.ts';
-import { NameFollower } from '../peers/name-follower.ts';
+import type { ReportWait } from '../peers/start-waits.ts';
 import { checkProtocol } from '../peers/protocol-check.ts';
 import { conflictBetween, decide, sortedInitialCluster } from './bootstrap-decision.ts';
 import type { BootstrapFacts, Decision } from './bootstrap-decision.ts';
@@ -37,10 +37,7 @@ import {
   withFeatureLevel,
 } from '../records/cluster-map.ts';
 import type { ClusterMap } from '../records/cluster-map.ts';
-import type { DialFailure } from '../../transport/dial-failure.ts';
-import { ClusterSearch } from './cluster-search.ts';
-import type { FormationGuard } from './formation-guard.ts';
-import { joinRoleOf } from './join-frames.ts';
+import { fieldsOf } from '../peers/hello-fields.ts';
 import { MapProposal } from './map-proposal.ts';
 import { commit } from '../identity/identity.ts';
 import type { Identity } from '../identity/identity.ts';
@@ -55,12 +52,13 @@ export interface BootstrapOptions {
    */
   readonly initialCluster: Readonly<Record<string, string>>;
   /**
-   * Addresses at which a formed cluster may answer. `run` rejects then, and `withdraw` resolves to
-   * true. Default: none.
+   * Returns why this node must not bind itself now, or null. After an error, `run` rejects and
+   * `withdraw` resolves to true. `isGathered`: the first members wait for nothing else.
    */
-  readonly join?: readonly string[];
-  /** Delays or forbids a new cluster. Call `guardChanged` after a change. Default: no guard. */
-  readonly guard?: Pick<FormationGuard, 'reason' | 'conflict'>;
+  readonly objection?: (isGathered: boolean) => KvorumError | string | null;
+  /** See `BootstrapFacts.isHeld`. Call `announce` after a change. */
+  readonly isHeld?: () => boolean;
+  readonly report?: ReportWait;
   /** Highest feature level that this node supports. Default: that of the first release. */
   readonly featureLevel?: number;
   /** Reports progress as text. Default: no reports. */
@@ -78,7 +76,6 @@ const FACTS_FRAME = 0xfa;
 const MAX_FACTS_BYTES = 64 * 1024;
 
 const REPEAT_MS = 500;
-const LOG_EVERY_MS = 5000;
 
 /**
  * Refusals that are final: waiting does not help, because this node cannot become a member as it
@@ -94,11 +91,6 @@ export class Bootstrap {
   readonly #options: BootstrapOptions;
   readonly #schedule: (delayMs: number, task: () => void) => () => void;
   readonly #initialCluster: [string, string][];
-  readonly #search: ClusterSearch;
-  /** Addresses of the search, before their names are resolved. */
-  readonly #given: readonly string[];
-  /** The first members are connected, and only the search keeps this node from binding itself. */
-  #isSearching = false;
   /** Newest facts of the connected peers. */
   readonly #others = new Map<NodeId, BootstrapFacts>();
   /** By address: the last refusal of a member that is not connected. */
@@ -113,8 +105,6 @@ export class Bootstrap {
   #cancelRepeat: (() => void) | null = null;
   #hasMetMember = false;
   #isRepeated = false;
-  #sinceLogMs = LOG_EVERY_MS;
-  #lastLog = '';
 
   /** Throws ERR_CONFIG if the initial cluster is invalid or does not contain this node. */
   constructor(options: BootstrapOptions) {
@@ -129,8 +119,6 @@ export class Bootstrap {
     this.#map = loadClusterMap(options.store);
     this.#proposal = new MapProposal(options.store, Object.keys(options.initialCluster));
     if (this.#map === null) this.#check();
-    this.#search = new ClusterSearch(options.join ?? [], Object.values(options.initialCluster));
-    this.#given = this.#search.addresses;
   }
 
   /** Map of the cluster that this node's data belongs to; null before a map is adopted. */
@@ -138,10 +126,19 @@ export class Bootstrap {
     return this.#map;
   }
 
-  /**
-   * Sets the map of a cluster that this node did not form with others: it formed the cluster alone,
-   * or joined it. The map is on disk.
-   */
+  /** Forms a cluster of this node at `address`, without connections, unless it has a cluster. */
+  async formAlone(address: string): Promise<ClusterMap> {
+    if (this.#map !== null) return this.#map;
+    const { store, identity, name, stage, featureLevel = FIRST_FEATURE_LEVEL } = this.#options;
+    const members = [{ name, address, id: identity.id, peerId: identity.peerId }];
+    const map = withFeatureLevel(makeClusterMap(members), featureLevel);
+    stageClusterMap(store, map);
+    stage?.(map);
+    await commit(store);
+    return (this.#map = map);
+  }
+
+  /** Sets the map of a cluster that this node has joined. The map is on disk. */
   settled(map: ClusterMap): void {
     this.#map = map;
   }
@@ -163,11 +160,6 @@ export class Bootstrap {
     return true;
   }
 
-  /** A formed cluster may answer at an address in `join`, so `run` must look for it. */
-  get mustSearch(): boolean {
-    return this.#given.length > 0;
-  }
-
   /** False as soon as a map is being written. */
   get #isUnbound(): boolean {
     return this.#proposal.map === null && this.#map === null && !this.#isWriting;
@@ -181,8 +173,6 @@ export class Bootstrap {
     this.#failure = null;
     this.#hasMetMember = false;
     this.#isRepeated = true;
-    this.#isSearching = false;
-    this.#search.tick(0, false);
     // A member that is still there refuses this node again at the next handshake.
     for (const [address, { code }] of this.#refused) if (isFatal(code)) this.#refused.delete(address);
   }
@@ -201,14 +191,15 @@ export class Bootstrap {
       proposal: this.#proposal.map,
       map: null,
       featureLevel,
-      ...((this.#options.guard?.reason ?? null) !== null && { isHeld: true }),
+      ...(this.#options.isHeld?.() === true && { isHeld: true }),
     };
   }
 
-  guardChanged(): void {
+  /** Sends the facts of this node to the first members, and takes the next step. */
+  announce(): void {
     if (this.#settle === null) return;
     for (const id of this.#others.keys()) this.#sendFacts(id);
-    this.#consider();
+    this.consider();
   }
 
   /** Checks a peer while this node has no map. Afterwards `checkHello` does. */
@@ -253,34 +244,20 @@ export class Bootstrap {
     this.#proposal.noteCluster({ ...hello, clusterId: facts.map?.clusterId ?? null });
     // Answer a peer that has no map yet. A peer with a map does not ask.
     if (this.#map !== null && facts.map === null) this.#sendFacts(from);
-    this.#consider();
+    this.consider();
     return true;
-  }
-
-  /**
-   * Called with the result of dialling an address: the id of the peer, or null and the reason if a
-   * dial has reached no node.
-   */
-  dialled(address: string, id: NodeId | null, failure: DialFailure | null): void {
-    // While this node joins, the peer is a member of a cluster.
-    if (this.#settle === null) return;
-    if (id === null) this.#search.failed(address, failure);
-    else this.#search.admitted(address);
-    if (this.#isSearching) this.#consider();
   }
 
   peer(event: PeerEvent): void {
     if (event.type === 'refused') {
-      const isToJoin = this.#search.refused(event);
       if (typeof event.hello?.clusterId === 'string') {
         this.#hasMetMember = true;
         this.#proposal.noteCluster(event.hello);
-        this.#onOtherCluster('ERR_BOOTSTRAP_CONFLICT', event.message, isToJoin);
+        this.#onOtherCluster('ERR_BOOTSTRAP_CONFLICT', event.message);
       }
-      if (this.#isSearching) this.#consider();
       // A first member that was joining another cluster during the handshake. Its next Hello names
       // the cluster, and this node can join it, too.
-      if (event.hello !== null && joinRoleOf(event.hello) !== null && isFatal(event.code)) return;
+      if (event.hello !== null && fieldsOf(event.hello).join !== null && isFatal(event.code)) return;
       if (this.#initialCluster.some(([, address]) => address === event.address)) {
         this.#refused.set(event.address, event);
         if (this.#settle !== null) this.#onRefused();
@@ -294,7 +271,7 @@ export class Bootstrap {
       if (facts !== undefined) this.#others.set(peer.id, facts);
       // The facts may have changed since this node sent its Hello.
       if (this.#map === null || facts?.map === null) this.#sendFacts(peer.id);
-      this.#consider();
+      this.consider();
     } else this.#others.delete(peer.id);
   }
 
@@ -310,15 +287,6 @@ export class Bootstrap {
     // From here on the configuration decides which peers are dialled.
     if (this.#map !== null) return this.#map;
     for (const [name, address] of this.#initialCluster) if (name !== this.#options.name) transport.connect(address);
-    const names = new NameFollower(this.#given, {
-      transport,
-      after: this.#schedule,
-      changed: () => {
-        this.#dialSearched(transport, names);
-        this.#consider();
-      },
-    });
-    this.#dialSearched(transport, names);
     let aborted = (): void => undefined;
     try {
       return await new Promise<ClusterMap>((resolve, reject) => {
@@ -331,20 +299,7 @@ export class Bootstrap {
       this.#settle = null;
       signal?.removeEventListener('abort', aborted);
       this.#cancelRepeat?.();
-      names.stop();
-      for (const address of this.#search.addresses) transport.disconnect(address);
     }
-  }
-
-  #dialSearched(transport: Transport, { addresses, isComplete }: NameFollower): void {
-    const search = this.#search;
-    const before = search.addresses;
-    search.update(
-      addresses.filter((address) => address !== transport.address),
-      isComplete,
-    );
-    for (const address of before) if (!search.addresses.includes(address)) transport.disconnect(address);
-    for (const address of search.addresses) transport.connect(address);
   }
 
   #begin(transport: Transport): void {
@@ -355,7 +310,7 @@ export class Bootstrap {
       if (facts !== undefined && !this.#others.has(peer.id)) this.#others.set(peer.id, facts);
     }
     this.#repeat();
-    this.#consider();
+    this.consider();
   }
 
   #check(): void {
@@ -374,24 +329,18 @@ export class Bootstrap {
   }
 
   /** Carries out the next step that the facts require, one write at a time. */
-  #consider(): void {
+  consider(): void {
     if (this.#settle === null || this.#failure !== null || this.#isWriting || this.#map !== null) return;
-    const conflict = this.#options.guard?.conflict ?? null;
-    if (conflict !== null && this.#isUnbound) {
-      this.#hasMetMember = true;
-      return this.#fail(conflict);
-    }
     const decision = decide(this.facts(), [...this.#others.values()]);
-    const { isOver } = this.#search;
-    this.#isSearching = decision.type === 'propose' && !isOver;
-    const silent = decision.type === 'propose' ? this.#search.describeSilent() : '';
-    if (silent !== '') {
-      if (!isOver) return this.#log(`waiting for an answer where a cluster to join may be: ${silent}`);
-      this.#log(`the first members form a new cluster, because no cluster to join was found: ${silent}`);
+    const objection = (this.#isUnbound ? this.#options.objection?.(decision.type === 'propose') : null) ?? null;
+    if (objection instanceof KvorumError) {
+      this.#hasMetMember = true;
+      return this.#fail(objection);
     }
+    if (objection !== null && decision.type === 'propose') return this.#options.report?.(objection);
     switch (decision.type) {
       case 'wait':
-        return this.#report(decision);
+        return this.#report(decision, this.#options.isHeld?.() === true ? objection : null);
       case 'conflict':
         return this.#fail(new KvorumError(decision.code, decision.message));
       default:
@@ -424,7 +373,7 @@ export class Bootstrap {
     }
     for (const id of this.#others.keys()) this.#sendFacts(id);
     if (decision.type === 'adopt') this.#settle?.resolve(map);
-    else this.#consider();
+    else this.consider();
   }
 
   #sendFacts(id: NodeId): void {
@@ -434,10 +383,7 @@ export class Bootstrap {
 
   #repeat(): void {
     this.#cancelRepeat = this.#schedule(REPEAT_MS, () => {
-      this.#sinceLogMs += REPEAT_MS;
-      this.#search.tick(REPEAT_MS, this.#isSearching);
-      for (const id of this.#others.keys()) this.#sendFacts(id);
-      this.#consider();
+      this.announce();
       if (this.#settle !== null) this.#repeat();
     });
   }
@@ -447,12 +393,9 @@ export class Bootstrap {
     this.#settle?.reject(error);
   }
 
-  /**
-   * A peer belongs to a cluster, which is not the one that this node is forming. `isToJoin`: `join`
-   * names the peer.
-   */
-  #onOtherCluster(code: ErrorCode, message: string, isToJoin = false): void {
-    const isToEnd = this.#proposal.isVoid || ((this.#isRepeated || isToJoin) && this.#isUnbound);
+  /** A peer belongs to a cluster, which is not the one that this node is forming. */
+  #onOtherCluster(code: ErrorCode, message: string): void {
+    const isToEnd = this.#proposal.isVoid || (this.#isRepeated && this.#isUnbound);
     if (isToEnd && this.#settle !== null) this.#fail(new KvorumError(code, message));
   }
 
@@ -470,25 +413,15 @@ export class Bootstrap {
     }
   }
 
-  #report({ missing, unbound }: Extract<Decision, { type: 'wait' }>): void {
+  #report({ missing, unbound }: Extract<Decision, { type: 'wait' }>, hold: string | null): void {
     const reasons = missing.map((name) => {
       const address = this.#initialCluster.find(([one]) => one === name)?.[1] ?? '';
       const refusal = this.#refused.get(address);
       return `${name} (${address}${refusal === undefined ? '' : `: ${refusal.message}`})`;
     });
-    this.#log(
-      missing.length > 0
-        ? `waiting for first members: ${reasons.join(', ')}`
-        : (this.#options.guard?.reason ?? `waiting for ${unbound.join(', ')} to agree on the first members`),
-    );
-  }
-
-  /** Logs why this node waits: when the text changes, and then at intervals. */
-  #log(text: string): void {
-    if (text === this.#lastLog && this.#sinceLogMs < LOG_EVERY_MS) return;
-    this.#lastLog = text;
-    this.#sinceLogMs = 0;
-    this.#options.log?.(text);
+    const { report } = this.#options;
+    if (missing.length > 0) report?.(`waiting for first members: ${reasons.join(', ')}`, hold ?? 'Start them');
+    else report?.(hold ?? `waiting for ${unbound.join(', ')} to agree on the first members`);
   }
 }
 
@@ -532,18 +465,4 @@ export function factsOf(hello: Hello): BootstrapFacts | undefined {
     featureLevel,
     ...(given.isHeld === true && { isHeld: true }),
   };
-}
-
-/** Forms a cluster of one member, without connections. Resolves when the map is on disk. */
-export async function bootstrapAlone(options: BootstrapOptions): Promise<ClusterMap> {
-  const { store, identity, name, initialCluster, stage, featureLevel = FIRST_FEATURE_LEVEL } = options;
-  const found = loadClusterMap(store);
-  if (found !== null) return found;
-  const address = initialCluster[name] ?? '';
-  const members = [{ name, address, id: identity.id, peerId: identity.peerId }];
-  const map = withFeatureLevel(makeClusterMap(members), featureLevel);
-  stageClusterMap(store, map);
-  stage?.(map);
-  await commit(store);
-  return map;
 }

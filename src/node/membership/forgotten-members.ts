@@ -14,7 +14,7 @@ import type { Peer } from '../../transport/types.ts';
 import type { NodeContext } from '../peers/node-context.ts';
 import type { Replica } from '../replica/replica.ts';
 import { wasRemoved } from './change-plan.ts';
-import { isProvenMember, lastIndexOf } from './peer-standing.ts';
+import { fieldsOf, isProvenMember, lastIndexOf } from '../peers/hello-fields.ts';
 
 export interface ForgottenMembersOptions extends Pick<NodeContext, 'env' | 'group' | 'transport'> {
   readonly replica: Replica;
@@ -64,7 +64,7 @@ export class ForgottenMembers {
     // This node may be one of several old disks that have elected a leader. These must not stop a
     // working member. A removed node that was frozen knows no leader at its next handshake.
     const isAhead = lastIndexOf(peer.hello, group) > replica.core.status().commit;
-    if (isAhead || peer.hello.extra['hasLeader'] === true) transport.hangUp(peer.id);
+    if (isAhead || fieldsOf(peer.hello).hasLeader === true) transport.hangUp(peer.id);
     else if (inForce().wantedVoters !== undefined) transport.drop(peer.id, 'ERR_MEMBER_REPLACED', wasGivenUp(peer));
     else transport.drop(peer.id, 'ERR_MEMBER_REMOVED', wasRemoved(peer).message);
   }

@@ -10,7 +10,10 @@ import type { Store } from '../../storage/types.ts';
 import { describeDialFailure, type DialFailure } from '../../transport/dial-failure.ts';
 import { DIAL_TIMEOUT_MS } from '../../transport/limits.ts';
 import type { Channel, Hello, PeerEvent, Transport, AdmissionResult } from '../../transport/types.ts';
-import { NameFollower } from '../peers/name-follower.ts';
+import { AddressTable, failureOf, type AddressRow } from '../peers/address-table.ts';
+import type { PeerRuntime } from '../peers/peer-runtime.ts';
+import type { ReportWait } from '../peers/start-waits.ts';
+import type { ConnectionRefusal } from '../../transport/refusals.ts';
 import { checkProtocol } from '../peers/protocol-check.ts';
 import type { ClusterMap } from '../records/cluster-map.ts';
 import { stageClusterMap } from '../records/cluster-map.ts';
@@ -19,7 +22,7 @@ import { FRAME } from '../peers/frame-kinds.ts';
 import { commit } from '../identity/identity.ts';
 import { decodePledgeRequest, encodePledgeAnswer } from './founding/founding-frames.ts';
 import type { Pledge } from './founding/pledge.ts';
-import { isProvenMember } from './peer-standing.ts';
+import { isProvenMember } from '../peers/hello-fields.ts';
 import { decodeJoined, encodeJoin } from './join-frames.ts';
 import type { Invitation, JoinRole } from './join-frames.ts';
 import { stageAgentKey, stageCaughtUpAt, stageContacts, stageSecret } from '../records/join-records.ts';
@@ -45,7 +48,7 @@ export interface JoinClientOptions {
   readonly pledge?: Pledge;
   /** The only cluster that the node may join. Default: any. */
   readonly clusterId?: string;
-  readonly log: (message: string) => void;
+  readonly log: ReportWait;
 }
 
 /**
@@ -57,7 +60,6 @@ const REPEAT_MS = 1000;
 /** Time for which a silent address delays the first request: as long as a dial may take. */
 const ANSWERS_MS = DIAL_TIMEOUT_MS;
 const POLL_INTERVAL_MS = 200;
-const LOG_EVERY_MS = 5000;
 /** Time without a connected member after which a refused join token is final. */
 const BAD_TOKEN_AFTER_MS = 10_000;
 
@@ -82,44 +84,16 @@ const FATAL: ReadonlySet<string> = new Set([
   'ERR_INVALID_ARGUMENT',
 ]);
 
-interface JoinRefusal {
-  readonly code: string;
-  readonly message: string;
-  readonly by: 'us' | 'them';
-  /** The peer had proved its identity, so the refusal can be trusted. */
-  readonly isProved: boolean;
-  /** Cluster of the peer; null if it is unknown, or if the peer belongs to none. */
-  readonly clusterId: string | null;
-}
-
 export class JoinClient {
   readonly #options: JoinClientOptions;
   #transport: Transport | null = null;
-  /** The configured addresses, with their names resolved. */
-  #given: NameFollower | null = null;
-  /** Member addresses in the last response. */
-  #contacts: readonly string[] = [];
+  /** Peers that dial this node may belong to any cluster, so only those in the table are asked. */
+  readonly #table: AddressTable;
   /** The request in progress, and the member that it was sent to. */
   #pending: { readonly id: string; readonly request: number; readonly untilMs: number; repeatMs: number } | null = null;
   #nextRequest = 1;
-  /**
-   * Addresses being dialled: the configured ones (`--join`), the member addresses in the last
-   * response, and those of peers that are already connected.
-   */
-  #dialled: ReadonlySet<string> = new Set();
   /** Members that answered that they cannot add this node now. They are asked again last. */
   readonly #tried = new Set<string>();
-  /**
-   * Dialled address → id of the peer that answered there last. Peers that dial this node may belong
-   * to any cluster, so they are not listed.
-   */
-  readonly #reached = new Map<string, string>();
-  /**
-   * Dialled address where the last attempt has connected no peer → reason, or null after a refusal.
-   */
-  readonly #failed = new Map<string, DialFailure | null>();
-  /** Dialled address → last refusal. */
-  readonly #refused = new Map<string, JoinRefusal>();
   /**
    * Time of the first refusal of the join token; null if there was none since a member was
    * connected.
@@ -131,12 +105,20 @@ export class JoinClient {
   #startedMs = 0;
   #hasFoundNoCluster = false;
   #settle: { resolve(map: ClusterMap): void; reject(error: Error): void } | null = null;
-  #lastLog = '';
-  #loggedMs = -Infinity;
   #done = false;
 
   constructor(options: JoinClientOptions) {
-    this.#options = options;
+    const { env, hasVoters: takesAll } = (this.#options = options);
+    const changed = (): void => this.#onRefused();
+    this.#table = new AddressTable({ env, takesAll, transport: () => this.#transport!, changed });
+  }
+
+  /** Creates the client of a node. Its options are the defaults. */
+  static of(runtime: PeerRuntime, given: Partial<JoinClientOptions> = {}): JoinClient {
+    const { env, identity, options, store, waits } = runtime;
+    const { join, name, replaces, role, voters } = options;
+    const own = { name, role, replaces, addresses: join ?? [], hasVoters: voters !== null };
+    return new JoinClient({ env, store, bootEpoch: identity.bootEpoch, log: waits.report, ...own, ...given });
   }
 
   get role(): JoinRole {
@@ -160,7 +142,7 @@ export class JoinClient {
       return {
         ok: false,
         code: 'ERR_WRONG_CLUSTER',
-        message: `${name} has the data of cluster ${clusterId}: to join another, move that data aside`,
+        message: `${name} has the data of cluster ${clusterId}: check its addresses. To join another, move that data aside`,
       };
     if (hello.clusterId !== null) return { ok: true };
     const message = `${name} is waiting to join a cluster itself, and ${hello.name} belongs to none yet`;
@@ -183,15 +165,6 @@ export class JoinClient {
         this.#settle = { resolve, reject };
         aborted = () => reject(signal?.reason instanceof Error ? signal.reason : new Error('aborted'));
         signal?.addEventListener('abort', aborted, { once: true });
-        this.#given = new NameFollower(this.#options.addresses, {
-          transport,
-          takesAll: this.#options.hasVoters,
-          after: (delayMs, task) => env.after(delayMs, task),
-          changed: () => {
-            this.#dial(this.#contacts);
-            this.#onRefused();
-          },
-        });
         this.#dial([]);
         stop = env.every(POLL_INTERVAL_MS, () => {
           if (!this.#giveUpCluster()) this.#askNext();
@@ -202,9 +175,8 @@ export class JoinClient {
       this.#settle = null;
       signal?.removeEventListener('abort', aborted);
       stop();
-      this.#given?.stop();
       this.#options.pledge?.stop();
-      for (const address of this.#dialled) transport.disconnect(address);
+      this.#table.dial([]);
     }
   }
 
@@ -218,19 +190,8 @@ export class JoinClient {
    */
   #dial(contacts: readonly string[]): void {
     const linked = new Set(this.#transport?.peers().map(({ id }) => id));
-    const found = [...this.#reached].filter(([, id]) => linked.has(id)).map(([address]) => address);
-    this.#contacts = contacts;
-    const wanted = new Set([...this.#given!.addresses, ...contacts, ...found]);
-    const before = this.#dialled;
-    this.#dialled = wanted;
-    for (const address of before) {
-      if (wanted.has(address)) continue;
-      this.#reached.delete(address);
-      this.#refused.delete(address);
-      this.#failed.delete(address);
-      this.#transport?.disconnect(address);
-    }
-    for (const address of wanted) if (!before.has(address)) this.#transport?.connect(address);
+    const found = this.#table.rows.flatMap(({ address, id }) => (id !== undefined && linked.has(id) ? address : []));
+    this.#table.dial(this.#options.addresses, [...contacts, ...found]);
   }
 
   /**
@@ -238,34 +199,30 @@ export class JoinClient {
    * dial has reached no node.
    */
   dialled(address: string, id: string | null, failure: DialFailure | null): void {
-    if (this.#done || !this.#dialled.has(address)) return;
-    if (id === null) {
-      this.#reached.delete(address);
-      this.#failed.set(address, failure);
-      if (failure === 'self') this.#onRefused();
-      // A member may wait for the answer of this address.
-      if (this.#reached.size > 0) this.#askNext();
-      return;
-    }
-    this.#failed.delete(address);
-    this.#reached.set(address, id);
-    this.#refused.delete(address);
-    this.#tokenRefusedMs = null;
-    this.#askNext();
+    if (this.#done || !this.#table.dialled(address, id, failure)) return;
+    if (failure === 'self') this.#onRefused();
+    if (id !== null) this.#tokenRefusedMs = null;
+    // A member may wait for the answer of this address.
+    if (this.#reached.length > 0) this.#askNext();
+  }
+
+  get #reached(): readonly string[] {
+    return this.#table.rows.flatMap(({ id }) => id ?? []);
+  }
+
+  get #refusals(): readonly ConnectionRefusal[] {
+    return this.#table.rows.flatMap(({ refusal }) => refusal ?? []);
   }
 
   peer(event: PeerEvent): void {
     if (this.#done) return;
     if (event.type === 'refused') {
-      const { address, by, code, hello, message } = event;
-      const clusterId = hello?.clusterId ?? null;
-      if (clusterId !== null) this.#lastClusterMs = this.#options.env.now();
+      if (typeof event.hello?.clusterId === 'string') this.#lastClusterMs = this.#options.env.now();
       // Any peer may dial this node and be refused. Only refusals at addresses that this node dials
       // count.
-      if (!this.#dialled.has(address)) return;
-      this.#refused.set(address, { code, message, by, isProved: hello !== null, clusterId });
-      if (by === 'them') this.#onRefused();
-      if (this.#reached.size > 0) this.#askNext();
+      if (!this.#table.refused(event)) return;
+      if (event.by === 'them') this.#onRefused();
+      if (this.#reached.length > 0) this.#askNext();
       return;
     }
     if (event.type !== 'up' && this.#pending?.id === event.peer.id) this.#pending = null;
@@ -298,7 +255,7 @@ export class JoinClient {
       const untilFree = hasVoters
         ? `waiting until the member ${name} has been silent for 30 s: if it runs, give this node another name, or none`
         : `waiting until the old member is removed: kvorum member remove ${name}`;
-      this.#report(error.code === 'ERR_MEMBER_EXISTS' ? untilFree : error.message);
+      this.#options.log(error.code === 'ERR_MEMBER_EXISTS' ? untilFree : error.message);
       if (isOldConnection) this.#transport?.hangUp(from);
     }
     if (contacts.length > 0) this.#dial(contacts);
@@ -311,13 +268,13 @@ export class JoinClient {
     if (pledge === undefined || this.#settle === null || this.#done) return;
     if (peer === undefined || !isProvenMember(peer.hello, peer.credential)) return;
     // The founder may lack this address, or a link to it.
-    const taken = [...this.#dialled].find(
-      (address) => (this.#clusterAt(address) ?? peer.hello.clusterId) !== peer.hello.clusterId,
+    const taken = this.#table.rows.find(
+      (row) => (this.#clusterAt(row) ?? peer.hello.clusterId) !== peer.hello.clusterId,
     );
     const member = this.#transport!.peers().find(
       ({ hello, credential }) => isProvenMember(hello, credential) && hello.extra['isFounder'] !== true,
     );
-    const address = taken ?? member?.address;
+    const address = (taken ?? member)?.address;
     const obstacle = address === undefined ? null : `a cluster answers at ${address}`;
     this.#transport!.send(
       from,
@@ -338,14 +295,16 @@ export class JoinClient {
     }
     if (this.#pending !== null) this.#tried.add(this.#pending.id);
     this.#pending = null;
-    const reached = new Set([...this.#reached.values(), this.#options.pledge?.founder]);
+    const reached = new Set([...this.#reached, this.#options.pledge?.founder]);
     const members = transport.peers().filter(({ id, hello }) => hello.clusterId !== null && reached.has(id));
     if (members.length > 0 && members.every(({ id }) => this.#tried.has(id))) this.#tried.clear();
     const next = members.find(({ id }) => !this.#tried.has(id));
     if (next === undefined) {
       if (this.#giveUpToken()) return;
-      this.#report(this.#missing());
-      this.#options.pledge?.advise(env.now() - this.#lastClusterMs);
+      const { addresses, log, pledge } = this.#options;
+      const found = `If there is no cluster, run \`kvorum found [BACKUP] --join ${addresses.join()}\` once`;
+      log(this.#missing(), pledge === undefined ? 'Start a member, or correct join' : found);
+      pledge?.advise(env.now() - this.#lastClusterMs);
       return;
     }
     if (!this.#isOneCluster()) return;
@@ -360,10 +319,9 @@ export class JoinClient {
    * An agent asks at once: it has no data that could end up in the wrong cluster.
    */
   #isOneCluster(): boolean {
-    const { env, role } = this.#options;
-    const { addresses, isComplete } = this.#given!;
+    const { addresses, env, role } = this.#options;
     if (role === 'agent' || this.#options.clusterId !== undefined) return true;
-    const answers = addresses.map((address) => ({ address, clusterId: this.#clusterAt(address) }));
+    const answers = this.#table.rowsOf(addresses).map((row) => ({ ...row, clusterId: this.#clusterAt(row) }));
     const clusters = new Map<string, string>();
     for (const { address, clusterId } of answers) {
       if (typeof clusterId === 'string' && !clusters.has(clusterId)) clusters.set(clusterId, address);
@@ -375,19 +333,15 @@ export class JoinClient {
       return false;
     }
     const isFirstRequest = this.#nextRequest === 1 && env.now() - this.#startedMs < ANSWERS_MS;
-    return !isFirstRequest || (isComplete && answers.every(({ clusterId }) => clusterId !== undefined));
+    return !isFirstRequest || (this.#table.isResolved && answers.every(({ clusterId }) => clusterId !== undefined));
   }
 
   /** Cluster of the node at an address: null if there is none, undefined before an answer. */
-  #clusterAt(address: string): string | null | undefined {
-    if (address === this.#transport?.address) return null;
-    const id = this.#reached.get(address);
+  #clusterAt({ id, refusal, result }: AddressRow): string | null | undefined {
     // A peer is connected a moment after the address is reached.
     if (id !== undefined) return this.#transport?.peers().find((peer) => peer.id === id)?.hello.clusterId;
-    const refusal = this.#refused.get(address);
-    // A node that has refused this one counts as long as it is there.
-    if (refusal !== undefined && (this.#failed.get(address) ?? null) === null) return refusal.clusterId;
-    return this.#failed.has(address) ? null : undefined;
+    if (result === 'refused') return refusal?.hello?.clusterId ?? null;
+    return result === 'pending' ? undefined : null;
   }
 
   #send(id: string, request: number, untilMs: number): void {
@@ -425,20 +379,16 @@ export class JoinClient {
     return FATAL.has(code) && !(this.#options.hasVoters === true && code === 'ERR_MEMBER_EXISTS');
   }
 
-  #isOwn(address: string): boolean {
-    return address === this.#transport?.address || this.#failed.get(address) === 'self';
-  }
-
   #onRefused(): void {
-    const others = [...this.#dialled].filter((address) => !this.#isOwn(address)).length;
+    const others = this.#table.rows.filter(({ result }) => result !== 'self').length;
     let foreignPeers = 0;
-    for (const refusal of this.#refused.values()) {
+    for (const refusal of this.#refusals) {
       // A refusal that this node issued says nothing about this node.
       if (refusal.by === 'us') continue;
       if (isFromOtherCluster(refusal)) {
         // If one peer has another secret or does not accept the join token, that peer is wrong. If
         // all do so, this node is.
-        if (++foreignPeers === others && this.#given!.isComplete) return this.#reject(refusal);
+        if (++foreignPeers === others && this.#table.isResolved) return this.#reject(refusal);
         if (refusal.code === 'ERR_BAD_TOKEN') this.#tokenRefusedMs ??= this.#options.env.now();
       } else if (this.#isFinal(refusal.code)) return this.#reject(refusal);
     }
@@ -451,7 +401,7 @@ export class JoinClient {
   #giveUpToken(): boolean {
     if (this.#tokenRefusedMs === null || this.#options.env.now() - this.#tokenRefusedMs < BAD_TOKEN_AFTER_MS)
       return false;
-    const refusal = [...this.#refused.values()].find(({ by, code }) => by === 'them' && code === 'ERR_BAD_TOKEN');
+    const refusal = this.#refusals.find(({ by, code }) => by === 'them' && code === 'ERR_BAD_TOKEN');
     if (refusal !== undefined) this.#reject(refusal);
     return refusal !== undefined;
   }
@@ -465,7 +415,7 @@ export class JoinClient {
     if (isWiped !== true || this.#settle === null || this.#done) return false;
     const isReached =
       this.#transport?.peers().some(({ hello }) => hello.clusterId !== null) === true ||
-      [...this.#refused.values()].some(({ clusterId }) => clusterId !== null);
+      this.#refusals.some(({ hello }) => typeof hello?.clusterId === 'string');
     if (isReached) this.#lastClusterMs = env.now();
     if (env.now() - this.#lastClusterMs < NO_CLUSTER_AFTER_MS) return false;
     this.#hasFoundNoCluster = true;
@@ -473,7 +423,7 @@ export class JoinClient {
     return true;
   }
 
-  #reject({ code, message }: JoinRefusal): void {
+  #reject({ code, message }: ConnectionRefusal): void {
     this.#giveUp(new KvorumError(code as 'ERR_BAD_TOKEN', message));
   }
 
@@ -483,9 +433,8 @@ export class JoinClient {
   }
 
   #missing(): string {
-    const reasons = [...this.#dialled].map((address) => {
-      const failure = address === this.#transport?.address ? 'self' : (this.#failed.get(address) ?? null);
-      const refusal = this.#refused.get(address);
+    const reasons = this.#table.rows.map((row) => {
+      const [{ address, refusal }, failure] = [row, failureOf(row)];
       // A first member gets this refusal for a handshake from before it decided to join.
       const refused = refusal?.code === 'ERR_BOOTSTRAP_CONFLICT' ? undefined : refusal?.message;
       const reason = failure === null ? refused : describeDialFailure(failure);
@@ -493,20 +442,12 @@ export class JoinClient {
     });
     return `waiting for a member to join by: ${reasons.join(', ')}`;
   }
-
-  #report(text: string): void {
-    const now = this.#options.env.now();
-    if (text === this.#lastLog && now - this.#loggedMs < LOG_EVERY_MS) return;
-    this.#lastLog = text;
-    this.#loggedMs = now;
-    this.#options.log(text);
-  }
 }
 
 /**
  * True for a refusal before either side had proved anything, or by a peer without the secret that
  * the join token was made from.
  */
-function isFromOtherCluster({ code, isProved }: JoinRefusal): boolean {
-  return !isProved && (code === 'ERR_WRONG_SECRET' || code === 'ERR_BAD_TOKEN');
+function isFromOtherCluster({ code, hello }: ConnectionRefusal): boolean {
+  return hello === null && (code === 'ERR_WRONG_SECRET' || code === 'ERR_BAD_TOKEN');
 }

@@ -11,7 +11,7 @@ import type { ClusterMap } from '../records/cluster-map.ts';
 import { secretCredential } from '../options/secrets.ts';
 import { contactsOf, decodeJoin, encodeJoined } from './join-frames.ts';
 import type { Invitation, JoinFrame } from './join-frames.ts';
-import { joinRoleOf } from './join-frames.ts';
+import { fieldsOf } from '../peers/hello-fields.ts';
 import type { MemberChangeHandler } from './member-change-handler.ts';
 import type { AuditTrail } from '../../api/audit.ts';
 import { isFirstRelease, VERSION } from '../types/versions.ts';
@@ -94,7 +94,7 @@ export class JoinServer {
     const { hello, credential } = this.#options.peer(from) ?? {};
     // Only the node that was admitted to join may ask, and only for the role that it was admitted
     // for.
-    if (hello === undefined || joinRoleOf(hello) !== role) {
+    if (hello === undefined || fieldsOf(hello).join !== role) {
       return new KvorumError('ERR_FORBIDDEN', 'only a node that was admitted to join can send a join request');
     }
     // This node may have learnt of the upgrade after it admitted the joining node.

@@ -7,7 +7,6 @@ import { createJoinToken } from '../../transport/handshake/join-token.ts';
 import { memberId } from '../../transport/libp2p/peer-id.ts';
 import { checkTimeout, unexpected } from '../api/request-handler.ts';
 import type { CallOptions } from '../../api/calls.ts';
-import { isJoinRole } from './join-frames.ts';
 import type { Newcomer } from './change-plan.ts';
 import type { MemberChanged, MemberOperation } from './member-frames.ts';
 import type {
@@ -21,6 +20,7 @@ import type {
 } from '../../api/members.ts';
 import { Observation } from '../api/observation.ts';
 import { isAddress, isName } from '../options/options.ts';
+import { isJoinRole } from '../peers/hello-fields.ts';
 
 export interface MemberApiOptions {
   call(operation: MemberOperation, timeoutMs: number, signal?: AbortSignal): Promise<MemberChanged>;

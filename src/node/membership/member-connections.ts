@@ -15,7 +15,7 @@ import type { MemberRecord, RemovedMember } from '../../machine/types.ts';
 import type { NodeId } from '../../raft/types.ts';
 import type { DialFailure } from '../../transport/dial-failure.ts';
 import { contactsOf } from './join-frames.ts';
-import { NameFollower } from '../peers/name-follower.ts';
+import { AddressTable } from '../peers/address-table.ts';
 import type { NodeContext } from '../peers/node-context.ts';
 import { loadContacts, stageContacts } from '../records/join-records.ts';
 import { wasRemoved } from './change-plan.ts';
@@ -29,8 +29,6 @@ export interface MemberConnectionsOptions extends Pick<
   readonly first: readonly string[];
   /** Addresses in the options, where members that have moved may be found. */
   readonly given: readonly string[];
-  /** The part of `given` that is from the option `join`. */
-  readonly join: readonly string[];
   readonly electionTimeoutMs: number;
 }
 
@@ -42,38 +40,21 @@ export interface MemberConnectionsOptions extends Pick<
 const MIN_DISCONNECT_DELAY_MS = 3000;
 
 export class MemberConnections {
+  readonly table: AddressTable;
   readonly #options: MemberConnectionsOptions;
-  readonly #dialled = new Set<string>();
   /** Members of the configuration in force. */
   #members: ReadonlyMap<NodeId, MemberRecord> = new Map();
   #removed: readonly RemovedMember[] = [];
   readonly #disconnecting = new Map<NodeId, () => void>();
   #contacts: readonly string[];
-  /** Addresses in the options at which no member is known, and the follower of their names. */
-  #vacant: readonly string[] = [];
-  #names: NameFollower | null = null;
   /** Addresses at which this node has found itself. */
   readonly #own = new Set<string>();
   #closed = false;
 
   constructor(options: MemberConnectionsOptions) {
-    this.#options = options;
+    const { env, links, transport } = (this.#options = options);
+    this.table = new AddressTable({ env, links, transport: () => transport, skips: (at) => this.#own.has(at) });
     this.#contacts = loadContacts(options.store);
-  }
-
-  /** Addresses that are dialled. */
-  get addresses(): readonly string[] {
-    return [...this.#dialled];
-  }
-
-  /** False while the first lookup of a name may still bring further addresses. */
-  get isResolved(): boolean {
-    return this.#names?.isComplete ?? true;
-  }
-
-  /** True if `join` leads to this address, and no member is known there. */
-  isOfJoin(address: string): boolean {
-    return this.#options.join.some((given) => this.#names?.addressesOf(given).includes(address) === true);
   }
 
   /** `inForce`: members of the configuration in force; `committed`: members of the applied one. */
@@ -82,10 +63,10 @@ export class MemberConnections {
     const { ownId, transport } = this.#options;
     const before = this.#members;
     this.#members = new Map(inForce.members.map((member) => [member.id, member]));
-    this.#followVacant();
     this.#dialMembers();
     for (const { id, address } of before.values()) {
-      if ((this.#members.get(id)?.address ?? address) === address || !this.#dialled.has(address)) continue;
+      const hasMoved = (this.#members.get(id)?.address ?? address) !== address;
+      if (!hasMoved || !this.table.rows.some((row) => row.address === address)) continue;
       // The transport seldom dials the former address of a peer that is linked elsewhere.
       transport.disconnect(address);
       transport.connect(address);
@@ -96,8 +77,8 @@ export class MemberConnections {
   }
 
   /** `failure`: why a dial has reached no other node. */
-  dialled(address: string, failure: DialFailure | null): void {
-    if (this.#closed || failure !== 'self' || !this.#dialled.has(address)) return;
+  dialled(address: string, id: NodeId | null, failure: DialFailure | null): void {
+    if (this.#closed || !this.table.dialled(address, id, failure) || failure !== 'self') return;
     this.#own.add(address);
     this.#dialMembers();
   }
@@ -115,46 +96,17 @@ export class MemberConnections {
 
   close(): void {
     this.#closed = true;
-    this.#names?.stop();
+    this.table.stopLookups();
     for (const cancel of this.#disconnecting.values()) cancel();
     this.#disconnecting.clear();
   }
 
-  #followVacant(): void {
-    const { env, given, ownId, transport } = this.#options;
-    const taken = new Set(contactsOf([...this.#members.values()], ownId));
-    const vacant = given.filter((address) => !taken.has(address));
-    if (vacant.join() === this.#vacant.join()) return;
-    this.#vacant = vacant;
-    this.#names?.stop();
-    this.#names = new NameFollower(vacant, {
-      transport,
-      after: (delayMs, task) => env.after(delayMs, task),
-      changed: () => this.#dialMembers(),
-    });
-  }
-
   #dialMembers(): void {
-    const { first, ownId } = this.#options;
-    const members = [...this.#members.values()];
+    const { first, given, ownId } = this.#options;
+    const taken = contactsOf([...this.#members.values()], ownId);
+    const vacant = given.filter((address) => !taken.includes(address));
     // A node without a configuration dials the addresses that it received when it joined.
-    const known = members.length === 0 ? [...this.#contacts, ...first] : contactsOf(members, ownId);
-    const vacant = (this.#names?.addresses ?? []).filter((address) => !this.#own.has(address));
-    this.#dial([...new Set([...known, ...vacant])]);
-  }
-
-  #dial(addresses: readonly string[]): void {
-    const { links } = this.#options;
-    for (const address of addresses) {
-      if (this.#dialled.has(address)) continue;
-      this.#dialled.add(address);
-      links.keep(address);
-    }
-    for (const address of this.#dialled) {
-      if (addresses.includes(address)) continue;
-      this.#dialled.delete(address);
-      links.release(address);
-    }
+    this.table.dial(vacant, this.#members.size === 0 ? [...this.#contacts, ...first] : taken);
   }
 
   #note(contacts: readonly string[]): void {

@@ -39,8 +39,6 @@ export interface MemberManagerOptions
   readonly audit: AuditTrail | null;
   /** Addresses of other nodes in the options. */
   readonly given: readonly string[];
-  /** The part of `given` that is from the option `join`. */
-  readonly join: readonly string[];
   /** Called when an identity was removed for good. */
   forget(id: NodeId): void;
   /** Returns the identities of which this node has a history. */

@@ -4,18 +4,16 @@
  */
 import type { GroupStore } from '../../storage/types.ts';
 import type { Hello, PeerCredential, AdmissionResult } from '../../transport/types.ts';
-import { isAgent } from '../peers/peer-kinds.ts';
+import { fieldsOf, isAgent, isClient, type HelloFields } from '../peers/hello-fields.ts';
 import { isStartOfCopy, checkClient, checkHello, otherCopy } from './admission-rules.ts';
 import { checkProtocol } from '../peers/protocol-check.ts';
 import type { Bootstrap } from './bootstrap.ts';
 import type { CopyReports } from '../peers/copy-reports.ts';
 import type { JoinClient } from './join-client.ts';
-import { joinRoleOf } from './join-frames.ts';
 import type { AppliedMemberMap } from '../../machine/members.ts';
 import type { PeerHistory } from '../peers/peer-history.ts';
 import type { PeerRuntime } from '../peers/peer-runtime.ts';
 import type { ProcessConflicts } from '../peers/process-conflicts.ts';
-import { isClient } from '../peers/peer-kinds.ts';
 import { startsOf } from '../identity/starts.ts';
 
 export interface PeerAdmissionOptions {
@@ -23,8 +21,7 @@ export interface PeerAdmissionOptions {
   /** Group number → store. */
   readonly groups: ReadonlyMap<number, GroupStore>;
   readonly bootstrap: Bootstrap;
-  /** Returns the fields of the Hello that peer-standing.ts reads. */
-  readonly standing: () => Readonly<Record<string, unknown>>;
+  readonly standing: () => Pick<HelloFields, 'firstStart' | 'hasLeader' | 'tolerates'>;
   /** Set on a node that is to join a running cluster. */
   readonly joining: () => JoinClient | null;
   readonly history: PeerHistory;
@@ -81,10 +78,10 @@ export class PeerAdmission {
     const known = this.#options.members();
     const members = known === null || known.members.length === 0 ? (map?.members ?? []) : known.members;
     // The node asks other members, and may come back.
-    if (credential.type === 'token' && map === null && joinRoleOf(hello) !== null) return NOT_FORMED;
+    if (credential.type === 'token' && map === null && fieldsOf(hello).join !== null) return NOT_FORMED;
     // A join token admits a node once, for its join request. A node that belongs to the cluster has
     // the secret.
-    if (credential.type === 'token' && (map === null || hello.clusterId !== null || joinRoleOf(hello) === null)) {
+    if (credential.type === 'token' && (map === null || hello.clusterId !== null || fieldsOf(hello).join === null)) {
       const message = `a join token is for a node that joins a formed cluster: ${hello.name} needs the secret`;
       return { ok: false, code: 'ERR_BAD_TOKEN', message };
     }
@@ -95,14 +92,14 @@ export class PeerAdmission {
     if (isClient(hello)) {
       return checkClient({ clusterId: map?.clusterId ?? null, members }, hello) ?? judgeCaller(hello, credential);
     }
-    const process = hello.extra['process'];
+    const { hasLeader, process } = fieldsOf(hello);
     if (map === null) {
       const result =
         checkProtocol(hello) ??
-        (joining !== null ? joining.judge(hello) : joinRoleOf(hello) !== null ? NOT_FORMED : bootstrap.judge(hello));
+        (joining !== null ? joining.judge(hello) : fieldsOf(hello).join !== null ? NOT_FORMED : bootstrap.judge(hello));
       if (result.ok && typeof process === 'string') this.#admitted.set(hello.id, process);
       // The link on which this node joins may be its only handshake with that start of the member.
-      if (result.ok && hello.extra['hasLeader'] === true && !isAgent(hello)) this.#noteStart(hello);
+      if (result.ok && hasLeader === true && !isAgent(hello)) this.#noteStart(hello);
       return result;
     }
     const result = checkHello(

@@ -50,20 +50,10 @@ export async function readmit(former: PeerRuntime, options: ResolvedOptions): Pr
 }
 
 async function apply(runtime: PeerRuntime, clusterId: string): Promise<ClusterMap> {
-  const { addresses, env, identity, options, store } = runtime;
-  const { logger, name, role, signal } = options;
-  const client = new JoinClient({
-    store,
-    env,
-    name,
-    role,
-    clusterId,
-    bootEpoch: identity.bootEpoch,
-    addresses: [...new Set([...addresses.contacts, ...loadContacts(store)])],
-    replaces: null,
-    hasVoters: true,
-    log: (message) => logger.info({ node: name }, message),
-  });
+  const { addresses, options, store } = runtime;
+  const { role, signal } = options;
+  const contacts = [...addresses.contacts, ...loadContacts(store)];
+  const client = JoinClient.of(runtime, { clusterId, addresses: contacts, replaces: null });
   await runtime.listen(
     {
       hello: () => runtime.hello(null, { join: role, role, ...voteFields(options, false) }),

@@ -1,7 +1,7 @@
 /** Keeps agents out of Raft. They have no replica: they gossip and call. */
 import type { NodeId } from '../../raft/types.ts';
 import type { Channel, Peer, PeerCredential } from '../../transport/types.ts';
-import { isAgent } from './peer-kinds.ts';
+import { isAgent } from './hello-fields.ts';
 
 export class AgentGate {
   readonly #peer: (id: NodeId) => Peer | undefined;

@@ -5,10 +5,9 @@
  */
 import type { NodeId } from '../../raft/types.ts';
 import type { Channel, Peer } from '../../transport/types.ts';
-import { isAgent } from './peer-kinds.ts';
+import { isAgent, isClient } from './hello-fields.ts';
 import { FRAME, malformedFrame, packFrame, unpackBody } from './frame-kinds.ts';
 import type { PeerHistory } from './peer-history.ts';
-import { isClient } from './peer-kinds.ts';
 import { isStartId } from '../identity/starts.ts';
 import { isFirstRelease } from '../types/versions.ts';
 

@@ -24,6 +24,7 @@ import { LinkPool, type LinkPoolOptions } from './links.ts';
 import type { NodeContext } from './node-context.ts';
 import { refusalEvent } from './refused-peer.ts';
 import { receivesSecret } from './secret-updates.ts';
+import { StartWaits } from './start-waits.ts';
 
 export class PeerRuntime {
   readonly options: ResolvedOptions;
@@ -37,6 +38,7 @@ export class PeerRuntime {
   readonly audit: AuditTrail | null;
   readonly clock: ClusterClock;
   readonly budget: Budget;
+  readonly waits: StartWaits;
   /** The HTTP API, once it is served. */
   server: NodeServer | null = null;
   #transport: Transport | null = null;
@@ -86,6 +88,7 @@ export class PeerRuntime {
     this.process = process;
     this.clock = new ClusterClock(platform.env, () => this.transport);
     this.budget = former?.budget ?? new Budget(options.limits.memoryBudgetBytes, platform.env);
+    this.waits = former?.waits ?? new StartWaits(options, platform);
     this.credentials = new Credentials(store, options);
     this.addresses = new NodeAddresses(options, store);
     this.credentials.onRead(() => this.audit?.record({ call: 'reloadSecret' }));
@@ -146,6 +149,7 @@ export class PeerRuntime {
   async listen(handlers: TransportHandlers, links: Omit<LinkPoolOptions, 'env' | 'transport'>): Promise<void> {
     const { logger, signal } = this.options;
     const transport = await this.addresses.listen(async (listen) => {
+      this.waits.current = `waiting until the host of ${listen} resolves. If it is mistyped, correct listen`;
       const opened = await this.platform.createTransport({
         listen,
         privateKey: this.identity.privateKey,
@@ -167,6 +171,7 @@ export class PeerRuntime {
       throw new KvorumError('ERR_CLOSED', 'the node was closed while it opened its peer port');
     });
     this.#transport = transport;
+    this.waits.current = null;
     this.#links = new LinkPool({ env: this.env, transport, ...links });
   }
 

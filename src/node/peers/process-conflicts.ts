@@ -12,6 +12,7 @@ import type { NodeId } from '../../raft/types.ts';
 import { KEEPALIVE_INTERVAL_MS, KEEPALIVE_MISSED } from '../../transport/limits.ts';
 import type { Hello, Peer, Transport } from '../../transport/types.ts';
 import type { Environment } from '../platform/env.ts';
+import { fieldsOf } from './hello-fields.ts';
 
 export interface ProcessConflictsOptions {
   readonly env: Pick<Environment, 'now' | 'after'>;
@@ -46,12 +47,12 @@ export class ProcessConflicts {
   }
 
   /** Of the process that says this Hello. `null`: no other process of the member is linked. */
-  judge({ id, bootEpoch, extra: { process } }: Hello): 'wait' | 'copy' | null {
+  judge(hello: Hello): 'wait' | 'copy' | null {
+    const [{ id, bootEpoch }, { process }] = [hello, fieldsOf(hello)];
     const { env, transport } = this.#options;
     const linked = transport().peer(id);
-    const other = linked?.hello.extra['process'];
-    if (linked === undefined || typeof process !== 'string' || typeof other !== 'string' || other === process)
-      return null;
+    const other = linked && fieldsOf(linked.hello).process;
+    if (linked === undefined || process === undefined || other === undefined || other === process) return null;
     // A word of an earlier process that is read late.
     if (bootEpoch < linked.hello.bootEpoch) return 'wait';
     const conflict = this.#conflictWith(id, other);

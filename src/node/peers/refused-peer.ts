@@ -2,7 +2,7 @@
 import { ERRORS, type ErrorCode } from '../../errors.ts';
 import type { PeerRefusal } from '../../transport/types.ts';
 import type { AuditEvent } from '../../api/audit.ts';
-import { isAgent, isClient } from './peer-kinds.ts';
+import { isAgent, isClient } from './hello-fields.ts';
 
 /** Returns null if the peer is only to come again later, or to ask another member. */
 export function refusalEvent({ code, message, host, hello, credential }: PeerRefusal): AuditEvent | null {

@@ -11,7 +11,7 @@ import type { Hello, Transport } from '../../transport/types.ts';
 import { MAX_SECRETS } from '../options/secrets.ts';
 import type { Credentials } from '../identity/credentials.ts';
 import { FRAME, malformedFrame, packFrame, unpackBody } from './frame-kinds.ts';
-import { isAgent } from './peer-kinds.ts';
+import { isAgent } from './hello-fields.ts';
 
 export interface SecretUpdatesOptions {
   readonly credentials: Credentials;

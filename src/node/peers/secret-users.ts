@@ -6,7 +6,7 @@ import type { Registry } from 'prom-client';
 import type { Transport } from '../../transport/types.ts';
 import { secretFingerprint } from '../options/secrets.ts';
 import { LiveMetrics } from '../../base/live-metrics.ts';
-import { isAgent, isClient } from './peer-kinds.ts';
+import { isAgent, isClient } from './hello-fields.ts';
 import { wantsSecret } from './secret-updates.ts';
 
 /** Limit on the series of one secret and kind. Clients choose their own names. */

@@ -57,6 +57,8 @@ export interface Platform {
   createKey(): Promise<PrivateKey>;
   /** Creates the Raft core. The simulator wraps it to observe it. */
   readonly createCore: typeof createRaft;
+  /** Emits a process warning. Absent in the simulator, and for a node with a logger. */
+  readonly warn?: ((text: string) => void) | undefined;
   /** Adds metrics of the machine. */
   readonly registerMetrics?: (registry: Registry, dataDir: string) => void;
   /** Whether the files of a directory are in memory only. Absent in the simulator. */

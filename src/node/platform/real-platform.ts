@@ -1,5 +1,6 @@
 /** Platform of the machine that this process runs on. */
 import { generateKeyPair } from '@libp2p/crypto/keys';
+import { warn } from '../../base/warning.ts';
 import { createRaft } from '../../raft/raft.ts';
 import { openLevelStore } from '../../storage/leveldb/level-store.ts';
 import { replaceLevelStore } from '../../storage/leveldb/replace-store.ts';
@@ -30,5 +31,6 @@ export const realPlatform: Platform = {
   createCore: createRaft,
   registerMetrics: registerMachineMetrics,
   isInMemory,
+  warn,
   openAuditLog: (options) => new AuditLog(options),
 };

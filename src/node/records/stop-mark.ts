@@ -23,7 +23,7 @@ export function loadStopMark(store: Store): StopMark | null {
   return (store.node.get(MARK) as StopMark | undefined) ?? null;
 }
 
-export function stageStopMark(store: Store, mark: StopMark): void {
+export function stageStopMark(store: Store, mark: StopMark | undefined): void {
   store.node.set(MARK, mark);
 }
 

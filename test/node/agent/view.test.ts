@@ -39,7 +39,7 @@ beforeEach(() => {
       formerMembers: () => [],
       subscribe: () => () => undefined,
     } as unknown as GossipDriver,
-    transport: {},
+    transport: {} as never,
     links: {
       keep: (address: string) => kept.add(address),
       release: (address: string) => kept.delete(address),

@@ -83,9 +83,14 @@ test('a restored member refuses to start beside the old cluster, even if that is
     expect(n1.failure).toMatchObject({ code: 'ERR_WRONG_CLUSTER', message: expect.stringContaining('stop all other') });
   }
   cluster.partition(['n1'], ['n2', 'n3']);
-  start(cluster, 'n1');
+  // Some other node without data does not show that the old cluster was given up.
+  const stranger = cluster.add('n4');
+  cluster.partition(['n4'], ['n2', 'n3']);
+  start(cluster, 'n1', 'n4');
   await cluster.advance(20_000);
   expect(n1.state).toBe('starting');
+  stranger.crash();
+  cluster.nodes.pop();
   for (const node of cluster.nodes.slice(1)) {
     node.crash();
     node.wipe();
@@ -94,6 +99,15 @@ test('a restored member refuses to start beside the old cluster, even if that is
   cluster.heal();
   start(cluster, 'n2', 'n3');
   await expectOneCluster(cluster);
+});
+
+test('a restored member finds the old cluster behind a DNS name that has its own address', async () => {
+  const cluster = await afterDisaster(12, ['n1'], ['n2', 'n3']);
+  const n1 = cluster.node('n1');
+  cluster.network.addAlias('all:1', 'n1:1', 'n2:1', 'n3:1');
+  n1.options = { ...n1.options, initialCluster: { n1: 'n1:1' }, join: ['all:1'] };
+  await cluster.run(n1.start());
+  expect(n1.failure).toMatchObject({ code: 'ERR_WRONG_CLUSTER' });
 });
 
 test('a restored member that has served starts again without waiting for others', async () => {

@@ -27,13 +27,13 @@ async function restarted(join: readonly string[]): Promise<{ n6: SimNode; warnin
 
 const isWarning = (message: string): boolean => WARNING.test(message);
 
-test('a node with a cluster of its own does not start while join leads to another one', async () => {
+test('a node with a cluster of its own stays stopped once join has led to another one', async () => {
   cluster = await simCluster();
   const { n6 } = await restarted(['n1:1']);
   expect(n6.failure).toMatchObject({ code: 'ERR_WRONG_CLUSTER' });
-  n6.options = { ...n6.options, join: undefined };
+  cluster.node('n1').crash();
   await cluster.run(n6.start());
-  expect(n6.state).toBe('running');
+  expect(n6.failure?.message).toContain('--resume');
 });
 
 test('a node that finds the other cluster only later goes on, and warns every ten minutes', async () => {

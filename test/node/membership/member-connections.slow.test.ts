@@ -36,7 +36,6 @@ async function stage() {
     ownId: '1',
     first: ['n2:1'],
     given: [],
-    join: [],
     electionTimeoutMs: 1000,
     staged: () => undefined,
   });

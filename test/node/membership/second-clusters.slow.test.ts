@@ -55,7 +55,7 @@ describe('n3 is restored', () => {
     expect(await boot(n1, n2)).toEqual(['ERR_WRONG_CLUSTER', 'ERR_WRONG_CLUSTER']);
     n3.crash();
     expect(await boot(n1, n2)).toEqual(['ERR_WRONG_CLUSTER', 'ERR_WRONG_CLUSTER']);
-    expect(n1.failure?.message).toMatch(/move the data of n1 aside.*--join n3:1.*kvorum recover .* --resume/);
+    expect(n1.failure?.message).toMatch(/kvorum recover .* --resume.*move the data of n1 aside.*--join n3:1/);
     for (const node of [n1, n2]) await resume(node);
     expect(await boot(n3, n1, n2)).toEqual(['ready', 'ready', 'ready']);
   });
@@ -81,11 +81,16 @@ describe('n3 is restored', () => {
     expect(await alertsOf(n1)).not.toContain('KvorumTwoClusters');
   });
 
-  test('beside the majority, which the operator then stops: its machines do not bring it back', async () => {
+  test('beside the majority: a power failure stops no member, and doctor reports both sides', async () => {
     cluster = await clusterOfToday(4);
-    const [n1, n2] = await restore();
+    const [n1, n2, n3] = await restore();
     for (const node of [n1, n2]) node.crash();
-    expect(await boot(n1, n2)).toEqual(['ERR_WRONG_CLUSTER', 'ERR_WRONG_CLUSTER']);
+    void n1.start();
+    await cluster.advance('30s');
+    // The cluster of n1 has no leader now, and will serve again.
+    expect(await alertsOf(n3)).toContain('KvorumTwoClusters');
+    expect(await boot(n2)).toEqual(['ready']);
+    expect(await alertsOf(n1)).toContain('KvorumTwoClusters');
   });
 
   test('and boots a moment after the old members: they stop before their election', async () => {
@@ -98,13 +103,17 @@ describe('n3 is restored', () => {
     expect([n1, n2, n3].map(isReady)).toEqual([false, false, true]);
   });
 
-  test('a learner that runs on does not bring stopped voters back', async () => {
+  test('beside the majority: a later member does not stop for it, although it has never met it', async () => {
     cluster = await clusterOfToday(1);
-    await boot(addNode(cluster, 'n4', { role: 'learner', join: ['n1:1'] }));
-    const [n1, n2] = await restore();
-    for (const node of [n1, n2]) node.crash();
-    await cluster.advance('10s');
-    expect(await boot(n1, n2)).toEqual(['ERR_WRONG_CLUSTER', 'ERR_WRONG_CLUSTER']);
+    const [n1, n2, n3] = await restore();
+    n3.crash();
+    const n4 = addNode(cluster, 'n4', { role: 'learner', join: ['n1:1'] });
+    await boot(n4);
+    await cluster.advance('1s');
+    for (const node of [n1, n2, n4]) node.crash();
+    await boot(n3);
+    await cluster.run(n4.start());
+    expect(n4.state).toBe('running');
   });
 
   async function clusterWithAgent(seed: number): Promise<SimNode> {
@@ -114,13 +123,31 @@ describe('n3 is restored', () => {
     return agent;
   }
 
-  test.each([[['n1', 'n2']], [['n1']]])('an agent moves there if %j are lost', async (lost) => {
+  test('an agent moves there only when no member of its own cluster has answered for a while', async () => {
     const agent = await clusterWithAgent(5);
-    const [, , n3] = await restore(...lost);
+    const [, n2, n3] = await restore('n1');
+    const { clusterId } = n2.node;
+    await cluster.advance('1m');
+    n2.crash();
+    await cluster.advance('8s');
+    expect(agent.node.clusterId).toBe(clusterId);
     await cluster.until(() => agent.node.clusterId === n3.node.clusterId && isReady(agent), 'the agent has moved');
     expect(await cluster.run(agent.call((node) => node.put('a', 'b')))).toMatchObject({
       revision: n3.node.head().revision,
     });
+  });
+
+  test('by mistake: an agent that boots before its members after a power failure does not move', async () => {
+    cluster = await clusterOfToday(6);
+    const agent = addNode(cluster, 'shop', { role: 'agent', dataDir: 'shop', join: ['n1:1', 'n3:1'] });
+    await boot(agent);
+    const { clusterId } = agent.node;
+    const [n1, n2, n3] = await restore();
+    await cluster.advance('5s');
+    for (const node of [n1, n2, n3, agent]) node.crash();
+    for (const node of [n3, agent]) void node.start();
+    await cluster.advance('40s');
+    expect(agent.node.clusterId).toBe(clusterId);
   });
 
   test('by mistake: an agent stays with its cluster through a long restart of a member', async () => {
@@ -192,13 +219,15 @@ describe('the sole first member returns with an empty disk', () => {
     expect(await boot(n1)).toEqual(['ERR_WRONG_CLUSTER']);
   });
 
-  test('an agent of its lost cluster does not keep it from starting over', async () => {
+  test('an agent of its lost cluster does not keep it from starting over, and fails', async () => {
     cluster = await simCluster({ nodes: 1 });
     await boot(cluster.add('shop', { role: 'agent' }));
     const n1 = cluster.node('n1');
     n1.crash();
     n1.wipe();
     expect(await boot(n1)).toEqual(['ready']);
+    await cluster.advance('80s');
+    expect(cluster.node('shop').failure?.message).toMatch(/no member of cluster \d+ answers/);
   });
 });
 

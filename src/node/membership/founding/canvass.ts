@@ -13,10 +13,10 @@ import { KvorumError } from '../../../errors.ts';
 import type { NodeId } from '../../../raft/types.ts';
 import { describeDialFailure, type DialFailure } from '../../../transport/dial-failure.ts';
 import type { Hello, Peer, PeerEvent, Transport } from '../../../transport/types.ts';
-import { NameFollower } from '../../peers/name-follower.ts';
+import { AddressTable, failureOf } from '../../peers/address-table.ts';
 import type { Environment } from '../../platform/env.ts';
 import type { Resumption } from '../../platform/platform.ts';
-import { joinRoleOf } from '../join-frames.ts';
+import { fieldsOf } from '../../peers/hello-fields.ts';
 import { knowsEphemeral, voteOptionsOf } from '../votes/vote-frames.ts';
 import { decodePledgeAnswer, encodePledgeRequest, type PledgeAnswer, type PledgeRequest } from './founding-frames.ts';
 import { foundFromBackup } from './pledge.ts';
@@ -38,10 +38,7 @@ const UNANSWERED = 'not all instances have answered yet';
 
 export class Canvass {
   readonly #options: CanvassOptions;
-  /** Dialled address → the peer there, why there is none, or null before a result. */
-  readonly #dialled = new Map<string, { readonly id: NodeId } | { readonly failure: DialFailure } | null>();
-  /** Dialled address → message of its last refusal. */
-  readonly #refusals = new Map<string, string>();
+  #table: AddressTable | null = null;
   /** Answers of the current round. */
   readonly #answers = new Map<NodeId, PledgeAnswer>();
   #request: PledgeRequest;
@@ -59,13 +56,12 @@ export class Canvass {
    */
   async run(transport: Transport): Promise<void> {
     const { addresses, env, log, signal } = this.#options;
-    const after = (delayMs: number, task: () => void) => env.after(delayMs, task);
-    const names = new NameFollower(addresses, { transport, after, takesAll: true, changed: () => undefined });
+    const table = (this.#table = new AddressTable({ env, transport: () => transport, takesAll: true }));
+    table.dial(addresses);
     try {
       for (let [logged, loggedMs] = ['', env.now()]; ; await this.#ask(transport)) {
-        if (names.isComplete) this.#dial(transport, names.addresses);
         if (this.#conflict !== null) throw this.#conflict;
-        const reason = names.isComplete ? this.#step(transport) : 'the names in join are not resolved yet';
+        const reason = table.isResolved ? this.#step(transport) : 'the names in join are not resolved yet';
         if (reason === null && signal?.aborted !== true) return;
         if (signal?.aborted === true)
           throw new KvorumError('ERR_TIMEOUT', `nothing was founded: ${reason ?? 'the command was stopped'}`, {
@@ -82,8 +78,7 @@ export class Canvass {
       for (let attempt = 0; attempt < RELEASE_ATTEMPTS && !isReleased(); attempt++) await this.#ask(transport);
       throw error;
     } finally {
-      names.stop();
-      this.#dial(transport, []);
+      table.dial([]);
     }
   }
 
@@ -97,15 +92,13 @@ export class Canvass {
   }
 
   dialled(address: string, id: NodeId | null, failure: DialFailure | null): void {
-    if (this.#dialled.has(address)) this.#dialled.set(address, id !== null ? { id } : failure && { failure });
+    this.#table?.dialled(address, id, failure);
   }
 
   peer(event: PeerEvent): void {
     if (event.type !== 'refused') return void this.#answers.delete(event.peer.id);
     const { address, code, message } = event;
-    if (!this.#dialled.has(address)) return;
-    this.#refusals.set(address, message);
-    if (code === 'ERR_WRONG_SECRET')
+    if (this.#table?.refused(event) === true && code === 'ERR_WRONG_SECRET')
       this.#conflict ??= new KvorumError(code, `nothing was founded: ${address}: ${message}`);
   }
 
@@ -166,19 +159,20 @@ export class Canvass {
   /** Returns why the linked instances are too few, or why an address may hide a cluster. */
   #shortage(transport: Transport, instances: readonly Peer[]): string | null {
     const silent: string[] = [];
-    for (const [address, result] of this.#dialled) {
-      if (result !== null && 'failure' in result) {
-        if (result.failure !== 'self') silent.push(`${address}: ${describeDialFailure(result.failure)}`);
+    for (const row of this.#table!.rows) {
+      const [{ address, id, refusal }, failure] = [row, failureOf(row)];
+      if (failure !== null) {
+        if (failure !== 'self') silent.push(`${address}: ${describeDialFailure(failure)}`);
         continue;
       }
-      const peer = result === null ? undefined : transport.peer(result.id);
-      if (peer === undefined) return `${address}: ${this.#refusals.get(address) ?? 'no answer yet'}`;
+      const peer = id === undefined ? undefined : transport.peer(id);
+      if (peer === undefined) return `${address}: ${refusal?.message ?? 'no answer yet'}`;
       if (!instances.includes(peer)) return `${peer.name} at ${address} lacks the option voters`;
     }
     const wanted = new Set(instances.map(({ hello }) => voteOptionsOf(hello).voters!));
     if (wanted.size > 1) return `the instances want different numbers of voters: ${[...wanted].join(' and ')}`;
     const [voters = 0] = wanted;
-    const candidates = instances.filter(({ hello }) => joinRoleOf(hello) === 'voter').length;
+    const candidates = instances.filter(({ hello }) => fieldsOf(hello).join === 'voter').length;
     const isResuming = this.#options.resumption !== undefined;
     if (2 * candidates > (isResuming ? 0 : voters) && instances.length > silent.length) return null;
     const least = isResuming ? 'one' : `a majority of ${voters === 0 ? 'the' : voters} voters`;
@@ -187,9 +181,7 @@ export class Canvass {
   }
 
   #instances(transport: Transport): Peer[] {
-    const ids = new Set(
-      [...this.#dialled.values()].flatMap((result) => (result !== null && 'id' in result ? result.id : [])),
-    );
+    const ids = new Set(this.#table!.rows.map(({ id }) => id));
     return transport.peers().filter(({ id, hello }) => ids.has(id) && voteOptionsOf(hello).voters !== null);
   }
 
@@ -202,19 +194,6 @@ export class Canvass {
   #ask(transport: Transport): Promise<void> {
     for (const { id } of this.#instances(transport)) transport.send(id, 'client', encodePledgeRequest(this.#request));
     return new Promise((resolve) => this.#options.env.after(ASK_EVERY_MS, resolve));
-  }
-
-  #dial(transport: Transport, addresses: readonly string[]): void {
-    for (const address of this.#dialled.keys()) {
-      if (addresses.includes(address)) continue;
-      this.#dialled.delete(address);
-      transport.disconnect(address);
-    }
-    for (const address of addresses) {
-      if (this.#dialled.has(address)) continue;
-      this.#dialled.set(address, null);
-      transport.connect(address);
-    }
   }
 }
 

@@ -16,7 +16,7 @@ import type { Environment } from '../../platform/env.ts';
 import type { ResolvedOptions } from '../../options/options.ts';
 import { formatPlace, type BackupPlan } from '../../options/backup-options.ts';
 import type { OpenRepository } from '../../types/backup-place.ts';
-import { mapOf } from '../peer-standing.ts';
+import { fieldsOf } from '../../peers/hello-fields.ts';
 import type { PledgeAnswer, PledgeRequest } from './founding-frames.ts';
 
 /** Time without any member of a cluster after which the instance names the command. */
@@ -59,7 +59,7 @@ export class Pledge {
   answer({ id, hello }: Peer, request: PledgeRequest, obstacle: string | null): PledgeAnswer {
     const { round, isBinding, isFounding, resumption } = request;
     const plan = this.#options.backup || null;
-    const isEmpty = mapOf(hello)?.lineage === undefined;
+    const isEmpty = fieldsOf(hello).map?.lineage === undefined;
     const guard = isEmpty && resumption === undefined ? this.#startGuard() : null;
     const objection = obstacle ?? guard?.reason ?? null;
     if (round >= (this.#rounds.get(id) ?? 0)) {

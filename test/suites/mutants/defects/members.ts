@@ -173,8 +173,8 @@ export const members = inArea('members', [
     name: 'asks-to-be-more-than-it-said-at-the-door',
     file: DESK,
     about: 'A node with a join token is added with the role that admission has determined, not with a later one.',
-    find: 'if (hello === undefined || joinRoleOf(hello) !== role) {',
-    replace: 'if (hello === undefined || joinRoleOf(hello) === null) {',
+    find: 'if (hello === undefined || fieldsOf(hello).join !== role) {',
+    replace: 'if (hello === undefined || fieldsOf(hello).join === null) {',
   },
   {
     name: 'bearer-speaks-as-a-member',

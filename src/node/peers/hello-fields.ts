@@ -1,0 +1,73 @@
+/** The fields of `Hello.extra` by which a peer says what it is, and how its cluster does. */
+import type { Hello, JoinRole, PeerCredential } from '../../transport/types.ts';
+import { parseClusterMap, type ClusterMap } from '../records/cluster-map.ts';
+import { MAX_TOLERATED } from '../records/stop-mark.ts';
+
+/** The fields as they are sent. Undefined: the peer is no member, or its release does not tell. */
+export interface HelloFields {
+  /** Role that a node without a cluster asks for. */
+  readonly join: JoinRole | null;
+  readonly process: string | undefined;
+  /** The member was restored, still waits in its first start, and may never serve. */
+  readonly firstStart: boolean;
+  readonly hasLeader: boolean | undefined;
+  /** Ids of the clusters beside which the cluster of the member has worked. */
+  readonly tolerates: readonly string[];
+  /** Group → last index in the log. */
+  readonly lastIndex: Readonly<Record<string, number>> | undefined;
+}
+
+type ParsedFields = HelloFields & { readonly map: ClusterMap | undefined };
+
+const parsed = new WeakMap<Hello, ParsedFields>();
+
+/** Parses a Hello once. A malformed field counts as absent. */
+export function fieldsOf(hello: Hello): ParsedFields {
+  if (!parsed.has(hello)) parsed.set(hello, parse(hello));
+  return parsed.get(hello)!;
+}
+
+function parse({ clusterId, extra }: Hello): ParsedFields {
+  const { bootstrap, firstStart, hasLeader, join, lastIndex, process, role, tolerates } = extra;
+  const map = parseClusterMap((bootstrap as { readonly map?: unknown } | null | undefined)?.map);
+  const indexes = typeof lastIndex === 'object' && lastIndex !== null ? Object.entries(lastIndex) : undefined;
+  return {
+    // Join tokens are checked against `role`, so a Hello with two different roles requests nothing.
+    join: isJoinRole(join) && join === role ? join : null,
+    process: typeof process === 'string' ? process : undefined,
+    firstStart: firstStart === true,
+    hasLeader: typeof hasLeader === 'boolean' ? hasLeader : undefined,
+    tolerates: Array.isArray(tolerates) ? tolerates.slice(-MAX_TOLERATED).filter((id) => typeof id === 'string') : [],
+    lastIndex: indexes && Object.fromEntries(indexes.filter(([, index]) => typeof index === 'number')),
+    map: map?.clusterId === clusterId ? map : undefined,
+  };
+}
+
+export function isJoinRole(value: unknown): value is JoinRole {
+  return value === 'voter' || value === 'learner' || value === 'agent';
+}
+
+/** Agents have no replica: they gossip and call. */
+export function isAgent(hello: Hello): boolean {
+  return hello.extra['role'] === 'agent';
+}
+
+/** Clients only call. */
+export function isClient(hello: Hello): boolean {
+  return hello.extra['client'] === true;
+}
+
+/** True for a member of any cluster. Only a holder of the secret may keep a node from serving. */
+export function isProvenMember(hello: Hello, credential: PeerCredential): boolean {
+  return credential.type === 'secret' && hello.clusterId !== null && !isAgent(hello) && !isClient(hello);
+}
+
+/** True if the peer knew a leader at its handshake, or is of a release that does not tell. */
+export function mayHaveLeader(hello: Hello): boolean {
+  return fieldsOf(hello).hasLeader !== false;
+}
+
+/** Returns the last index in the peer's log of a group, or 0. */
+export function lastIndexOf(hello: Hello, group: number): number {
+  return fieldsOf(hello).lastIndex?.[group] ?? 0;
+}
