@@ -1,4 +1,5 @@
 /** The fields of `Hello.extra` by which a peer says what it is, and how its cluster does. */
+import { isU64 } from '../../transport/handshake/hello.ts';
 import type { Hello, JoinRole, PeerCredential } from '../../transport/types.ts';
 import { parseClusterMap, type ClusterMap } from '../records/cluster-map.ts';
 import { MAX_TOLERATED } from '../records/stop-mark.ts';
@@ -37,7 +38,7 @@ function parse({ clusterId, extra }: Hello): ParsedFields {
     process: typeof process === 'string' ? process : undefined,
     firstStart: firstStart === true,
     hasLeader: typeof hasLeader === 'boolean' ? hasLeader : undefined,
-    tolerates: Array.isArray(tolerates) ? tolerates.slice(-MAX_TOLERATED).filter((id) => typeof id === 'string') : [],
+    tolerates: Array.isArray(tolerates) ? tolerates.slice(-MAX_TOLERATED).filter(isU64) : [],
     lastIndex: indexes && Object.fromEntries(indexes.filter(([, index]) => typeof index === 'number')),
     map: map?.clusterId === clusterId ? map : undefined,
   };

@@ -71,8 +71,9 @@ export function decideStart(facts: StartFacts): StartDecision {
 
 function decideEmpty({ may, hasMetCluster, isListening, mayHaveBackups, isSearching }: EmptyFacts): StartDecision {
   if (may === 'join' || hasMetCluster) return may === 'form' ? stop('cluster-exists') : { action: 'join' };
-  if (isListening) return wait('listening');
+  // This reason comes first, because it needs a person.
   if (mayHaveBackups) return wait('backups');
+  if (isListening) return wait('listening');
   return isSearching ? wait('search') : { action: 'form' };
 }
 

@@ -155,7 +155,7 @@ export class Startup implements MemberPart {
       const decision = decideStart(this.#memberFacts(member));
       if (decision.action === 'stop') throw await this.#stop(decision.reason);
       if (decision.action !== 'wait') break;
-      const doubt = 'another process of this member is connected to its cluster: stop one of the two';
+      const doubt = 'waiting until the members give up another process of this member. If it runs, stop one of the two';
       await this.#wait(decision.reason === 'doubted' ? doubt : null);
       if (hasEnded()) return;
     }
