@@ -1,4 +1,6 @@
 /** Events in the life of a cluster: the work of its operator, and machines that boot unasked. */
+import assert from 'node:assert/strict';
+import type { FindingSource } from '../../../src/api/findings.ts';
 import type { Origin } from '../../../src/node/backup/new-cluster.ts';
 import { withOriginOf } from '../../../src/node/backup/recover.ts';
 import { loadClusterMap } from '../../../src/node/records/cluster-map.ts';
@@ -91,6 +93,17 @@ export const EVENTS = {
       await add(world, machine, name, name);
     },
   },
+  powerFailure: { play: (world) => failPower(world, []) },
+  crashLoop: { play: crashLoop },
+  staging: {
+    play: async (world) => {
+      const retired = world.members[0]!;
+      await replace(world, retired);
+      await restoreBeside(world, retired);
+    },
+  },
+  discardRestore: { play: discardRestore },
+  refusedRestore: { play: refusedRestore },
 } as const satisfies Record<string, LifeEvent>;
 
 export type EventName = keyof typeof EVENTS;
@@ -186,15 +199,102 @@ async function succeed(world: LifeWorld, machine: SimNode, origin: Origin): Prom
   await world.boot(world.members);
 }
 
-/** A restored cluster serves beside the members, which are then restarted one by one. */
-async function restoreBeside(world: LifeWorld, machine: SimNode): Promise<void> {
-  const { cluster } = world;
+/** All machines stop at once, and boot in any order, within the time that the lock lasts. */
+async function failPower(world: LifeWorld, others: readonly SimNode[]): Promise<void> {
+  const { cluster, members, random } = world;
+  const machines = [...members, ...others];
+  const [spreadMs, lateMs] = [random.pick([10, 1000, 8000]), random.pick([0, 14_000])];
+  for (const machine of machines) machine.crash();
+  for (const machine of machines)
+    cluster.time.schedule(
+      random.float() * spreadMs + (members.includes(machine) ? lateMs : 0),
+      () => void machine.start(),
+    );
+  await cluster.advance(spreadMs + lateMs);
+  await world.until(() => members.every(isReady), 'all members are ready after the power failure');
+  // The holder renews its lock.
   await cluster.advance('3s');
+}
+
+/** A member, or the node that replaces it, dies again and again at any point of its start. */
+async function crashLoop(world: LifeWorld): Promise<void> {
+  const { cluster, random } = world;
+  const machine = random.pick(world.members);
+  machine.crash();
+  if (hasSpareVote(world) && random.chance(0.5)) world.install(machine, world.newName(), { replaces: nameOf(machine) });
+  for (let starts = 0; starts < 6; starts++) {
+    void machine.start();
+    await cluster.advance(random.float() * random.pick([10, 100, 2000]));
+    if (machine.failure !== null) throw machine.failure;
+    machine.crash();
+  }
+  await world.boot([machine]);
+}
+
+/** A restored member serves and dies, so the backup is restored again. Then that member returns. */
+async function discardRestore(world: LifeWorld): Promise<void> {
+  const file = await backUp(world);
+  const machine = world.random.pick(world.spare);
+  for (const member of world.members) member.crash();
+  await serveDrill(world, machine, file);
+  machine.crash();
+  world.drill = null;
+  const [{ disk }, name] = [machine, nameOf(machine)];
+  await succeed(world, world.members[0]!, await originOf(file));
+  await world.settle();
+  // A disk belongs to the process of its machine, so the stray gets a copy.
+  const stray = world.install(world.spare.includes(machine) ? machine : world.random.pick(world.spare), name);
+  stray.copyFrom({ disk });
+  await staysOut(world, stray);
+}
+
+/** A backup is restored with the options of a sole first member, while the cluster runs. */
+async function refusedRestore(world: LifeWorld): Promise<void> {
+  const machine = world.random.pick(world.spare);
   await restoreOn(world, machine, await originOf(await backUp(world)));
+  machine.options = { ...machine.options, initialCluster: { [nameOf(machine)]: machine.address } };
+  await staysOut(world, machine);
+}
+
+/** A node stops for the cluster. It does not serve after a power failure, nor stop any member. */
+async function staysOut(world: LifeWorld, stray: SimNode): Promise<void> {
+  void stray.start();
+  await world.until(() => stray.state === 'failed', `${nameOf(stray)} has stopped`);
+  assert.equal((stray.failure as { code?: string }).code, 'ERR_WRONG_CLUSTER');
+  await failPower(world, [stray]);
+  await world.until(() => stray.state === 'failed', `${nameOf(stray)} has stopped again`);
+}
+
+async function serveDrill(world: LifeWorld, machine: SimNode, backup: Buffer): Promise<void> {
+  await restoreOn(world, machine, await originOf(backup));
   machine.options = { ...machine.options, join: undefined };
   world.drill = machine;
   await world.boot([machine]);
-  await cluster.advance('6s');
+}
+
+/** Waits until doctor reports two clusters at the drill, and at a member. */
+async function expectReports(world: LifeWorld): Promise<void> {
+  for (const at of [world.drill!, world.random.pick(world.members)]) {
+    await world.until(
+      async () => {
+        const findings = await world.call(at, (node) => (node as unknown as FindingSource).findings());
+        return findings.some(({ alert }) => alert === 'KvorumTwoClusters');
+      },
+      `${nameOf(at)} reports the other cluster`,
+      15_000,
+    );
+  }
+}
+
+/** A restored cluster serves beside the members, through a power failure and rolling restarts. */
+async function restoreBeside(world: LifeWorld, machine: SimNode): Promise<void> {
+  const { cluster } = world;
+  await cluster.advance('3s');
+  await serveDrill(world, machine, await backUp(world));
+  // Each side learns of the other with one handshake, and these are up to 5 s apart.
+  await cluster.advance('8s');
+  await failPower(world, [machine]);
+  await expectReports(world);
   for (const member of world.members) {
     await cluster.run(member.close());
     await cluster.advance(world.random.between(0, 5000));

@@ -17,7 +17,8 @@ const NOTICE_MS = 9000;
 
 /**
  * Plays a history, and resolves with the rules that it has broken. An even seed begins with one
- * member, an odd seed with three. `events`: default, drawn from the seed.
+ * member, an odd seed with three. Seeds 2 and 3 of every four use a DNS name. `events`: default,
+ * drawn from the seed.
  */
 export async function playLife(
   seed: number,

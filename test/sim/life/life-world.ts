@@ -1,9 +1,13 @@
 /**
  * LifeWorld is a cluster on a few machines that are used again and again, as its operator sees it.
- * `join` names all machines, like a DNS name. Only the members may ever serve: a monitor reports
- * any other node that becomes ready.
+ * `join` lists all machines, or is one DNS name for them. Only the members may ever serve: a
+ * monitor reports any other node that becomes ready, and any node that serves a caller without
+ * permission.
  */
 import type { KvorumNode, NodeOptions } from '../../../src/api/kvorum-node.ts';
+import { accessOf } from '../../../src/api/access.ts';
+import { guardNode } from '../../../src/node/api/access/guarded-node.ts';
+import { runAs } from '../../../src/node/platform/caller.ts';
 import type { MemoryDisk } from '../../../src/storage/memory/memory-store.ts';
 import type { Random } from '../../../src/testing/random.ts';
 import { SimCluster } from '../../../src/testing/sim-cluster.ts';
@@ -12,6 +16,12 @@ import { addNode } from '../../node/backup/simulated-backup.ts';
 
 const MACHINES = 10;
 const MONITOR_EVERY_MS = 10;
+const DNS_NAME = 'machines:1';
+const ANONYMOUS = { name: 'anonymous', tokenId: null };
+const POLICY = {
+  enforce: true,
+  principals: { root: { roles: ['admin' as const] }, agents: { write: ['agent', 'record/'] } },
+};
 
 /** Disk of a member at some time, and the options with which its machine boots. */
 export interface Image {
@@ -41,6 +51,9 @@ export class LifeWorld {
   secrets = ['the first secret of this cluster'];
   readonly faults = new Set<string>();
   readonly #first: Readonly<Record<string, string>>;
+  readonly #join: readonly string[];
+  /** Machine → its start and readiness at the last call without permission. */
+  readonly #probed = new Map<SimNode, string>();
   #names = 0;
 
   constructor(seed: number, firstMembers: number, log?: (line: string) => void) {
@@ -48,6 +61,9 @@ export class LifeWorld {
     this.random = cluster.random.fork();
     this.log = (line) => log?.(`${(cluster.now / 1000).toFixed(3).padStart(9)} ${line}`);
     this.machines = Array.from({ length: MACHINES }, (_, at) => addNode(cluster, `host${at}`));
+    const addresses = this.machines.map(({ address }) => address);
+    cluster.network.addAlias(DNS_NAME, addresses[0]!, ...addresses.slice(1));
+    this.#join = seed % 4 < 2 ? addresses : [DNS_NAME];
     this.members = this.machines.slice(0, firstMembers);
     this.#first = Object.fromEntries(this.members.map(({ address }) => [this.newName(), address]));
     for (const [at, name] of Object.keys(this.#first).entries()) this.install(this.members[at]!, name);
@@ -58,7 +74,10 @@ export class LifeWorld {
   async start(): Promise<void> {
     await this.boot(this.members);
     this.clusterId = this.members[0]!.node.clusterId;
+    await this.call(this.members[0]!, (node) => accessOf(node)!.apply(POLICY));
     await this.boot([this.agent]);
+    // The followers apply the policy a moment later.
+    await this.cluster.advance(500);
     this.#monitor();
   }
 
@@ -78,7 +97,7 @@ export class LifeWorld {
     machine.options = {
       name,
       listen: machine.address,
-      join: this.machines.map(({ address }) => address),
+      join: this.#join,
       secret: () => this.secrets,
       metadata: { name },
       backup: false,
@@ -133,8 +152,31 @@ export class LifeWorld {
     }));
   }
 
+  /** Calls a node without permission, once in each phase of each start. */
+  async #probe(machine: SimNode): Promise<void> {
+    const results = await machine.call((node) => {
+      const phase = `${machine.starts} ${node
+        .readiness()
+        .checks.map(({ ok, detail }) => ok || detail)
+        .join()}`;
+      if (this.#probed.get(machine) === phase) return Promise.resolve([]);
+      this.#probed.set(machine, phase);
+      const guarded = guardNode(node);
+      const calls = [
+        () => guarded.get('orders/last', { consistency: 'stale' }),
+        () => guarded.put('orders/other', 'unpaid'),
+        () => guarded.dht.put('orders/other', 'unpaid'),
+      ];
+      return Promise.allSettled(calls.map(async (call) => await runAs<Promise<unknown>>(ANONYMOUS, call)));
+    });
+    if (results.some(({ status }) => status === 'fulfilled'))
+      this.faults.add(`${nameOf(machine)} has served a caller without permission`);
+  }
+
   #monitor(): void {
     for (const machine of this.machines) {
+      // The probe rejects if the process ends, or has not opened its disk yet.
+      if (machine.alive && !machine.paused) this.#probe(machine).catch(() => undefined);
       if (machine.state !== 'running' || machine === this.drill) continue;
       const isRightful = machine.node.clusterId === this.clusterId && this.members.includes(machine);
       if (!isRightful && isReady(machine))
