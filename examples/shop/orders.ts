@@ -43,7 +43,11 @@ async function checkOut(flow: Run<Order>, order: Order): Promise<void> {
   } else {
     await reserve();
     if (bankStep === undefined) await charge();
-    else await flow.step(bankStep, () => bank.post('/charges', { order: order.id, amount: order.total }), { was });
+    else
+      await flow.step(bankStep, () => bank.post('/charges', { order: order.id, amount: order.total }), {
+        was,
+        irreversible: true,
+      });
   }
   if (needsAddress && !('address' in order)) throw new Error('the order has no address');
   await flow.tx('order the parcel', (tx) => tx.publish(orderEvents.charged, { order: order.id }));

@@ -17,7 +17,9 @@ const Refund = z.object({ order: z.string() });
 // once. So the keys and the rows follow from the order, and not from the run: if the cluster is
 // restored from a snapshot, it has lost the results of later runs, and repeats these.
 const charge = payments.flow('charge', async (flow, { order, amount }: z.infer<typeof Charge>) => {
-  await flow.step('bank', () => bank.post('/charges', { order, amount }, { idempotencyKey: `${order}/charge` }));
+  await flow.step('bank', () => bank.post('/charges', { order, amount }, { idempotencyKey: `${order}/charge` }), {
+    irreversible: true,
+  });
   await flow.tx('book', (tx) =>
     tx.query(`insert into payments (id, "order", amount) values ($1, $2, $3) on conflict (id) do nothing`, [
       `${order}/charge`,
@@ -36,7 +38,9 @@ const refund = payments.flow('refund', async (flow, { order }: z.infer<typeof Re
     return rows[0]?.amount ?? null;
   });
   if (amount === null) return { refunded: 0 };
-  await flow.step('bank', () => bank.post('/refunds', { order, amount }, { idempotencyKey: `${order}/refund` }));
+  await flow.step('bank', () => bank.post('/refunds', { order, amount }, { idempotencyKey: `${order}/refund` }), {
+    irreversible: true,
+  });
   await flow.tx('book', (tx) =>
     tx.query(`insert into payments (id, "order", amount) values ($1, $2, $3) on conflict (id) do nothing`, [
       `${order}/refund`,

@@ -22,6 +22,8 @@ const storage = new AsyncLocalStorage<{ readonly requests: OpenRequests; readonl
 export class OpenRequests {
   /** The step has sent a request that does not only read. */
   hasSent = false;
+  /** The last refusal has followed an open request, and says nothing about that, such as 401. */
+  isInconclusive = false;
   /**
    * By request. `conflict`: the last response had status 409, which some receivers send while an
    * earlier request with the same idempotency key is in progress.
@@ -60,7 +62,8 @@ export class OpenRequests {
     } catch (error) {
       if (KvorumError.is(error, 'ERR_SHARD_LOST')) this.#wasAborted = true;
       const status = statusOf(error);
-      const isConflict = wasOpen && (this.#isStrict ? status !== undefined && !isDeclined({ status }) : status === 409);
+      this.isInconclusive = wasOpen && status !== undefined && !isDeclined({ status });
+      const isConflict = this.#isStrict ? this.isInconclusive : wasOpen && status === 409;
       if (error instanceof Error) (this.#errors ??= new WeakMap()).set(error, isConflict);
       const hasNoEffect =
         NonRetryableError.is(error) || (KvorumError.is(error) && error.outcome === 'none' && !wasOpen);

@@ -18,6 +18,11 @@ const CAUSES = {
     risk: 'Its steps may take effect twice',
     stop: 'The start has no effect',
   },
+  other_input: {
+    fact: 'exists, and is started again with another input',
+    risk: 'The first input holds',
+    stop: 'The first input holds, so give each run an id of its own',
+  },
   late_copy: {
     fact: 'has a commit that the database has not stored in time',
     risk: 'After a restore of the cluster, the run may decide again',
@@ -35,6 +40,12 @@ const CAUSES = {
   },
 } as const;
 
+/** Sequels of an unknown outcome, for steps without an undo. */
+export const UNDECLARED_EFFECT =
+  'The flow gets the error, and a strict service holds the run unless the flow catches that. ' +
+  'With the option irreversible: true, it repeats the step until the outcome is known';
+export const ABANDONED_EFFECT = 'The run has failed or was cancelled, and nothing undoes that effect';
+
 export const DOUBT_CAUSES = Object.keys(CAUSES);
 
 /** Counter of a service, which its cells share → causes and flows that have had their warning. */
@@ -46,20 +57,21 @@ export function reportDoubt(
   cause: keyof typeof CAUSES,
   { flow, id }: RunName,
   call?: string,
+  ownSequel = '',
 ): void {
   const { environment, isStrict, metrics, service } = context;
   metrics.doubts.inc({ flow, cause });
   if (environment.onDoubt !== undefined) return environment.onDoubt(cause, id);
   const warned = warnings.get(metrics.doubts) ?? new Set();
-  if (warned.has(`${cause} ${flow}`)) return;
-  warnings.set(metrics.doubts, warned.add(`${cause} ${flow}`));
+  if (warned.has(`${cause} ${flow} ${ownSequel}`)) return;
+  warnings.set(metrics.doubts, warned.add(`${cause} ${flow} ${ownSequel}`));
   const { fact, risk, stop } = CAUSES[cause];
   const subject = `${call === undefined ? '' : `${call} of `}the run ${JSON.stringify(id)}`;
   // A run that has ended cannot stop.
   const remedy = cause === 'unread_message' ? 'onError gets their names' : 'the service stops there';
   const sequel = isStrict === true ? stop : `${risk}. With strict: true, ${remedy}`;
   process.emitWarning(
-    `service ${service}, flow ${flow}: ${subject} ${fact}. ${sequel}. Further runs are only counted`,
+    `service ${service}, flow ${flow}: ${subject} ${fact}. ${ownSequel || sequel}. Further runs are only counted`,
     {
       type: 'KvorumWarning',
       code: `KVORUM_${cause.toUpperCase()}`,

@@ -129,7 +129,10 @@ export interface JournalEntry {
   readonly error?: StoredError;
   /** The step has failed after a cancel, so the flow does not get its outcome. */
   readonly isWithheld?: true;
-  /** The open step has run out of attempts in a strict service, and its outcome is unknown. */
+  /**
+   * The step has run out of attempts, and its outcome is unknown. It is open in a strict service,
+   * or it has no undo and has failed.
+   */
   readonly isInDoubt?: true;
   /** Number of failed attempts. Older versions remove it when the step ends. */
   readonly attempts?: number;
@@ -222,6 +225,8 @@ export interface FinishedRun extends StoredValue {
   /** Time of the start. */
   readonly started?: number;
   readonly input?: unknown;
+  /** The run has continued as new, so `input` is not that of its start. */
+  readonly isContinued?: true;
   /** `input` is the beginning of its JSON text. See `WholeInput`. */
   readonly isInputShortened?: true;
   readonly steps?: readonly RecordedStep[];
@@ -312,6 +317,14 @@ export interface ExportedRun {
 export const HELD = 'held: ';
 /** Begins the reason of a run that is held until an operator drops a message. */
 export const INVALID_MESSAGE = 'an invalid message has come';
+
+/** Returns the reason of a run that the error of this step holds: see uncaught-doubts.ts. */
+export function doubtReason(step: string): string {
+  return (
+    `nobody knows whether the step ${step} has taken effect, and the flow has not caught its error. ` +
+    'Repeat it under its key with kvorum kit retry, settle it, or cancel the run'
+  );
+}
 /** Version of the rules for a new run. 1: idempotency keys have at most 255 characters. */
 export const RUN_FORMAT = 1;
 /** Largest number of steps and waits in a run. */

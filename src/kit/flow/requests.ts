@@ -1,5 +1,6 @@
 /** Starts runs and sends messages, from any process. The owner of the shard does the rest. */
 import { createHash } from 'node:crypto';
+import { isDeepStrictEqual } from 'node:util';
 
 import { randomId } from '../../base/random-id.ts';
 import { exists, get, missing } from '../../client/index.ts';
@@ -9,8 +10,9 @@ import { currentStep } from '../calls/open-requests.ts';
 import { getMarks, notMoved, throwIfMoved } from '../cells/moved-mark.ts';
 import { checkPart } from '../keys.ts';
 import type { FlowItem, FlowItemWrite } from '../tx/types.ts';
-import type { RequestContext } from '../types.ts';
-import { asJson, RUN_FORMAT, startFields } from './records.ts';
+import type { KitContext, RequestContext } from '../types.ts';
+import { reportDoubt } from './doubts.ts';
+import { asJson, restartsOf, RUN_FORMAT, startFields } from './records.ts';
 import type { CallingRun, FinishedRun, RunRecord, StoredMessage } from './records.ts';
 import { MESSAGE_CAUSE, messageKey, putText, storeEarly } from './run/waits/early-messages.ts';
 import { newRunId } from './run-id.ts';
@@ -106,18 +108,34 @@ function messageWrite(
  * Starts a run, unless the id exists: one commit. `given`: id that is unique for the start, and the
  * same if the start is repeated.
  */
-export async function startRun(context: RequestContext, start: RunStart, given?: string): Promise<FoundRun> {
+export async function startRun(
+  context: RequestContext | KitContext,
+  start: RunStart,
+  given?: string,
+): Promise<FoundRun> {
   const write = startWrite(context, start, given);
   const { keys } = context;
   const finished = keys.finished(start.flow, start.id);
+  const isStrict = 'isStrict' in context && context.isStrict;
+  const open = isStrict ? [get(keys.run(start.flow, start.id))] : [];
   const { succeeded, responses, revision } = await context.client.txn(
-    { if: [...write.if, ...notMoved(keys)], then: write.then, else: [get(finished), ...getMarks(keys)] },
+    { if: [...write.if, ...notMoved(keys)], then: write.then, else: [get(finished), ...open, ...getMarks(keys)] },
     { signal: start.signal },
   );
   if (succeeded) return { isNew: true, result: null, revision };
-  throwIfMoved(responses.slice(1));
+  throwIfMoved(responses.slice(1 + open.length));
   const { entry } = responses[0];
+  if (isStrict && hasOtherInput((entry ?? responses[1]!.entry)!.value, start))
+    reportDoubt(context, 'other_input', start);
   return { isNew: false, result: entry === null ? null : (JSON.parse(entry.value) as FinishedRun), revision };
+}
+
+/** `stored`: record of an open or finished run. False if it no longer has its first input. */
+function hasOtherInput(stored: string, { input }: RunStart): boolean {
+  const first = JSON.parse(stored) as RunRecord & Partial<FinishedRun>;
+  const isReplaced = (first.origin ?? first.row?.origin ?? first.isContinued ?? first.isInputShortened) !== undefined;
+  if (isReplaced || first.input === undefined || restartsOf(first.run).count > 0) return false;
+  return !isDeepStrictEqual(first.input, asJson('input', input));
 }
 
 /** Resolves with null if there is no such run. */

@@ -130,6 +130,11 @@ export interface StepOptions<T = unknown> extends StepChanges {
    */
   readonly undo?: ((attempt: UndoAttempt<T>) => unknown) | undefined;
   /**
+   * The step has an effect that nothing reverses, such as a payout. A strict service then repeats
+   * it until its outcome is known, like a step with an undo, so a `catch` gets only a refusal.
+   */
+  readonly irreversible?: boolean | undefined;
+  /**
    * Largest number of attempts. Default 10, and no limit with `retryFor`.
    *
    * The count may begin again with a new owner. A call that was never sent does not count: with an
@@ -160,7 +165,7 @@ export interface StepOptions<T = unknown> extends StepChanges {
    * never earlier.
    *
    * @example
-   * await run.step('charge', charge, { timeout: '30s', maxPause: '5m', retryFor: '6h' });
+   * await run.step('charge', charge, { timeout: '30s', retryFor: '6h', undo: refund });
    */
   readonly retryFor?: Duration | undefined;
 }

@@ -21,7 +21,7 @@ export class KitMetrics {
     this.registry,
     'doubts_total',
     'Times that a run could repeat or lose an effect, where a strict service stops, by cause: unknown_outcome, ' +
-      'repeated_id, late_copy, unnamed_sleep, unread_message',
+      'repeated_id, other_input, late_copy, unnamed_sleep, unread_message',
     ['flow', 'cause'],
   );
 

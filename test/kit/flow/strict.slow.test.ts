@@ -401,3 +401,124 @@ test.each([true, false])('a start that a restore repeats is reported if it came 
   expect([(await world.order()).state, world.effects]).toEqual(['finished', ['charge']]);
   expect(world.doubts.has('repeated_id')).toBe(isLate);
 });
+
+describe('a payment without an undo whose answers are lost', () => {
+  type Around = (charge: Promise<string>, mail: () => Promise<void>) => unknown;
+
+  async function pay(around: Around = (charge) => charge, limits: StepOptions = {}, options: object = STRICT) {
+    const world = await LedgerWorld.create();
+    const bank = { isDown: true, calls: 0 };
+    const call = (attempt: StepAttempt): string => {
+      bank.calls++;
+      world.effect('charge')(attempt);
+      if (bank.isDown) throw new Error('socket hang up');
+      return 'receipt';
+    };
+    const code: Code = (orders) =>
+      orders.flow('checkout', async (run) => {
+        await run.step('reserve', () => null, { undo: world.effect('release') });
+        const charge = run.step('charge', call, { attempts: 2, maxPause: '1s', ...limits });
+        return await around(charge, () => run.step('mail', world.effect('mail')));
+      });
+    await world.up(code, options);
+    await world.start();
+    bank.isDown = false;
+    return { world, bank, code };
+  }
+
+  test.for<[string, Around]>([
+    ['is not caught', (charge) => charge],
+    ['is not awaited', () => null],
+    [
+      'passes a finally',
+      async (charge, mail) => {
+        try {
+          await charge;
+        } finally {
+          await mail();
+        }
+      },
+    ],
+    [
+      'is wrapped',
+      (charge, mail) =>
+        charge.catch((cause: unknown) => mail().then(() => Promise.reject(new Error('unpaid', { cause })))),
+    ],
+  ])('an error that %s holds the run before any undo, until a retry under the same key', async ([, around]) => {
+    const { world, code } = await pay(around);
+    await world.down();
+    await world.up(code);
+    expect(await world.order()).toMatchObject({
+      state: 'held',
+      reason: expect.stringContaining('step charge') as string,
+    });
+    await world.call(({ orders, flow }) => orders.retry(flow, ID));
+    await world.cluster.advance('2s');
+    expect(await world.order()).toMatchObject({ state: 'finished' });
+    expect(world.effects.filter((effect) => effect !== 'mail')).toEqual(['charge']);
+  });
+
+  test('an operator can settle the step, without a further attempt', async () => {
+    const { world, bank } = await pay();
+    await world.call(({ orders, flow }) =>
+      orders.settle(flow, ID, { step: 'charge', result: 'by hand', note: 'booked' }),
+    );
+    await world.cluster.advance('2s');
+    expect([await world.order(), bank.calls]).toMatchObject([{ state: 'finished', result: 'by hand' }, 2]);
+  });
+
+  test('after a day a retry asks again, since the bank may have forgotten the key, and a cancel undoes', async () => {
+    const { world, bank } = await pay();
+    await world.cluster.skip('24h');
+    await world.call(({ orders, flow }) => orders.retry(flow, ID));
+    await world.cluster.advance('2s');
+    expect([(await world.order()).reason, bank.calls]).toEqual([expect.stringContaining('forgotten its key'), 2]);
+    await world.call(({ orders, flow }) => orders.cancel(flow, ID));
+    await world.cluster.advance('2s');
+    expect(world.effects).toEqual(['charge', 'release']);
+  });
+
+  test('a flow that catches the error goes on, unless the step is irreversible', async () => {
+    for (const irreversible of [false, true]) {
+      const { world } = await pay((charge) => charge.catch(() => 'skipped'), { irreversible });
+      await world.cluster.advance('2s');
+      expect(await world.order()).toMatchObject({ state: 'finished', result: irreversible ? 'receipt' : 'skipped' });
+      expect([...world.doubts]).toEqual(['unknown_outcome']);
+    }
+  });
+
+  test('without strict, the run fails, and the doubt is reported', async () => {
+    const { world } = await pay(undefined, {}, {});
+    expect([world.effects, [...world.doubts]]).toEqual([['charge', 'release'], ['unknown_outcome']]);
+  });
+
+  test.for<[string, (attempt: StepAttempt) => Error]>([
+    ['has not used its key', () => new Error('no such price')],
+    ['is refused', ({ key }) => Object.assign(new Error(key), { status: 402 })],
+  ])('a step that %s fails its run', async ([, errorOf]) => {
+    const world = await LedgerWorld.create();
+    const work = (attempt: StepAttempt): Promise<never> => Promise.reject(errorOf(attempt));
+    await world.up((orders) => orders.flow('checkout', (run) => run.step('charge', work, { attempts: 1 })), STRICT);
+    await world.start();
+    expect([(await world.order()).state, [...world.doubts]]).toEqual(['failed', []]);
+  });
+});
+
+test.for([false, true])(
+  'a start with another input is reported while the first is known (rounds: %s)',
+  async (hasRounds) => {
+    const world = await LedgerWorld.create();
+    const code: Code = (orders) =>
+      orders.flow('checkout', (run, total) => (hasRounds && total === 1 ? run.continueAsNew(5) : run.waitFor('wake')));
+    await world.up(code, STRICT);
+    await world.start();
+    for (const isOpen of [true, false]) {
+      for (const total of [1, 2]) {
+        await world.call(({ orders, flow }) => orders.startRun(flow, ID, total));
+        expect(world.doubts.delete('other_input')).toBe(total === 2 && !hasRounds);
+      }
+      if (isOpen) await world.wake();
+      await world.cluster.advance('1s');
+    }
+  },
+);

@@ -60,6 +60,7 @@ export function finishedRecord(run: EndedRun): FinishedRun {
     run: record.run,
     at,
     ...(started !== undefined && { started }),
+    ...(record.origin !== undefined && { isContinued: true }),
     ...('error' in outcome && record.isCancelled === true && { isCancelled: true }),
     ...(version !== undefined && { version: cut(version, MAX_LABEL) }),
     ...(trace !== undefined && { trace: cut(trace, MAX_LABEL) }),

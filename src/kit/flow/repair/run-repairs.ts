@@ -21,6 +21,7 @@ import { REPLAY_MS } from '../run/replay/replay.ts';
 import type { RunMachine } from '../run/run-machine.ts';
 import type { OwnedRun, RunAttemptOptions, RunOwner } from '../run/run-types.ts';
 import { undoneSteps } from '../run/end/undo.ts';
+import { heldStep, reopenStep } from '../run/uncaught-doubts.ts';
 import { dropMessage, heldWait } from '../run/waits/invalid-messages.ts';
 import { AttemptControl } from './attempt-control.ts';
 import type { ControlledRun } from './attempt-control.ts';
@@ -149,6 +150,24 @@ export class RunRepairs {
     return true;
   }
 
+  /** The run is held. Returns true if a request has opened the step whose error was the cause. */
+  reopenHeldStep(): boolean {
+    const name = heldStep(this.#run.journal);
+    const requests = this.#requests.waiting.filter((request) => this.#reopens(request));
+    if (name === null || requests.length === 0) return false;
+    reopenStep(this.#run.journal, name);
+    // A settle stays, and meets the open step before its next attempt.
+    for (const request of requests) if (request.action === 'retry') this.#apply(request);
+    return true;
+  }
+
+  #reopens({ action, step = '', run }: ReceivedRequest): boolean {
+    const { journal } = this.#run;
+    const name = heldStep(journal);
+    if (name === null) return false;
+    return action === 'retry' || (action === 'settle' && joined(step) === name && run === journal.record.run);
+  }
+
   /** The code lacks an undo, so no attempt follows for which `settle` could wait. */
   beforeMissingUndo(): void {
     this.#begunUndo = null;
@@ -213,6 +232,7 @@ export class RunRepairs {
   }
 
   #perform(request: ReceivedRequest, isAtRest: boolean): void {
+    if (this.#reopens(request)) return;
     switch (request.action) {
       case 'cancel':
         if (isAtRest || this.#run.journal.record.failure !== undefined) this.#cancel(request);

@@ -152,11 +152,14 @@ export interface AttemptOptions {
 export type AttemptResult = ({ readonly result: unknown } | { readonly error: unknown }) & {
   readonly isSettled: boolean;
   readonly isAborted: boolean;
+  /** The function has used its idempotency key, and no refusal rules out an effect. */
+  readonly mayHaveEffect?: boolean;
 };
 
 /** Like `AttemptResult`, with the result as the journal stores it. */
 export type StepOutcome = ({ readonly value: StoredValue } | { readonly error: unknown }) & {
   readonly isSettled: boolean;
+  readonly mayHaveEffect?: boolean | undefined;
   /** The step has succeeded, and `error` says why its result cannot be stored. */
   readonly unstored?: { readonly result: unknown };
   /** Called when the journal has the outcome, before its next commit. */
@@ -185,6 +188,11 @@ export async function attempt(
   const isCertain = (): boolean => !isUncertain && !reads.isKeyRead;
   const isAborted = (): boolean =>
     signal.aborted && (reads.isSignalRead || options.isSignalUsed() || requests.hasUnanswered);
+  const isKeyUsed = (): boolean => reads.isKeyRead || requests.hasSent;
+  const failure = (error: unknown, isSettled: boolean): AttemptResult => {
+    const isRuledOut = (isSettled || isDeclined(error)) && !(requests.isInconclusive && requests.hasThrown(error));
+    return { error, isSettled, isAborted: isAborted(), mayHaveEffect: isKeyUsed() && !isRuledOut };
+  };
   const callWork = (given: StepAttempt, scope: StepScope, { trace, traceState }: Trace): Promise<unknown> =>
     requests.run(scope, () =>
       runInContext({ idempotencyKey: key, trace, traceState, signal: given.signal }, async () =>
@@ -222,7 +230,7 @@ export async function attempt(
     if (control.isEnded) {
       if (!(await requests.ended(environment))) isUncertain = true;
       const error = lastError ?? new Error('a repair has ended the attempts');
-      return { error, isSettled: isCertain() && !requests.hasOpen(), isAborted: isAborted() };
+      return failure(error, isCertain() && !requests.hasOpen());
     }
     const mayHaveEffect = doubt !== undefined && (doubt.isOpen || !isCertain() || requests.hasOpen());
     if (mayHaveEffect && doubt.isExpired && !(control.isRetried && doubt.isNamed)) {
@@ -253,7 +261,7 @@ export async function attempt(
       if (untilSettled) await requests.ended(environment);
       const isSettled = !requests.hasOpen();
       if (isSettled || !untilSettled || ++successes >= MAX_SUCCESSES)
-        return { result, isSettled, isAborted: isAborted() };
+        return { result, isSettled, isAborted: isAborted(), mayHaveEffect: isKeyUsed() };
       pauseMs = backoff.next();
     } catch (error) {
       if (KvorumError.is(error, 'ERR_SHARD_LOST')) {
@@ -287,7 +295,7 @@ export async function attempt(
         isEnd = false;
       }
       onFailure?.({ error, attempts, countedAttempts, isAttempt, isLast: isEnd, retryAfterMs: askedMs, pauseMs });
-      if (isEnd) return { error, isSettled, isAborted: isAborted() };
+      if (isEnd) return failure(error, isSettled);
     }
     // A run may be evicted during this pause only if the journal can store all that the loop knows.
     // It has no fields for `refusals` and `successes`, and cannot wait for an unanswered request.

@@ -53,6 +53,7 @@ import type {
   Resident,
 } from './run-types.ts';
 import { isStuckInDoubt } from './step-doubt.ts';
+import { heldStep } from './uncaught-doubts.ts';
 import { heldWait, invalidMessageReason } from './waits/invalid-messages.ts';
 import { RunWaits } from './waits/run-waits.ts';
 
@@ -254,7 +255,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     const { trace, traceState, input } = journal.record;
     const halt = journal.halt?.state === 'stuck' && isStuckInBackOff(journal.entries) ? null : journal.halt;
     // Otherwise a retry has to reach the wait or the step.
-    const isRetry = halt !== null && heldWait(journal) === null && !isStuckInDoubt(journal);
+    const isRetry = halt !== null && (heldWait(journal) ?? heldStep(journal)) === null && !isStuckInDoubt(journal);
     if (halt?.state === 'held') this.machine.loadedAsHeld();
     else if (halt !== null) journal.resume();
     // Part of the commit before the first step. A begun run without `flowVersion` has version 1.
@@ -381,8 +382,9 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     const reason = isBug(thrown?.error)
       ? bugReason(`${name}: ${message}`)
       : uncaught && invalidMessageReason(this.journal, uncaught.error);
-    const isHeld = this.flow.holdsBugs && reason !== null;
-    this.machine.returned(isHeld ? reason : null);
+    const doubt = this.#uncaughtDoubt();
+    const isHeld = doubt !== null || (this.flow.holdsBugs && reason !== null);
+    this.machine.returned(isHeld ? (doubt ?? reason) : null);
     const wasComplete = this.replay.isFree;
     this.replay.ended(thrown === null ? {} : { error: message }, this.failure !== null);
     this.moved();
@@ -391,6 +393,17 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     const isClear = wasComplete && this.replay.isComplete && !isHeld && handle.ignored.length === 0;
     if (isClear && !this.hasOpenStep && !this.hasOpenChildren) this.#contain(() => this.#perform(this.#decide()));
     else this.check();
+  }
+
+  /** Returns the reason for a hold if the run would fail with the error of a step in doubt. */
+  #uncaughtDoubt(): string | null {
+    const { doubtedErrors } = this.#calls;
+    if (doubtedErrors.isEmpty || this.#returned === null) return null;
+    // In a rolling deploy, a held run may come to an owner that is not strict yet.
+    if (!this.isStrict && heldStep(this.journal) === null) return null;
+    const { outcome, handle } = this.#returned;
+    const uncaught = this.hasThrown ? outcome : handle.ignored.find(({ failure }) => failure !== null)?.failure;
+    return uncaught && 'error' in uncaught ? doubtedErrors.reasonOf(uncaught.error) : null;
   }
 
   /** Schedules a check for the next turn of the event loop, when the function has reacted. */
@@ -478,6 +491,8 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
       this.#calls.adoptUndos();
       if (!this.isReplaying && this.undos === 'missing') this.repairs.beforeMissingUndo();
     }
+    // A step that the function has not awaited may fail after its return.
+    if (this.#returned !== null) this.machine.returned(this.#uncaughtDoubt());
     const effect = this.#input(() => this.machine.decide(this));
     if (effect !== null) checkEffect(effect, this);
     return effect;
@@ -572,7 +587,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     this.#scheduler.replayAfter(delayMs, () => this.#owner.reload(this));
     if (this.journal.hold(reason)) this.report(new KvorumError('ERR_RUN_STUCK', `the run is held: ${reason}`));
     if (!(await this.saveActive()) || this.machine.phase !== 'held') return;
-    if (!this.repairs.dropInvalidMessage()) this.#owner.idle(this);
+    if (!this.repairs.dropInvalidMessage() && !this.repairs.reopenHeldStep()) this.#owner.idle(this);
     else if (await this.save()) this.#owner.reload(this);
   }
 

@@ -259,12 +259,12 @@ function leftOf(backOff: StoredBackOff | undefined, environment: KitEnvironment)
 
 /** Copies the result at once: the user may still change it. `step`: null if nothing reads it. */
 function outcomeOf(result: AttemptResult, step: string | null): StepOutcome {
-  const { isSettled } = result;
-  if ('error' in result) return { error: result.error, isSettled };
+  const { isSettled, mayHaveEffect } = result;
+  if ('error' in result) return { error: result.error, isSettled, mayHaveEffect };
   try {
     return { value: step === null ? {} : storedValue(resultName(step), result.result), isSettled };
   } catch (error) {
-    return { error, isSettled, unstored: { result: result.result } };
+    return { error, isSettled, mayHaveEffect, unstored: { result: result.result } };
   }
 }
 

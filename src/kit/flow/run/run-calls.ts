@@ -23,7 +23,7 @@ import { bytesOfList } from '../children/child-keys.ts';
 import { undoChildren } from '../children/child-undo.ts';
 import type { RunChildren } from '../children/run-children.ts';
 import { isDeclined, NonRetryableError } from '../../calls/non-retryable-error.ts';
-import { reportDoubt } from '../doubts.ts';
+import { ABANDONED_EFFECT, reportDoubt, UNDECLARED_EFFECT } from '../doubts.ts';
 import { MAX_STEPS } from '../records.ts';
 import type { ChildOutcome, JournalEntry } from '../records.ts';
 import type { RunRepairs } from '../repair/run-repairs.ts';
@@ -34,6 +34,7 @@ import { forever, otherType, valueOf } from './call-results.ts';
 import { enterFlow } from './flow-context.ts';
 import type { Journal } from './journal.ts';
 import { MessageCounts } from './message-counts.ts';
+import { guessedSleep } from './replay/guessed-sleeps.ts';
 import type { Permission, IdentifiedCall, Replay } from './replay/replay.ts';
 import type { ResultOrder } from './replay/result-order.ts';
 import type { SleepMatch } from './replay/stored-sleeps.ts';
@@ -43,6 +44,7 @@ import type { CalledRun, DeclaredStep, FailedRun, OwnedRun, RunOwner, WaitCall, 
 import { isStuckInDoubt, StepDoubt } from './step-doubt.ts';
 import { keyFields, stepKey } from './step-key.ts';
 import type { KeyFields } from './step-key.ts';
+import { DoubtedErrors } from './uncaught-doubts.ts';
 import { undoField } from './end/undo.ts';
 import type { RunWaits, WaitFields } from './waits/run-waits.ts';
 import { prolonged, startOfWait, warnOfAmbiguity } from './waits/wait-limit.ts';
@@ -74,9 +76,6 @@ interface CallingRun extends OwnedRun, Omit<FailedRun, 'steps'> {
   haltFor(error: unknown): Promise<void>;
 }
 
-/** Number of changed durations that a flow reports. A setting may have many values. */
-const MAX_REPORTS = 100;
-
 export class RunCalls implements CalledRun {
   readonly service: string;
   readonly id: string;
@@ -85,6 +84,7 @@ export class RunCalls implements CalledRun {
   isSignalUsed = false;
   /** Steps that the function has begun. */
   readonly steps = new Map<string, DeclaredStep>();
+  readonly doubtedErrors = new DoubtedErrors();
   /** A step was left without an outcome, so the next owner of the shard has to execute it. */
   isInterrupted = false;
   /** The function has got a result that no earlier owner had. */
@@ -99,7 +99,7 @@ export class RunCalls implements CalledRun {
   readonly #open = new Map<string, JournalEntry>();
   /** Steps that wait for the replay or for a cancel, and that an earlier owner may have begun. */
   readonly #uncertain = new Map<string, JournalEntry>();
-  /** Of the open steps with an undo, in a strict service. */
+  /** Of the open steps with a declared effect, in a strict service. */
   readonly #doubts = new Set<StepDoubt>();
   /** Added calls that the run has left out. A replay that ends in a hold must not store them. */
   readonly #skipped = new Map<string, JournalEntry>();
@@ -251,7 +251,7 @@ export class RunCalls implements CalledRun {
     if (stored?.order !== undefined) {
       await this.#run.turn(name);
       this.#waits.races.ended(name);
-      return stored.isWithheld === true ? this.#withhold(call) : valueOf(name, stored);
+      return stored.isWithheld === true ? this.#withhold(call) : this.doubtedErrors.answer(name, stored);
     }
     this.#endFailedStep();
     if (machine.hasReturned && !isInAttempt && !this.#replay.hasBegun(name)) return forever();
@@ -281,9 +281,10 @@ export class RunCalls implements CalledRun {
     const isRepetition = this.#run.isTakenOver;
     this.#run.stepBegins();
     const hasUndo = type === 'step' && step.undo !== undefined;
+    const hasEffect = hasUndo || step.isIrreversible === true || (type === 'step' && stored?.isInDoubt === true);
     // In a rolling deploy, a step in doubt may come to an owner that is not strict yet.
     const isStrict = this.#run.isStrict || stored?.isInDoubt === true;
-    const doubt = hasUndo && isStrict ? new StepDoubt(this.#run, name, step.limits) : undefined;
+    const doubt = hasEffect && isStrict ? new StepDoubt(this.#run, name, step.limits) : undefined;
     if (doubt !== undefined) this.#doubts.add(doubt);
     if (doubt?.isOpen === true) doubt.show();
     // Store all earlier results first. The step may use them, so they must survive a crash: a
@@ -325,10 +326,15 @@ export class RunCalls implements CalledRun {
       this.#stepEnded(name);
       return forever();
     }
-    if (hasUndo && 'error' in outcome && this.#cancelError === null) {
+    const isDoubted = type === 'step' && !hasUndo && 'error' in outcome && outcome.mayHaveEffect === true;
+    if (hasEffect && 'error' in outcome && this.#cancelError === null) {
       const isUnstored = outcome.unstored !== undefined;
       if (isUnstored || !(outcome.isSettled || isDeclined(outcome.error))) this.#run.reportUnknown(name);
       if (isUnstored && doubt !== undefined && !isInner) return this.#holdUnstored(name, open, outcome.error);
+    } else if (isDoubted || (step.isIrreversible === true && 'error' in outcome && !outcome.isSettled)) {
+      const sequel = this.#cancelError === null ? UNDECLARED_EFFECT : ABANDONED_EFFECT;
+      const run = { flow: this.#run.flow.name, id: this.id };
+      reportDoubt(this.#owner.context, 'unknown_outcome', run, `the step ${decodeURIComponent(name)}`, sequel);
     }
     const end = this.#run.now();
     if (fields.isOptional) this.#run.order.insert(name);
@@ -349,12 +355,13 @@ export class RunCalls implements CalledRun {
       started,
       ...(failures > 0 && { attempts: failures }),
       ...undo,
+      ...(isDoubted && !isInner && { isInDoubt: true }),
       ...(undo.undo === 'unknown' && this.#journal.entries.get(name)?.hasChild && { hasChild: true }),
     });
     if (doubt !== undefined) this.#endDoubt(doubt);
     outcome.onRecorded?.();
     this.#stepEnded(name);
-    return entry.isWithheld === true ? this.#withhold(call) : valueOf(name, entry, cause);
+    return entry.isWithheld === true ? this.#withhold(call) : this.doubtedErrors.answer(name, entry, cause);
   }
 
   /** The step has taken effect, and a `catch` would take the error for a refusal. It stays open. */
@@ -600,15 +607,8 @@ export class RunCalls implements CalledRun {
 
   #reportGuess({ name, request: { duration: asked } }: WaitCall): void {
     const stored = this.#journal.entries.get(name)!.duration;
-    const { reportedSleeps } = this.#run.flow;
-    // A number may come from the clock, or be random.
-    const change = typeof asked === 'string' ? `${stored} ${asked}` : 'number';
-    if (reportedSleeps.has(change) || reportedSleeps.size >= MAX_REPORTS) return;
-    reportedSleeps.add(change);
-    const message =
-      `the run has begun ${name} with the duration ${stored}, and the code now sleeps for ${asked} there. That may be ` +
-      'another sleep, so the later deadline holds. Give the sleep the option name. Further runs are not reported';
-    this.#run.report(new KvorumError('ERR_INVALID_ARGUMENT', message, { details: { sleep: name } }));
+    const error = guessedSleep(this.#run.flow.reportedSleeps, name, stored, asked);
+    if (error !== null) this.#run.report(error);
   }
 
   /** Notes that an open step waits for another run. Returns false if the step has ended. */

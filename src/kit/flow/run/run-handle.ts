@@ -45,6 +45,7 @@ const STEP_OPTIONS: OptionNames<StepOptions> = {
   was: true,
   added: true,
   undo: true,
+  irreversible: true,
   attempts: true,
   timeout: true,
   maxPause: true,
@@ -82,15 +83,23 @@ export class RunHandle implements Run {
   step<T>(name: string, work: (attempt: StepContext) => T | Promise<T>, options: StepOptions<T> = {}): Promise<T> {
     return this.#observed(() => {
       checkOptions('step', options, STEP_OPTIONS);
-      const { undo, attempts = options.retryFor === undefined ? DEFAULT_ATTEMPTS : Infinity } = options;
+      const {
+        undo,
+        irreversible = false,
+        attempts = options.retryFor === undefined ? DEFAULT_ATTEMPTS : Infinity,
+      } = options;
       checkPart('name of a step', name);
       if (typeof work !== 'function') throw invalid('work', `the step ${name} needs a function`);
       if (undo !== undefined && typeof undo !== 'function') throw invalid('undo', `undo of ${name} must be a function`);
+      if (typeof irreversible !== 'boolean' || (irreversible && undo !== undefined)) {
+        throw invalid('irreversible', `irreversible of the step ${name} must be true or false, and excludes an undo`);
+      }
       if (!(attempts >= 1)) throw invalid('attempts', `attempts of the step ${name} must be at least 1`);
       return this.#live.perform(name, 'step', {
         ...changesOf(name, options),
         work,
         undo: undo && ((attempt) => undo(attempt as UndoAttempt<T>)),
+        isIrreversible: irreversible,
         attempts,
         limits: limitsOf(name, options),
       });

@@ -133,6 +133,7 @@ export interface DeclaredStep extends StepChanges {
   readonly work: (attempt: StepContext) => unknown;
   /** `name`: of the step in the journal. */
   readonly undo: ((attempt: UndoAttempt, name: string) => unknown) | undefined;
+  readonly isIrreversible?: boolean;
   /** For a transaction: whether it is certain that the last attempt has not been committed. */
   readonly isRolledBack?: () => boolean;
   readonly attempts: number;

@@ -1,5 +1,6 @@
 /**
- * StepDoubt keeps a strict run stuck while the outcome of a step with an undo is unknown.
+ * StepDoubt keeps a strict run stuck while the outcome of a step is unknown. That concerns steps
+ * with an undo, irreversible steps, and those that uncaught-doubts.ts has opened again.
  *
  * Suppose that a bank books a charge, and answers 504 until the attempts are used up. A flow that
  * got this error could charge elsewhere, and nothing would refund the first charge. So the step is

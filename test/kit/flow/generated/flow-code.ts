@@ -157,6 +157,7 @@ class Execution {
         try {
           await this.#step(node);
         } catch (error) {
+          if (node.payment === 'undeclared') throw error;
           if (node.trouble !== 'lost answers' && node.trouble !== 'bad card') throw error;
           await this.#one(elsewhere(node));
         }
@@ -219,6 +220,7 @@ class Execution {
       ...changes,
       attempts,
       ...(trouble === 'lost answers' && { maxPause: '20s' }),
+      ...(node.payment === 'irreversible' && { irreversible: true }),
       ...(node.hangs === true && { timeout: TIMEOUT_MS }),
       ...(hasUndo && { undo }),
     });

@@ -46,6 +46,8 @@ export interface StepNode extends StepChanges {
   /** The child races a sleep of so many hours. If the sleep wins, the flow throws. */
   readonly deadlineHours?: number;
   readonly hasUndo: boolean;
+  /** A payment without an undo. Unless it is declared irreversible, the flow catches no error. */
+  readonly payment?: 'irreversible' | 'undeclared' | undefined;
   readonly trouble?: Trouble | undefined;
   /** The first attempts end by their `timeout`, and the provider books after that. */
   readonly hangs?: boolean;
@@ -208,7 +210,11 @@ class ProgramWriter {
   #doubt(): ProgramNode[] {
     const random = this.#random;
     const kind = random.pick(['lost answers', 'bad card', 'caught', 'uncaught', 'sleeps', 'two', 'promise'] as const);
-    const charge = (trouble: Trouble): StepNode => this.#step({ form: 'call', hasUndo: true, trouble });
+    const charge = (trouble: Trouble): StepNode => {
+      const payment =
+        random.pick([null, 'irreversible', trouble === 'bad card' ? null : 'undeclared'] as const) ?? undefined;
+      return this.#step({ form: 'call', hasUndo: payment === undefined, payment, trouble });
+    };
     if (kind === 'caught' || kind === 'uncaught')
       return [{ ...this.#wait(this.#hours(), true, 'timeout'), isSent: true, invalid: kind }];
     this.#hoursLeft -= kind === 'sleeps' || kind === 'promise' ? 3 : 1;

@@ -593,11 +593,14 @@ class World {
   async #resolveDoubt(each: FlowCase): Promise<boolean> {
     const { flow, id } = each;
     const run = await this.#cluster.run(readRun(this.#site.clientOf(id), { service: 'orders', flow, id }));
-    if (run === null || !/forgotten its key|an invalid message/u.test(run.reason ?? '')) return false;
+    if (run === null || !/forgotten its key|not caught its error|an invalid message/u.test(run.reason ?? ''))
+      return false;
     const step = /the step (.*?) has taken effect/u.exec(run.reason!)?.[1] ?? '';
     const effect = step.replace(' v2', '');
     const books = this.#booksOf(id, (run.input as Partial<Order>).life ?? 1);
-    const isBooked = [...books.bookings.values()].some((booking) => booking.effect === effect);
+    // Every other operator repeats a held payment without asking its provider.
+    const asks = run.state !== 'held' || this.#resolved % 2 === 0;
+    const isBooked = asks && [...books.bookings.values()].some((booking) => booking.effect === effect);
     const [result, isUndo] = [receiptOf(effect), run.error !== null];
     const settle = { action: 'settle', step, isUndo, note: 'it is booked', ...(!isUndo && { result }) } as const;
     const isDone = await this.#cluster.run(this.#repair(each, isBooked ? settle : { action: 'retry' }));
