@@ -24,7 +24,7 @@ import type { Codec, SchemaInput, SchemaOutput, StandardSchema } from './codec.t
 import { ClientContext } from './client-context.ts';
 import { Counter } from './counter.ts';
 import { Election } from './locks/election.ts';
-import type { CampaignOptions } from './locks/election.ts';
+import type { CampaignOptions, RepeatOptions } from './locks/campaign-options.ts';
 import type { Term } from './locks/term.ts';
 import { Endpoints } from './transport/endpoints.ts';
 import type { Discovery } from './transport/endpoints.ts';
@@ -381,7 +381,7 @@ export class Client<V = string, I = V> implements AsyncDisposable {
    *
    * The client takes the names in sorted order, and holds the earlier locks while it waits for a
    * later one. It releases them before it rejects, and rejects with ERR_LOCK_LOST if one of them is
-   * lost meanwhile.
+   * lost meanwhile. After an outage it begins anew, if more than a minute of `wait` is left.
    */
   lock(names: readonly string[], options?: LockOptions): Promise<LockSet>;
   /**
@@ -424,6 +424,15 @@ export class Client<V = string, I = V> implements AsyncDisposable {
   }
 
   /**
+   * Runs `work` in each term that this client wins, until `signal` aborts or the client is closed.
+   * That also aborts `term.signal`, and the call resolves when `work` has ended. Rejects only if no
+   * further campaign can succeed, as with ERR_FORBIDDEN.
+   *
+   * @example
+   * await client.withElection('report', { repeat: true, signal }, (term) => report(term.signal));
+   */
+  withElection(name: string, options: RepeatOptions, work: (term: Term) => unknown): Promise<void>;
+  /**
    * Waits until this client is elected, runs `work` as the leader, and resigns afterwards, also if
    * `work` throws. Resolves with the result of `work`. `term.signal` aborts when the leadership is
    * lost or the client is closed.
@@ -435,9 +444,13 @@ export class Client<V = string, I = V> implements AsyncDisposable {
    */
   withElection<T>(name: string, work: (term: Term) => T | Promise<T>): Promise<T>;
   withElection<T>(name: string, options: CampaignOptions, work: (term: Term) => T | Promise<T>): Promise<T>;
-  withElection<T>(name: string, ...more: WithHold<CampaignOptions, Term, T>): Promise<T> {
+  withElection<T>(name: string, ...more: WithHold<CampaignOptions, Term, T>): Promise<unknown> {
     const [options, work] = more.length === 1 ? [{}, more[0]] : more;
-    return withLockRuntime(({ whileHeld }) => whileHeld(() => this.election(name).campaign(options), work));
+    return withLockRuntime<unknown>(({ leadRepeatedly, whileHeld }) =>
+      (options as Partial<RepeatOptions> | undefined)?.repeat
+        ? leadRepeatedly(this.#context, this.election(name), options as RepeatOptions, work)
+        : whileHeld(() => this.election(name).campaign(options), work),
+    );
   }
 
   /**

@@ -14,12 +14,17 @@ function driver() {
   const sent: string[] = [];
   const closed = Promise.withResolvers<never>();
   /** `await` calls `then` of a promise only if that has another constructor. */
-  const unsafe = (text: string): Promise<unknown[]> =>
-    Object.defineProperties(Promise.resolve([]), {
+  const unsafe = (text: string): Promise<unknown[]> => {
+    let row: number | undefined;
+    return Object.defineProperties(Promise.resolve([]), {
       constructor: { value: Object },
-      // oxlint-disable-next-line unicorn/no-thenable -- the driver sends a query here
-      then: { configurable: true, value: (done: (rows: unknown[]) => void) => done([sent.push(text.split(' ')[0]!)]) },
+      // oxlint-disable-next-line unicorn/no-thenable -- the driver sends a query here, once
+      then: {
+        configurable: true,
+        value: (done: (rows: unknown[]) => void) => done([(row ??= sent.push(text.split(' ')[0]!))]),
+      },
     });
+  };
   const savepoint = (work: (scope: Scope) => unknown): Promise<unknown> =>
     Promise.resolve(work(scope)).finally(() => sent.push('end'));
   const scope: Scope = Object.assign(([text]: TemplateStringsArray) => unsafe(text!), { unsafe, savepoint });

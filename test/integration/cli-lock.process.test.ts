@@ -298,3 +298,20 @@ test('a command has the environment of `kvorum lock`, so that it can be a client
   const seen = stdout.split('\n');
   for (const [name, value] of Object.entries(given)) expect(seen).toContain(`${name}=${value}`);
 });
+
+test('the candidates of an election outlast three outages that are longer than their TTL', async () => {
+  const shell = new Shell(await Cluster.start({ nodes: 1 }));
+  const notes = await Notes.create();
+  const candidates = [0, 1].map(() => shell.begin('elect', 'relay', '--ttl', '3s', '--', ...patient(notes)));
+  const leaders = (): number => notes.lines().reduce((sum, line) => sum + (line === 'it started' ? 1 : -1), 0);
+  for (let outages = 0; ; outages++) {
+    await until(async () => leaders() === 1 && (await shell.inspect('relay')).queue.length === 1, {
+      what: 'one candidate leads, and the other waits',
+    });
+    expect(candidates.filter(({ ended }) => ended)).toEqual([]);
+    if (outages === 3) break;
+    await shell.cluster.nodes[0]!.kill('SIGKILL');
+    await until(() => leaders() === 0, { what: 'the term has ended' });
+    await shell.cluster.startAll();
+  }
+});

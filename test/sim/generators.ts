@@ -46,7 +46,10 @@ export const GENERATORS = {
   async owners(seed, log) {
     const { playLocks } = await import('../client/generated/lock-programs.ts');
     const { playShards } = await import('../client/generated/shard-case.ts');
-    return [...(await playLocks(seed, log)), ...(await playShards(seed, log))];
+    const { playOutages } = await import('../client/generated/outage-programs.ts');
+    const faults: string[] = [];
+    for (const play of [playLocks, playShards, playOutages]) faults.push(...(await play(seed, log)));
+    return faults;
   },
 
   async life(seed, log) {

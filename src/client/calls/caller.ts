@@ -138,6 +138,8 @@ export class Caller {
   readonly environment: ClientEnvironment;
   readonly endpoints: Endpoints;
   readonly options: CallerOptions;
+  /** A call has succeeded, so the endpoints are right, and silence is an outage. */
+  hasAnswered = false;
   readonly #hedging: Hedging;
   /** Each class of calls has its own turns, so that it never waits behind another class. */
   readonly #turns: Readonly<Record<'short' | 'stream' | 'release', Turns>>;
@@ -292,6 +294,7 @@ export class Caller {
         try {
           const result = await race.run();
           isOpen = false;
+          this.hasAnswered = true;
           options.onAnswer?.(race.last);
           if (this.options.preferLeader || this.endpoints.discovers) this.#refreshCluster(race.last);
           return result;
@@ -654,7 +657,7 @@ export class Caller {
 export type Calls = Pick<
   Caller,
   'run' | 'pause' | 'waitFor' | 'reportBroken' | 'closing' | 'environment' | 'options' | 'stop' | 'close'
->;
+> & { readonly hasAnswered?: boolean };
 
 /** True if an error says nothing against its endpoint. A full table is the same on all nodes. */
 function isAnswer(error: KvorumError): boolean {

@@ -23,8 +23,9 @@ export interface AcquireOptions extends CallOptions {
    * described. If no node answers around the end of the wait, the call fails with the error of the
    * nodes, at most `timeout` later.
    *
-   * A wait of more than a minute also survives an outage of the cluster. If the outage lasts longer
-   * than `ttl`, the client loses its position and joins the queue again.
+   * A wait of more than a minute also survives an outage of the cluster, if any call of this client
+   * has succeeded before. If the outage lasts longer than `ttl`, the client loses its position and
+   * joins the queue again.
    */
   readonly wait?: Duration | undefined;
   /**

@@ -28,6 +28,8 @@ import { ownerOf } from './owner.ts';
  * first.
  */
 const FRESH = 0.9;
+/** Rest of its lease with which the grant of a long wait still reaches the caller alive. */
+const MIN_LEFT_MS = 50;
 
 /** A grant with the last renewal of its lease. */
 type FreshGrant = Pick<HoldParts, 'grant' | 'life' | 'ownLease'>;
@@ -186,8 +188,6 @@ async function waitForGrant(
   const isBarrier = calls.release === undefined;
   const backoff = new Backoff(caller.environment, caller.options.backoff);
   let ownLease: LeaseHandle | null = null;
-  /** The cluster has answered once. Only then does a long wait survive an outage. */
-  let hasAnswered = given !== undefined;
   const isInherited = acquisition?.isInherited ?? false;
   /** A node may cancel the wait of an earlier caller late, and with it the wait of this one. */
   let mayBeCancelled = isInherited;
@@ -202,7 +202,6 @@ async function waitForGrant(
         if (isLong && given === undefined) {
           const once = onceOf(options, turn === 1 ? 'lease' : `lease${turn}`);
           ownLease ??= await openLease(context, { ...options, ...once });
-          hasAnswered = true;
         }
         const lease = given ?? ownLease?.id;
         const request: GrantRequest = {
@@ -225,6 +224,14 @@ async function waitForGrant(
           sentAt = Math.min(sentAt, context.leaseNow());
           return calls.acquire(transport, waitMs > 0 ? { ...request, waitMs: leftMs() } : request, attempt);
         });
+        // A cluster that was down gives each lease a whole TTL, even if its client gave it up.
+        if (!isBarrier && ownLease !== null && ownLease.remaining() < MIN_LEFT_MS) {
+          // A lock that ends with its lease would begin its lock delay.
+          await releaseOrExpire(context, context.leaseNow() + ttlMs, async (transport, attempt) =>
+            calls.release?.(transport, grant, attempt),
+          );
+          throw new KvorumError('ERR_LEASE_NOT_FOUND', `the lease for ${calls.what} has ended during the wait`);
+        }
         return { grant, sentAt, ownLease };
       } catch (error) {
         const resizing = resizingError(error, calls);
@@ -235,7 +242,8 @@ async function waitForGrant(
           await caller.pause(Math.min(backoff.next(), until - context.now()), signal);
           continue;
         }
-        if (!KvorumError.is(error) || signal?.aborted === true || began >= until) throw error;
+        signal?.throwIfAborted();
+        if (!KvorumError.is(error) || began >= until) throw error;
         if (error.code === 'ERR_LEASE_NOT_FOUND' && mayBeCancelled) {
           mayBeCancelled = false;
           continue;
@@ -247,6 +255,8 @@ async function waitForGrant(
         }
         const isLeaseLost = error.code === 'ERR_LEASE_NOT_FOUND' && given === undefined;
         const isFailure = isTransient(error) || error.code === 'ERR_SESSION_EXPIRED';
+        // Without any answer so far, the endpoints may be mistyped, and the caller must learn that.
+        const hasAnswered = given !== undefined || context.root.caller.hasAnswered === true;
         const isOutage = isLong && hasAnswered && isFailure && context.now() < until;
         // A repeated request with the same lease gets the same position or token. A party may have
         // passed its barrier already, which only a request with the same key finds out.

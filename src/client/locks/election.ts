@@ -1,25 +1,13 @@
 /** Elections: one leader at a time, which can proclaim a value. */
-import type { Duration } from '../../base/duration-option.ts';
 import type { ElectionInfo } from '../transport/api.ts';
 import type { ClientContext } from '../client-context.ts';
 import type { CallOptions } from '../options.ts';
 import { ACQUIRE, CALL, checkCalls, OBSERVE } from '../calls/unknown-options.ts';
-import type { AcquireOptions } from './acquire-options.ts';
+import type { CampaignOptions } from './campaign-options.ts';
 import { withLockRuntime } from './lock-loader.ts';
 import type { Term } from './term.ts';
 import { observe } from '../calls/subscription.ts';
 import type { ObserveOptions, Subscription } from '../calls/subscription.ts';
-
-/** Options of `election.campaign`. */
-export interface CampaignOptions extends AcquireOptions {
-  /** Value that observers see once this client is elected, up to 4 KiB. Default: none. */
-  readonly value?: string | undefined;
-  /**
-   * How long to campaign, on top of `timeout`. Default: until elected, or until `signal` is
-   * aborted.
-   */
-  readonly wait?: Duration | undefined;
-}
 
 /** Leader election under a name, from `client.election`. At most one candidate leads at a time. */
 export class Election {

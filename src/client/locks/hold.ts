@@ -138,6 +138,17 @@ export class HoldHandle implements Hold {
     }
   }
 
+  /** Whether `error` has ended the lock although the cluster has not reported its end. */
+  static hasExpiredWith(hold: HoldHandle, error: unknown): boolean {
+    return hold.signal.reason === error && !hold.#life.isGone;
+  }
+
+  /** Aborts the signal of a lock, but renews the lock until it is closed. */
+  static interrupt(hold: Hold, reason: string): void {
+    invariant(hold instanceof HoldHandle, 'the client makes all its handles');
+    hold.#life.interrupt(new KvorumError('ERR_LOCK_LOST', `${hold.#acquisition.calls.what} ends: ${reason}`));
+  }
+
   /**
    * Makes `holds` a set: when one of them is lost, the others are no longer renewed. They are not
    * released, because their holder may need time to stop.
@@ -195,7 +206,7 @@ export class HoldHandle implements Hold {
       const { environment, options } = this.#context.caller;
       // The renewals of the lock also renew a lease whose handle is closed.
       this.#ignoreLeases();
-      this.#life.interrupt(new KvorumError('ERR_LOCK_LOST', `${this.#acquisition.calls.what} ends: ${reason}`));
+      HoldHandle.interrupt(this, reason);
       await within(environment, options.closeTimeoutMs, work);
       if (this.#work !== null && !this.#isReleased) {
         this.#life.end(this.#life.lostError(reason));

@@ -14,7 +14,8 @@ import { acquireSet } from './lock-set.ts';
 import type { Term } from './term.ts';
 
 export { passBarrier, whileHeld } from './acquire.ts';
-export { runFenced } from './fenced-transaction.ts';
+export { runFenced } from '../fence/fenced-transaction.ts';
+export { leadRepeatedly } from './repeated-election.ts';
 export { keyLeasesOf } from './key-leases.ts';
 export { openLease } from './lease.ts';
 

@@ -5,6 +5,7 @@
  * other for ever. So every caller takes its names in sorted order. It then waits only for a name
  * above all that it holds, and no cycle of waits can form.
  */
+import { MAX_WAIT_MS } from '../../api/call-table/client-limits.ts';
 import { durationMs } from '../../base/duration-option.ts';
 import { invalidOption } from '../../errors.ts';
 import type { ClientContext } from '../client-context.ts';
@@ -58,10 +59,18 @@ export async function acquireSet(
   } catch (error) {
     // The first error matters more than that of a release: the lock ends with its lease.
     await Promise.allSettled([...held.values()].map((lock) => lock.close()));
-    throw error;
+    const isOutage = [...held.values()].some((lock) => HoldHandle.hasExpiredWith(lock, error));
+    if (!isOutage || options.lease !== undefined || until - context.now() <= MAX_WAIT_MS) throw error;
   } finally {
     signal?.removeEventListener('abort', onAbort);
   }
+  // A long wait outlasts an outage. Its idempotency key names grants that have ended.
+  return acquireSet(
+    context,
+    names,
+    { ...options, once: undefined, wait: Math.round(until - context.now()) },
+    acquireOne,
+  );
 }
 
 export class LockSetHandle implements LockSet {

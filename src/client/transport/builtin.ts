@@ -1,13 +1,17 @@
 /** Gets modules of Node.js, Bun or Deno without an import, which a bundler would follow. */
+import type * as AsyncHooks from 'node:async_hooks';
 import type * as Buffers from 'node:buffer';
 import type * as Dns from 'node:dns';
+import type * as Fs from 'node:fs';
 import type * as Http from 'node:http';
 import type * as Tls from 'node:tls';
 import type * as Zlib from 'node:zlib';
 
 interface Builtins {
+  readonly 'node:async_hooks': typeof AsyncHooks;
   readonly 'node:buffer': typeof Buffers;
   readonly 'node:dns': typeof Dns;
+  readonly 'node:fs': typeof Fs;
   readonly 'node:http': typeof Http;
   readonly 'node:https': typeof Http;
   readonly 'node:tls': typeof Tls;

@@ -3,22 +3,11 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 
 import type { ClientEnvironment } from '../../base/environment.ts';
 import { REAL_ENVIRONMENT } from '../../base/environment.ts';
+import { isControl, mayControl, returnsToSavepoint, statementsOf } from '../../base/sql-statements.ts';
+import type { SqlDialect } from '../../base/sql-statements.ts';
 import { KvorumError } from '../../errors.ts';
 import { ISOLATION_LEVELS } from './types.ts';
 import type { Database, IsolationOptions, OrmSql, QueryResult, Sql } from './types.ts';
-
-/** A space or a comment. */
-const SPACE = String.raw`(?:\s|--[^\n]*(?:\n|$)|/\*(?:[^*]|\*(?!/))*\*/)`;
-/** Spaces, empty statements and comments before a statement. */
-const GAP = `^(?:;|${SPACE})*`;
-const ROLLBACK_TO = String.raw`rollback${SPACE}+(?:(?:work|transaction)${SPACE}+)?to\b`;
-/** Statement that continues a failed transaction at a savepoint. */
-const TO_SAVEPOINT = new RegExp(GAP + ROLLBACK_TO, 'iu');
-/** Statements that end the transaction, or begin another one. Savepoints are allowed. */
-const CONTROL = new RegExp(
-  `${GAP}(?!${ROLLBACK_TO})${String.raw`(?:begin|commit|end|abort|start\s+transaction|prepare\s+transaction|rollback)\b`}`,
-  'iu',
-);
 
 const current = new AsyncLocalStorage<OpenTransaction>();
 
@@ -99,9 +88,10 @@ export class OpenTransaction implements OrmSql {
     try {
       if (before !== null) await before;
       checkText(text);
-      const continues = this.#abortedBy !== null && TO_SAVEPOINT.test(text);
+      const { dialect } = this.#database;
+      const continues = this.#abortedBy !== null && beginsAtSavepoint(text, dialect);
       if (this.#abortedBy !== null && !continues) throw hasFailed(this.#abortedBy);
-      refuseControl(text);
+      refuseControl(text, dialect);
       const result = await this.#run(text, values, config);
       if (continues) this.#abortedBy = null;
       return result;
@@ -195,9 +185,15 @@ export function checkIsolation({ isolation }: IsolationOptions): void {
   );
 }
 
+function beginsAtSavepoint(text: string, dialect: SqlDialect): boolean {
+  const first = statementsOf(text, dialect).find(({ words }) => words !== '');
+  return first !== undefined && returnsToSavepoint(first);
+}
+
 /** Throws for a statement that ends the transaction, or begins another one. */
-export function refuseControl(statement: string): void {
-  if (!CONTROL.test(statement)) return;
+function refuseControl(text: string, dialect: SqlDialect): void {
+  const statement = mayControl(text) ? statementsOf(text, dialect).find(isControl)?.text : undefined;
+  if (statement === undefined) return;
   throw new KvorumError(
     'ERR_INVALID_ARGUMENT',
     `the kit begins and ends the transaction: ${JSON.stringify(statement.trim().slice(0, 40))} is not allowed; ` +

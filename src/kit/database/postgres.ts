@@ -7,14 +7,7 @@ import { checkFence, claimFence } from '../../client/index.ts';
 import { invalidOption, KvorumError } from '../../errors.ts';
 import { Bulkhead } from '../../base/bulkhead.ts';
 import { checkOptions } from '../options.ts';
-import {
-  checkIsolation,
-  checkText,
-  IDLE_TIMEOUT_MS,
-  idleTransaction,
-  OpenTransaction,
-  refuseControl,
-} from './open-transaction.ts';
+import { checkIsolation, checkText, IDLE_TIMEOUT_MS, idleTransaction, OpenTransaction } from './open-transaction.ts';
 import { checkOrm, originalOf, withOrm } from './shared-pool.ts';
 import type { Orm, TransactionOf } from './shared-pool.ts';
 import { SpareConnection, URGENT_QUERY } from './spare-connection.ts';
@@ -104,14 +97,7 @@ const LOST = /^Connection terminated|not queryable$|^timeout exceeded when tryin
  * The second timeout applies while the server sends a result.
  */
 const LIMITS = `set local idle_in_transaction_session_timeout = ${IDLE_TIMEOUT_MS}; set local tcp_user_timeout = ${IDLE_TIMEOUT_MS}`;
-/**
- * Parts of a text in which a semicolon ends no statement: comments, strings, quoted names and
- * dollar-quoted bodies. Words are matched too, since they may end in `e` or contain `$`.
- */
-const QUOTED =
-  /--.*|\/\*[^]*?\*\/|e'(?:[^'\\]|\\[^]|'')*'|'[^']*'|"[^"]*"|(\$(?:[\p{L}_][\p{L}\d_]*)?\$)[^]*?\1|([\p{L}_][\p{L}\d_$]*)/giu;
-/** Body of a function in standard SQL, which ends with `; end`. */
-const ATOMIC_BODY = /\bbegin\s+atomic\b[^]*?;\s*end\b/giu;
+
 /** Statements of a return to a savepoint, with those of `SavepointMarks`. */
 const UNWINDING = /^\s*(?:rollback|release)\b|kvorum\.outgoing/iu;
 /** Lock for creating the tables: `create table if not exists` fails if two callers create one. */
@@ -399,11 +385,6 @@ async function send(
   values: readonly unknown[],
   config: object = PLAIN_QUERY,
 ): Promise<QueryResult<unknown>> {
-  // The server executes all statements of a text without parameters.
-  if (values.length === 0 && text.includes(';')) {
-    const bare = text.replaceAll(QUOTED, (_, _tag, word?: string) => word ?? ' ').replaceAll(ATOMIC_BODY, ' ');
-    for (const statement of bare.split(';')) refuseControl(statement);
-  }
   const parameters = values.length === 0 ? undefined : [...values];
   if (config === PLAIN_QUERY) return resultOf(await connection.query(text, parameters));
   // `pg` takes an object in place of the text.

@@ -62,8 +62,6 @@ const PIECE =
 /** Spaces, comments and empty statements. */
 const GAP = String.raw`^(?:\s|;|--[^\n]*(?:\n|$)|/\*(?:[^*]|\*(?!/))*\*/)*`;
 const NOTHING = new RegExp(`${GAP}$`, 'u');
-const TRIGGER = new RegExp(String.raw`${GAP}create\s+(?:temp\s+|temporary\s+)?trigger\b`, 'iu');
-const END = new RegExp(String.raw`${GAP}end\b`, 'iu');
 
 export class PreparedStatement {
   readonly #statement: SqliteStatement;
@@ -111,25 +109,6 @@ export function countParameters(text: string): number | null {
     if (other === ';' && !NOTHING.test(text.slice(match.index))) return null;
   }
   return count;
-}
-
-/** Splits a text at the ends of its statements. Leaves out the statements inside of a trigger. */
-export function statementsOf(text: string): string[] {
-  const statements: string[] = [];
-  let isInTrigger = false;
-  let start = 0;
-  const add = (end: number): void => {
-    const statement = text.slice(start, end);
-    start = end + 1;
-    if (isInTrigger) isInTrigger = !END.test(statement);
-    else {
-      isInTrigger = TRIGGER.test(statement);
-      statements.push(statement);
-    }
-  };
-  for (const match of text.matchAll(PIECE)) if (match.groups!['other'] === ';') add(match.index);
-  add(text.length);
-  return statements;
 }
 
 /** Converts a value as `pg` does, so that a service can change its database. */

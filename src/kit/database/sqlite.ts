@@ -7,14 +7,8 @@ import { checkFence, claimFence } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import { checkOptions } from '../options.ts';
 import { ConnectionTurns } from './connection-turns.ts';
-import { checkText, IDLE_TIMEOUT_MS, idleTransaction, OpenTransaction, refuseControl } from './open-transaction.ts';
-import {
-  countParameters,
-  PreparedStatement,
-  statementsOf,
-  withKeptStatements,
-  withNotedErrors,
-} from './sqlite-statement.ts';
+import { checkText, IDLE_TIMEOUT_MS, idleTransaction, OpenTransaction } from './open-transaction.ts';
+import { countParameters, PreparedStatement, withKeptStatements, withNotedErrors } from './sqlite-statement.ts';
 import type { SqliteConnection } from './sqlite-statement.ts';
 import { kitTableStatements } from './tables.ts';
 import type { BeginOptions, Database, DatabaseOptions, QueryResult, Sql } from './types.ts';
@@ -334,8 +328,6 @@ class SqliteDatabase implements Database {
     if (values.length > 0) {
       throw new KvorumError('ERR_INVALID_ARGUMENT', 'a text with several statements cannot have parameters');
     }
-    // It would also end the finished transactions of the group.
-    if (this.#db.isTransaction) for (const statement of statementsOf(text)) refuseControl(statement);
     this.#db.exec(text);
     return { rows: [], rowCount: 0 };
   }

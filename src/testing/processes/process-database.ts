@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 
-import { FENCE_SQL } from '../../client/locks/fence.ts';
+import { FENCE_SQL } from '../../client/fence/fence.ts';
 import { KvorumError } from '../../errors.ts';
 import type { SqliteConnection } from '../../kit/database/sqlite-statement.ts';
 import type { sqlite as openSqlite } from '../../kit/database/sqlite.ts';

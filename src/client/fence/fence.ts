@@ -2,7 +2,9 @@
  * Fences in a SQL database (docs/locks.md). The table `kvorum_fence` holds the newest fencing token
  * of each lock and shard. A transaction of an earlier holder is refused.
  */
-import { KvorumError } from '../../errors.ts';
+import { invalidOption, KvorumError } from '../../errors.ts';
+import { hasMethod, isInTransaction, isSqlite } from './sql-drivers.ts';
+import type { PostgresDatabase, SqliteDatabase } from './sql-drivers.ts';
 
 /**
  * Holder of a fencing token: a shard, a lock or a term as leader. Pass the handle itself, not a
@@ -19,15 +21,13 @@ export type TokenHolder = (
   guard?(): void;
 };
 
-/** A connection of `better-sqlite3`, `node:sqlite` or `bun:sqlite`. */
-export interface SqliteDatabase {
-  prepare(text: string): { all(...values: unknown[]): unknown[] };
-}
-
-/** PostgreSQL by `pg` or `postgres`. For another driver, pass an object with a function `query`. */
-export type PostgresDatabase =
-  | { query(text: string, values: unknown[]): PromiseLike<readonly unknown[] | { readonly rows: readonly unknown[] }> }
-  | { unsafe(text: string, values: never[]): PromiseLike<readonly unknown[]> };
+/** A client or transaction of Prisma, Kysely, Knex, Drizzle or Sequelize, on PostgreSQL. */
+type OrmDatabase =
+  | { readonly $queryRawUnsafe: unknown }
+  | { readonly selectFrom: unknown }
+  | { readonly queryBuilder: unknown }
+  | { readonly selectDistinctOn: unknown }
+  | { readonly getDialect: unknown };
 
 /** Value of the column `shard` for a lock. The column `space` contains the name of the lock. */
 const LOCK = -1;
@@ -69,7 +69,7 @@ export const CLAIMS = new WeakMap<TokenHolder, WeakMap<object, number>>();
 /**
  * Excludes all earlier holders from the database. Call it once after each acquisition, before the
  * first read and outside of any transaction. PostgreSQL then waits for open transactions of earlier
- * holders.
+ * holders. `db` is a pool or connection, or the client of an ORM.
  *
  * Throws ERR_LOCK_LOST or ERR_SHARD_LOST if a newer holder has claimed the fence.
  *
@@ -78,12 +78,12 @@ export const CLAIMS = new WeakMap<TokenHolder, WeakMap<object, number>>();
  * await claimFence(pool, lock);
  */
 export function claimFence(db: SqliteDatabase, holder: TokenHolder): void;
-export function claimFence(db: PostgresDatabase, holder: TokenHolder): Promise<void>;
-export function claimFence(db: SqliteDatabase | PostgresDatabase, holder: TokenHolder): void | Promise<void> {
-  if (!isSqlite(db)) return claimInPostgres(db, holder);
+export function claimFence(db: PostgresDatabase | OrmDatabase, holder: TokenHolder): Promise<void>;
+export function claimFence(db: object, holder: TokenHolder): void | Promise<void> {
+  if (!isSqlite(db)) return inPostgres(db, (connection) => claimInPostgres(connection, holder));
   const values = valuesOf(holder);
   if (isInTransaction(db) === true) throw claimInTransaction();
-  if (db.prepare(FENCE_SQL.sqlite.claim).all(...values).length === 0) throw refusal(holder, newestInSqlite(db, holder));
+  if (rowInSqlite(db, FENCE_SQL.sqlite.claim, values) === undefined) throw refusal(holder, newestInSqlite(db, holder));
   noteClaim(db, holder);
 }
 
@@ -91,6 +91,7 @@ export function claimFence(db: SqliteDatabase | PostgresDatabase, holder: TokenH
  * Checks that no newer holder has claimed the fence, and keeps it so until the transaction ends.
  * Call it as the first statement of every transaction, on the connection of the transaction, also
  * when the transaction is repeated. On SQLite, start the transaction with `begin immediate`.
+ * On PostgreSQL, `db` may be a transaction of Drizzle, Kysely, Prisma, TypeORM or Knex.
  *
  * Throws ERR_LOCK_LOST or ERR_SHARD_LOST if this is not the newest claim: roll back. If the
  * database has lost the claim in a failover, `details.claimed` is null or an older token.
@@ -100,12 +101,19 @@ export function claimFence(db: SqliteDatabase | PostgresDatabase, holder: TokenH
  * await checkFence(connection, lock);
  */
 export function checkFence(db: SqliteDatabase, holder: TokenHolder): void;
-export function checkFence(db: PostgresDatabase, holder: TokenHolder): Promise<void>;
-export function checkFence(db: SqliteDatabase | PostgresDatabase, holder: TokenHolder): void | Promise<void> {
-  if (!isSqlite(db)) return checkInPostgres(db, holder);
+export function checkFence(db: PostgresDatabase | OrmDatabase, holder: TokenHolder): Promise<void>;
+export function checkFence(db: object, holder: TokenHolder): void | Promise<void> {
+  if (!isSqlite(db)) return inPostgres(db, (connection) => checkInPostgres(connection, holder));
   const values = valuesOf(holder);
   if (isInTransaction(db) === false) throw checkOutsideTransaction();
-  if (db.prepare(FENCE_SQL.sqlite.check).all(...values).length === 0) throw refusal(holder, newestInSqlite(db, holder));
+  if (rowInSqlite(db, FENCE_SQL.sqlite.check, values) === undefined) throw refusal(holder, newestInSqlite(db, holder));
+}
+
+function inPostgres(db: object, use: (connection: PostgresDatabase) => Promise<void>): Promise<void> {
+  // The `query` of Sequelize takes other arguments.
+  const isDriver = hasMethod(db, 'unsafe') || (hasMethod(db, 'query') && !hasMethod(db, 'getDialect'));
+  if (isDriver) return use(db as PostgresDatabase);
+  return import('./orm-connection.ts').then(({ connectionOfOrm }) => use(connectionOfOrm(db)));
 }
 
 async function claimInPostgres(db: PostgresDatabase, holder: TokenHolder): Promise<void> {
@@ -113,7 +121,7 @@ async function claimInPostgres(db: PostgresDatabase, holder: TokenHolder): Promi
   if (isInTransaction(db) === true) throw claimInTransaction();
   for (let attempt = 1; ; attempt++) {
     try {
-      if ((await query(db, FENCE_SQL.postgres.claim, values)).length > 0) return noteClaim(db, holder);
+      if ((await rowInPostgres(db, FENCE_SQL.postgres.claim, values)) !== undefined) return noteClaim(db, holder);
       break;
     } catch (error) {
       // Another claim was committed meanwhile, and the isolation level is not `read committed`.
@@ -129,10 +137,10 @@ function noteClaim(db: object, holder: TokenHolder): void {
 }
 
 async function checkInPostgres(db: PostgresDatabase, holder: TokenHolder): Promise<void> {
-  const rows = await query(db, FENCE_SQL.postgres.check, valuesOf(holder));
+  const row = await rowInPostgres(db, FENCE_SQL.postgres.check, valuesOf(holder));
   // Checked after the query: a `begin` that the caller did not await has taken effect by now.
   if (isInTransaction(db) === false) throw checkOutsideTransaction();
-  if (rows.length === 0) throw refusal(holder, await newestInPostgres(db, holder));
+  if (row === undefined) throw refusal(holder, await newestInPostgres(db, holder));
   handleDisconnect(db);
 }
 
@@ -160,39 +168,40 @@ function keyOf(holder: TokenHolder): [string, number] {
   return holder.space === undefined ? [scope + holder.name, LOCK] : [scope + holder.space, holder.number];
 }
 
-export function isSqlite(db: SqliteDatabase | PostgresDatabase): db is SqliteDatabase {
-  // A transaction of `postgres` has a `prepare` of its own.
-  return 'prepare' in db && !('unsafe' in db);
+async function rowInPostgres(db: PostgresDatabase, text: string, values: unknown[]): Promise<unknown> {
+  const result: unknown = await ('unsafe' in db ? db.unsafe(text, values as never[]) : db.query(text, values));
+  // Sequelize resolves with `[rows, metadata]`.
+  const isPair = Array.isArray(result) && result.length === 2 && Array.isArray(result[0]);
+  return onlyRow(isPair ? result[0] : ((result as { readonly rows?: unknown } | null)?.rows ?? result));
 }
 
-/** Undefined if the driver does not tell. */
-export function isInTransaction(db: object): boolean | undefined {
-  // `pg`: a client, and a pool, which may run each statement on another connection.
-  if ('getTransactionStatus' in db) {
-    const status = (db as { getTransactionStatus(): string | null }).getTransactionStatus();
-    return status === null ? undefined : status !== 'I';
+function rowInSqlite(db: SqliteDatabase, text: string, values: unknown[]): unknown {
+  const statement = db.prepare(text);
+  return onlyRow(hasMethod(statement, 'all') ? statement.all(...values) : statement);
+}
+
+/** Returns undefined for no row. Throws for any other shape, which could hide a refusal. */
+function onlyRow(rows: unknown): unknown {
+  if (Array.isArray(rows)) {
+    const [row] = rows as unknown[];
+    const wrapsRows = Array.isArray(row) ? row.length === 0 : Object.values(row ?? {}).some(Array.isArray);
+    if (rows.length === 0 || (rows.length === 1 && Boolean(row) && !wrapsRows)) return row;
   }
-  if ('totalCount' in db) return false;
-  // `postgres`: a transaction, and a pool.
-  if ('savepoint' in db) return true;
-  if ('begin' in db) return false;
-  // `node:sqlite`, and `better-sqlite3` or `bun:sqlite`.
-  if ('isTransaction' in db) return db.isTransaction === true;
-  if ('inTransaction' in db) return db.inTransaction === true;
-  return undefined;
-}
-
-async function query(db: PostgresDatabase, text: string, values: unknown[]): Promise<readonly unknown[]> {
-  const result = await ('unsafe' in db ? db.unsafe(text, values as never[]) : db.query(text, values));
-  return 'rows' in result ? result.rows : result;
+  const shape = Array.isArray(rows)
+    ? `a list of ${rows.length} other things`
+    : (rows?.constructor?.name ?? typeof rows);
+  throw invalidOption(
+    'db',
+    `must give a list of at most one row, on SQLite without a promise or callback, but gave ${shape}`,
+  );
 }
 
 function newestInSqlite(db: SqliteDatabase, holder: TokenHolder): unknown {
-  return db.prepare('select token from kvorum_fence where space = ? and shard = ?').all(...keyOf(holder))[0];
+  return rowInSqlite(db, 'select token from kvorum_fence where space = ? and shard = ?', keyOf(holder));
 }
 
-async function newestInPostgres(db: PostgresDatabase, holder: TokenHolder): Promise<unknown> {
-  return (await query(db, 'select token from kvorum_fence where space = $1 and shard = $2', keyOf(holder)))[0];
+function newestInPostgres(db: PostgresDatabase, holder: TokenHolder): Promise<unknown> {
+  return rowInPostgres(db, 'select token from kvorum_fence where space = $1 and shard = $2', keyOf(holder));
 }
 
 /** `row`: that of the newest claim, if there is one. PostgreSQL drivers give a bigint as text. */
@@ -205,7 +214,8 @@ function refusal(holder: TokenHolder, row: unknown): KvorumError {
       : (['ERR_SHARD_LOST', `shard ${holder.number} of ${JSON.stringify(holder.space)}`] as const);
   const reason =
     claimed !== null && claimed > token
-      ? `${what} was lost: token ${claimed} has claimed its fence, this is token ${token}`
+      ? `${what} was lost: token ${claimed} has claimed its fence, this is token ${token}. ` +
+        'If this happens to every holder, the database is a copy from another cluster: empty its table kvorum_fence'
       : `the database has no claim of ${what} with token ${token}: call claimFence() after acquiring; ` +
         'if that was done, the database has lost the claim: release and acquire again';
   return new KvorumError(code, reason, { details: { token, claimed } });

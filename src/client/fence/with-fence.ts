@@ -1,6 +1,7 @@
 /** `withFence` and its types. Its code, in fenced-transaction.ts, is loaded on first use. */
-import type { PostgresDatabase, SqliteDatabase, TokenHolder } from './fence.ts';
-import { withLockRuntime } from './lock-loader.ts';
+import type { TokenHolder } from './fence.ts';
+import type { PostgresDatabase, SqliteDatabase } from './sql-drivers.ts';
+import { withLockRuntime } from '../locks/lock-loader.ts';
 
 /** A lock, a term as leader, a shard, or a set of locks. */
 export type FenceHolder = TokenHolder | { readonly locks: readonly TokenHolder[] };
@@ -15,9 +16,20 @@ export type FenceHolder = TokenHolder | { readonly locks: readonly TokenHolder[]
  * a single connection take turns, so they cannot be nested. While `work` waits, all other
  * statements on that connection become part of its transaction.
  *
- * Rejects with ERR_LOCK_LOST or ERR_SHARD_LOST, and has written nothing then. Errors of the driver
- * pass unchanged: if the connection breaks during the commit, the outcome is unknown. `work` is
- * never repeated, and has the default isolation level of the connection.
+ * `work` gets a handle of the connection. Its statements run inside the transaction, or not at all:
+ *
+ * - After `work` has thrown, they are refused with ERR_CLOSED, prepared statements too. After it
+ *   has returned, the commit waits for running statements, and for those that follow them at once.
+ * - An inner transaction becomes a savepoint. Await it before other statements, which its rollback
+ *   would undo too. If inner transactions overlap and one rolls back, the whole call fails.
+ * - A `commit` or `rollback` without a `begin` must be the last statement. Such a commit takes
+ *   effect when `work` has returned.
+ *
+ * Rejects with ERR_LOCK_LOST or ERR_SHARD_LOST, or with ERR_TIMEOUT if PostgreSQL has ended an idle
+ * transaction, and has written nothing then. Other errors of the driver pass unchanged: if the
+ * connection breaks during the commit, the outcome is unknown. A shard is then released, so that
+ * its owner loads it anew, and so it is if the database has lost its claim. `work` is never
+ * repeated, and has the default isolation level of the connection.
  *
  * @example
  * await client.withLock('orders/42', (lock) =>

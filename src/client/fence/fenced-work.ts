@@ -1,0 +1,129 @@
+/** FencedWork is the part of a call of `withFence` that is the same on each driver. */
+import { invalidOption, KvorumError } from '../../errors.ts';
+import { checkFence, claimFence, CLAIMS, type TokenHolder } from './fence.ts';
+import { isInTransaction, type PostgresDatabase, type SqliteDatabase } from './sql-drivers.ts';
+import type { StatementGate } from './statement-gate.ts';
+
+/** SQLSTATE with which the server ends a silent transaction. */
+const IDLE_TIMEOUT = '25P03';
+const IDLE_LIMIT =
+  'PostgreSQL has rolled back the transaction of withFence(), which was idle for too long (by default 5 s). ' +
+  "Call other systems outside of it, or begin with: set local idle_in_transaction_session_timeout = '30s'";
+/** SQLSTATE of a commit that has certainly failed: a deferred constraint, trigger or conflict. */
+const REFUSED_COMMIT = /^(?:2[23]|40(?!003)|P0)/u;
+
+/** Last claim that a holder has begun. */
+const lastClaims = new WeakMap<TokenHolder, Promise<unknown>>();
+
+export class FencedWork {
+  readonly #db: object;
+  readonly #holders: readonly TokenHolder[];
+
+  constructor(db: object, holder: unknown) {
+    this.#db = db;
+    this.#holders = holdersOf(holder);
+  }
+
+  guard(): void {
+    for (const holder of this.#holders) holder.guard?.();
+  }
+
+  /** Concurrent calls take turns: a second claim would wait for the first call's transaction. */
+  async claim(connection: PostgresDatabase): Promise<void> {
+    for (const holder of this.#holders) {
+      if (this.#hasClaimed(holder)) continue;
+      const claim = async (): Promise<void> => {
+        if (this.#hasClaimed(holder)) return;
+        await claimFence(connection, holder);
+        CLAIMS.get(holder)!.set(this.#db, holder.token);
+      };
+      const claimed = Promise.allSettled([lastClaims.get(holder)]).then(claim);
+      lastClaims.set(holder, claimed);
+      await claimed;
+    }
+  }
+
+  claimInSqlite(db: SqliteDatabase): void {
+    for (const holder of this.#holders) if (!this.#hasClaimed(holder)) claimFence(db, holder);
+  }
+
+  checkInSqlite(db: SqliteDatabase): void {
+    try {
+      for (const holder of this.#holders) checkFence(db, holder);
+    } catch (error) {
+      this.#checkFailed(error);
+    }
+  }
+
+  /** Checks the fences and calls `work`. Resolves if the transaction may be committed. */
+  async run(connection: PostgresDatabase, gate: StatementGate, work: () => unknown): Promise<unknown> {
+    try {
+      for (const holder of this.#holders) {
+        await checkFence(connection, holder).catch((error: unknown) => this.#checkFailed(error));
+      }
+      const result = await work();
+      await gate.settle();
+      this.guard();
+      return result;
+    } finally {
+      gate.end();
+    }
+  }
+
+  /** The commit has failed with `error`, and may have taken effect. */
+  commitFailed(error: unknown): void {
+    if (!REFUSED_COMMIT.test(codeOf(error))) this.#releaseShards();
+  }
+
+  /**
+   * The connection has broken before the commit, by `cause`. Throws if there is a better
+   * explanation than the driver's: the server also closes the connection of a paused holder.
+   */
+  explainBreak(cause: unknown): void {
+    this.guard();
+    if (isIdleTimeout(cause)) throw new KvorumError('ERR_TIMEOUT', IDLE_LIMIT, { cause });
+    // Version 3 of `postgres` drops the server's reason.
+    if (codeOf(cause) === 'CONNECTION_CLOSED') (cause as Error).message += `. A possible cause: ${IDLE_LIMIT}`;
+  }
+
+  #checkFailed(error: unknown): never {
+    const { claimed, token } = KvorumError.is(error, 'ERR_SHARD_LOST') ? error.details : {};
+    // A failover of the database has lost the claim, and perhaps writes.
+    if (claimed === null || Number(claimed) < Number(token)) this.#releaseShards();
+    throw error;
+  }
+
+  /** The owner's memory may differ from the database. The next grant claims and loads anew. */
+  #releaseShards(): void {
+    for (const holder of this.#holders) if (holder.space !== undefined) (holder as { release?(): void }).release?.();
+  }
+
+  /**
+   * A holder claims once in each database. If a failover loses the claim, an earlier holder may
+   * write again. A second claim would hide that, so the check fails instead.
+   */
+  #hasClaimed(holder: TokenHolder): boolean {
+    const token = CLAIMS.get(holder)?.get(this.#db);
+    return token !== undefined && token === holder.token;
+  }
+}
+
+export function isIdleTimeout(error: unknown): boolean {
+  return codeOf(error) === IDLE_TIMEOUT || codeOf((error as Error | null)?.cause) === IDLE_TIMEOUT;
+}
+
+export function refuseOpenTransaction(db: object, isOpen = isInTransaction(db)): void {
+  if (isOpen === true) throw invalidOption('db', 'has an open transaction: call checkFence() in it instead');
+}
+
+function codeOf(error: unknown): string {
+  return String((error as { readonly code?: string } | null)?.code);
+}
+
+function holdersOf(holder: unknown): readonly TokenHolder[] {
+  const holders = (holder as { readonly locks?: unknown } | null)?.locks ?? [holder];
+  const isHolder = (each: { readonly name?: unknown; readonly space?: unknown } | null): boolean =>
+    typeof (each?.space ?? each?.name) === 'string';
+  if (Array.isArray(holders) && holders.length > 0 && holders.every(isHolder)) return holders as TokenHolder[];
+  throw invalidOption('holder', 'must be a lock, a set of locks, a term or a shard, not only its token');
+}

@@ -1,0 +1,59 @@
+/** Runs the transaction of `withFence` on `node:sqlite`, `better-sqlite3` and `bun:sqlite`. */
+import { handleOf, withGate, type Call, type Work } from './connection-handle.ts';
+import { isInTransaction, type SqliteDatabase } from './sql-drivers.ts';
+import { refuseOpenTransaction, type FencedWork } from './fenced-work.ts';
+import { StatementGate } from './statement-gate.ts';
+
+export type Sqlite = SqliteDatabase & { exec(text: string): unknown };
+
+/** Methods that execute a prepared statement, or a template of a tag store. */
+const EXECUTING: ReadonlySet<PropertyKey> = new Set(['run', 'get', 'all', 'values', 'iterate']);
+
+export async function inSqlite(db: Sqlite, fenced: FencedWork, work: Work): Promise<unknown> {
+  refuseOpenTransaction(db);
+  fenced.claimInSqlite(db);
+  const gate = new StatementGate('sqlite', db);
+  db.exec('begin immediate');
+  try {
+    fenced.checkInSqlite(db);
+    let result = withGate(db, gate, (gateOf) => work(sqliteHandle(db, gateOf)));
+    // Without an `await`, no other code can use the connection before the commit.
+    if (typeof (result as PromiseLike<unknown> | null)?.then === 'function') {
+      result = await result;
+      await gate.settle();
+    } else gate.finish();
+    fenced.guard();
+    const isRolledBack = gate.isConcluded && isInTransaction(db) === false;
+    if (!isRolledBack) db.exec('commit');
+    return result;
+  } catch (error) {
+    gate.end();
+    // After some errors, SQLite has rolled back by itself.
+    if (isInTransaction(db) !== false) db.exec('rollback');
+    throw error;
+  }
+}
+
+function sqliteHandle(db: Sqlite, gateOf: () => StatementGate): never {
+  /** An iterator executes its statement only when it is read. */
+  const rowsHandle = (rows: unknown): unknown =>
+    handleOf(rows as object, (name, method, args) => {
+      if (name === 'next') gateOf().admit();
+      return method(...args);
+    });
+  const statementHandle = (statement: unknown, prepared: string | null): unknown =>
+    handleOf(statement as object, (name, method, args) => {
+      if (!EXECUTING.has(name)) return method(...args);
+      const text = prepared ?? (args[0] as readonly string[]).join('?');
+      const admitted = gateOf().admit(text);
+      const result = admitted === text ? method(...args) : (db.prepare(admitted) as Record<PropertyKey, Call>)[name]!();
+      return name === 'iterate' ? rowsHandle(result) : result;
+    });
+  return handleOf(db, (name, method, args) => {
+    const [text, ...values] = args as [string];
+    if (name === 'exec' || name === 'run') return method(gateOf().admit(text), ...values);
+    gateOf().admit();
+    if (name === 'prepare' || name === 'query') return statementHandle(method(...args), text);
+    return name === 'createTagStore' ? statementHandle(method(...args), null) : method(...args);
+  });
+}

@@ -1,0 +1,136 @@
+/**
+ * StatementGate lets a statement of `withFence` run inside the fenced transaction, or not at all.
+ *
+ * A connection outlives its transaction. If one branch of a `Promise.all` throws, the others send
+ * their writes after the rollback, and the database commits each by itself, past the fence. The
+ * `commit` of a helper's own transaction has the same effect. So the function gets a handle in
+ * place of the connection, and the handle of each driver passes all statements through this gate.
+ */
+import { isControl, mayControl, statementsOf } from '../../base/sql-statements.ts';
+import type { SqlDialect, SqlStatement } from '../../base/sql-statements.ts';
+import { invalid, KvorumError } from '../../errors.ts';
+import { isInTransaction } from './sql-drivers.ts';
+
+const BEGIN = /^(?:begin(?: deferred| immediate| exclusive)?(?: work| transaction)?|start transaction)(?<modes>.*)$/u;
+const COMMIT = /^(?:commit|end)(?: work| transaction)?$/u;
+const ROLLBACK = /^(?:rollback|abort)(?: work| transaction)?$/u;
+const SAVEPOINT = 'savepoint kvorum_inner';
+
+/**
+ * Turns of the microtask queue within which a function that has got a result sends its next
+ * statement, even through an ORM. A timer would never fire in a test that fakes timers.
+ */
+const REACTION_TURNS = 100;
+
+export class StatementGate {
+  readonly #dialect: SqlDialect;
+  readonly #connection: object;
+  readonly #running = new Set<Promise<unknown>>();
+  #admitted = 0;
+  #hasEnded = false;
+  /** The function has sent a `commit` or `rollback` without a `begin`, which must be its last. */
+  #isConcluded = false;
+  /** Number of open inner transactions. */
+  #depth = 0;
+  /** Number of inner transactions that have begun since `#depth` last left 0. */
+  #overlapping = 0;
+  /** Refusal that forbids the commit, even if the function has caught it. */
+  #refusal: KvorumError | null = null;
+
+  constructor(dialect: SqlDialect, connection: object) {
+    this.#dialect = dialect;
+    this.#connection = connection;
+  }
+
+  get hasEnded(): boolean {
+    return this.#hasEnded;
+  }
+
+  get isConcluded(): boolean {
+    return this.#isConcluded;
+  }
+
+  /** Returns the text to send, in which an inner transaction is a savepoint. Throws to refuse. */
+  admit(text = ''): string {
+    if (this.#hasEnded) throw transactionEnded();
+    if (this.#refusal !== null) throw this.#refusal;
+    // After some errors, SQLite rolls back by itself.
+    if (this.#isConcluded || isInTransaction(this.#connection) === false) this.#refuseAfterEnd();
+    this.#admitted++;
+    if (!mayControl(text)) return text;
+    return statementsOf(text, this.#dialect)
+      .map((statement) => this.#translate(statement))
+      .join(';');
+  }
+
+  /** Makes `settle` wait for an admitted statement. */
+  track(result: PromiseLike<unknown>): void {
+    const forget = (): boolean => this.#running.delete(ended);
+    const ended: Promise<unknown> = Promise.resolve(result).then(forget, forget);
+    this.#running.add(ended);
+  }
+
+  /**
+   * Waits for the statements that the function has not awaited, as in `items.forEach(async …)`,
+   * and for those that follow them at once. Then calls `finish`.
+   */
+  async settle(): Promise<void> {
+    for (let before = -1; before !== this.#admitted;) {
+      before = this.#admitted;
+      await Promise.all(this.#running);
+      for (let turn = 0; turn < REACTION_TURNS; turn++) await Promise.resolve();
+    }
+    this.finish();
+  }
+
+  /** Refuses further statements. Throws if the transaction must not be committed. */
+  finish(): void {
+    this.end();
+    if (this.#refusal !== null) throw this.#refusal;
+    if (this.#depth > 0) this.#refuse('an inner transaction is still open: await its end');
+  }
+
+  /** Refuses further statements. */
+  end(): void {
+    this.#hasEnded = true;
+  }
+
+  #translate(statement: SqlStatement): string {
+    const { text, words } = statement;
+    if (this.#isConcluded && words !== '') this.#refuseAfterEnd();
+    if (!isControl(statement)) return text;
+    const modes = BEGIN.exec(words)?.groups?.['modes'];
+    if (modes !== undefined) {
+      this.#overlapping = this.#depth++ === 0 ? 1 : this.#overlapping + 1;
+      // The server refuses an isolation level that the fenced transaction lacks.
+      return modes === '' ? SAVEPOINT : `${SAVEPOINT}; set transaction${modes}`;
+    }
+    const isCommit = COMMIT.test(words);
+    if (!isCommit && !ROLLBACK.test(words)) this.#refuse(`only withFence() may end it, not "${words.slice(0, 40)}"`);
+    if (!isCommit && (this.#overlapping > 1 || this.#overlapping > this.#depth)) {
+      this.#refuse('the rollback of an inner transaction would undo other work: await each before the next');
+    }
+    if (this.#depth === 0) {
+      this.#isConcluded = true;
+      // The real commit follows when the function has returned.
+      return isCommit ? SAVEPOINT : text;
+    }
+    this.#depth--;
+    return `${isCommit ? 'release' : 'rollback to'} ${SAVEPOINT}`;
+  }
+
+  #refuseAfterEnd(): never {
+    this.#refuse('a statement follows a commit or rollback: return to commit, and throw to roll back');
+  }
+
+  #refuse(reason: string): never {
+    throw (this.#refusal = invalid(`the transaction of withFence() has failed, because ${reason}`));
+  }
+}
+
+export function transactionEnded(): KvorumError {
+  return new KvorumError(
+    'ERR_CLOSED',
+    'the transaction of withFence() has ended: await everything that uses its connection before the function returns',
+  );
+}

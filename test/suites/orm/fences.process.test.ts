@@ -1,0 +1,113 @@
+/** Fences with the clients and transactions of each ORM, on a real PostgreSQL. */
+import { PrismaPg } from '@prisma/adapter-pg';
+import { drizzle } from 'drizzle-orm/node-postgres';
+import knex from 'knex';
+import { Kysely, PostgresDialect } from 'kysely';
+import pg from 'pg';
+import { Sequelize } from 'sequelize';
+import { DataSource } from 'typeorm';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
+
+import { checkFence, claimFence, FENCE_SQL, withFence } from '../../../src/client/index.ts';
+import { PostgresServer } from '../../integration/postgres.ts';
+import { needs } from '../../support/needs.ts';
+import { PrismaClient } from './fixtures/prisma/client.ts';
+import { orders, TABLE } from './orms.ts';
+
+type Db = Parameters<typeof checkFence>[0];
+type Opened = readonly [client: Db, transaction: (work: (tx: Db) => Promise<void>) => Promise<unknown>];
+
+const MISUSE = { code: 'ERR_INVALID_ARGUMENT' };
+
+describe('PostgreSQL', needs('postgres'), () => {
+  let server: PostgresServer;
+  let pool: pg.Pool;
+  beforeAll(async () => {
+    server = await PostgresServer.start();
+    pool = new pg.Pool({ connectionString: server.url }).on('error', () => undefined);
+    await pool.query(`${FENCE_SQL.table}; ${TABLE}`);
+  });
+  afterAll(async () => {
+    await pool.end();
+    await server.stop();
+  });
+
+  const openers: Record<string, () => Opened | Promise<Opened>> = {
+    Drizzle() {
+      const orm = drizzle(pool);
+      return [orm, (work) => orm.transaction(work)];
+    },
+    Kysely() {
+      const orm = new Kysely({ dialect: new PostgresDialect({ pool }) });
+      return [orm, (work) => orm.transaction().execute(work)];
+    },
+    Prisma() {
+      const orm = new PrismaClient({ adapter: new PrismaPg(pool) });
+      return [orm, (work) => orm.$transaction(work)];
+    },
+    async TypeORM() {
+      const orm = await new DataSource({ type: 'postgres', url: server.url }).initialize();
+      onTestFinished(() => orm.destroy());
+      return [orm, (work) => orm.transaction(work)];
+    },
+    Knex() {
+      const orm = knex({ client: 'pg', connectionPool: pool });
+      return [orm, (work) => orm.transaction(work)];
+    },
+    Sequelize() {
+      const sequelize = new Sequelize(server.url, { logging: false });
+      onTestFinished(() => sequelize.close());
+      return [
+        sequelize,
+        (work) =>
+          sequelize.transaction(async (transaction) => {
+            await expect(work(transaction as never)).rejects.toMatchObject(MISUSE);
+            // The adapter of docs/locks.md.
+            await work({ query: (text, bind) => sequelize.query(text, { bind, transaction }) });
+          }),
+      ];
+    },
+  };
+
+  test.for(Object.entries(openers))(
+    '%s: the present holder passes, and a stale one is refused',
+    async ([orm, open]) => {
+      const [client, transaction] = await open();
+      const name = `${orm}: it's \\ $1 ? ü`;
+      const [stale, present] = [
+        { name, token: 2 ** 50 },
+        { name, token: 2 ** 50 + 1 },
+      ];
+      const lost = { code: 'ERR_LOCK_LOST', details: { claimed: present.token } };
+      await claimFence(pool, stale);
+      await transaction((tx) => checkFence(tx, stale));
+      await claimFence(client, present);
+      await transaction(async (tx) => {
+        await checkFence(tx, present);
+        await expect(pool.query('select from kvorum_fence for update nowait')).rejects.toThrow('could not obtain lock');
+      });
+      await expect(transaction((tx) => checkFence(tx, stale))).rejects.toMatchObject(lost);
+      await expect(claimFence(client, stale)).rejects.toMatchObject(lost);
+      await expect(checkFence(client, present)).rejects.toMatchObject(MISUSE);
+      await expect(withFence(client as never, present, () => null)).rejects.toMatchObject(MISUSE);
+    },
+  );
+
+  test('transactions of Drizzle and Knex on the handle of withFence end with the fenced one', async () => {
+    const failure = new Error('out of stock');
+    const write = async (connection: pg.PoolClient): Promise<void> => {
+      const [orm, builder] = [drizzle(connection), knex({ client: 'pg', connectionPool: pool })];
+      await orm.transaction((tx) => tx.insert(orders).values({ id: 'a', total: 0 }), {
+        isolationLevel: 'read committed',
+      });
+      await expect(orm.transaction((tx) => tx.insert(orders).values({ id: 'a', total: 0 }))).rejects.toThrow('insert');
+      await builder('orders').connection(connection).insert({ id: 'b', total: 0 });
+      await builder.transaction((tx) => tx('orders').insert({ id: 'c', total: 0 }), { connection });
+    };
+    const holder = { name: 'handle', token: 1 };
+    await expect(withFence(pool, holder, (db) => write(db).then(() => Promise.reject(failure)))).rejects.toBe(failure);
+    expect((await pool.query('select from orders')).rowCount).toBe(0);
+    await withFence(pool, holder, write);
+    expect((await pool.query('select from orders')).rowCount).toBe(3);
+  });
+});
