@@ -176,7 +176,7 @@ export interface EmbeddedNode extends KvorumNode {
  * during that time.
  *
  * As a library, it handles no signals, never exits the process, and writes nothing unless given a
- * `logger`.
+ * `logger`. Without one, a start that still waits after 8 s says why in one process warning.
  *
  * With `role: 'agent'`, members serve the calls:
  * - `cluster()` and `members.list()` show the answer of the serving member, less than 3 s old, with
