@@ -166,8 +166,9 @@ export interface GrantOptions extends MutationOptions {
   /** Any JSON up to 4 KiB; `get` returns it. */
   readonly owner?: unknown;
   /**
-   * The lease is for one put, and other keys of the same principal may share it: never renew or
-   * revoke it. It lasts up to an eighth longer than `ttlMs`. Clients use this for `put` with `ttl`.
+   * The lease is for one put. From 50,000 leases on, other keys of the same principal may share it.
+   * Then it lasts up to an eighth longer than `ttlMs`, and cannot be renewed or revoked.
+   * Clients use this for `put` with `ttl`.
    */
   readonly forKey?: boolean | undefined;
 }

@@ -104,7 +104,7 @@ const GRANT = {
   ttlMs: duration('Time to live of the lease unless it is renewed', MIN_TTL_MS, MAX_TTL_MS, DEFAULT_TTL_MS),
   owner,
   forKey: flag(
-    'The lease is for one put, and other keys may share it: never renew or revoke it. It lasts up to an eighth longer than ttl',
+    'The lease is for one put, and from 50,000 leases on, other keys may share it. Then it lasts up to an eighth longer than ttl, and cannot be renewed or revoked',
   ),
 } satisfies FieldsOf<GrantOptions>;
 

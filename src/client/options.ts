@@ -166,9 +166,9 @@ export interface PutOptions extends WriteOptions {
   readonly lease?: string | { readonly id: string } | undefined;
   /**
    * Deletes the key after this time unless it is put again: 1 s to 24 h. The client does not renew
-   * it. The key may live up to an eighth longer, because the puts of a principal share leases, and
-   * a change of the leader adds up to five minutes. To end the key, delete it, and leave its lease
-   * alone. A put with `once: { key }` takes a lease of its own, unless the cluster has 50,000.
+   * it. The key may live up to an eighth longer, because the puts of a client share leases, and
+   * a change of the leader adds up to five minutes. A put with `once: { key }` takes a lease of its
+   * own. From 50,000 leases on, clients share leases, which cannot be renewed or revoked.
    * A later put without `ttl` makes the key permanent. Default: permanent.
    */
   readonly ttl?: Duration | undefined;

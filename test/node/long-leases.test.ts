@@ -64,6 +64,7 @@ describe('lent leases', () => {
 
   test('an agent does not revoke the lease from a member that has answered too late', async () => {
     const cluster = await begin({});
+    pretendLeases(SCARCE_LEASES);
     const agent = cluster.add('a1', { role: 'agent' });
     await cluster.run(agent.start());
     await cluster.advance('2s');
@@ -82,16 +83,58 @@ describe('lent leases', () => {
     expect(await cluster.run(agent.node.leases.get(id))).toMatchObject({ id });
   });
 
-  test('a member lends neither a revoked lease, nor that of another principal', async () => {
+  test('a member does not lend the lease of another principal', async () => {
     const cluster = await begin({ nodes: 1 });
+    pretendLeases(SCARCE_LEASES);
     const { leases } = cluster.node('n1').node;
     const borrow = async (name: string): Promise<string> =>
       (await cluster.run(runAs({ name, tokenId: null }, () => leases.grant({ ttlMs: DAY / 2, forKey: true })))).id;
     const first = await borrow('a');
     expect(await borrow('a')).toBe(first);
     expect(await borrow('b')).not.toBe(first);
-    await cluster.run(leases.revoke(first));
-    expect(await borrow('a')).not.toBe(first);
+  });
+
+  test.each([SCARCE_LEASES - 1, SCARCE_LEASES])(
+    'with %i leases, renewing or revoking the lease of a key touches no key of another client',
+    async (count) => {
+      const cluster = await begin({ nodes: 1 });
+      pretendLeases(count);
+      const { leases } = cluster.node('n1').node;
+      const [job, shop] = [cluster.client(), cluster.client()];
+      await cluster.run(shop.put('session', 'x', { ttl: DAY }));
+      await cluster.run(job.put('progress', 'x', { ttl: DAY }));
+      const id = (await cluster.run(job.get('progress')))!.lease!;
+      const { owner } = (await cluster.run(leases.list())).find((lease) => lease.id === id)!;
+      const results = await cluster.run(Promise.allSettled([leases.renew(id).then(() => job.revoke(id))]));
+      results.push(...(await cluster.run(Promise.allSettled([job.revoke(id)]))));
+      const isLent = count === SCARCE_LEASES;
+      expect(owner === 'lent to the keys of several clients').toBe(isLent);
+      expect(results).toMatchObject(
+        isLent
+          ? ['put the key again', 'delete the key'].map((advice) => ({
+              reason: { code: 'ERR_INVALID_ARGUMENT', message: expect.stringContaining(advice) as string },
+            }))
+          : [{ status: 'fulfilled' }, { reason: { code: 'ERR_LEASE_NOT_FOUND' } }],
+      );
+      expect((await cluster.run(job.get('progress'))) !== null).toBe(isLent);
+      expect(await cluster.run(shop.get('session'))).not.toBeNull();
+    },
+  );
+
+  test('a member that lags refuses to revoke a lent lease, but revokes one that copies its owner', async () => {
+    const cluster = await begin({});
+    pretendLeases(SCARCE_LEASES);
+    const { leases } = cluster.leader!.node;
+    const lagging = cluster.nodes.find((each) => each !== cluster.leader)!;
+    lagging.pause();
+    const { id } = await cluster.run(leases.grant({ ttlMs: DAY, forKey: true }));
+    const copy = await cluster.run(leases.grant({ owner: (await cluster.run(leases.get(id))).owner }));
+    const revoked = Promise.allSettled([id, copy.id].map((each) => lagging.node.leases.revoke(each)));
+    lagging.resume();
+    expect(await cluster.run(revoked)).toMatchObject([
+      { reason: { code: 'ERR_INVALID_ARGUMENT' } },
+      { status: 'fulfilled' },
+    ]);
   });
 
   test.each([

@@ -3,8 +3,9 @@
  * and they outlive it.
  *
  * Leases of its own would pile up if clients come and go: three cold starts a second, each with one
- * key for a day, fill the table of leases. So a client borrows a lease from a member for each of
- * its first puts. A busy client then saves that request, and fills leases of its own.
+ * key for a day, fill the table of leases. So while leases are scarce, a client borrows a lease
+ * from a member for each of its first puts. A busy client then saves that request, and fills leases
+ * of its own.
  */
 import { MAX_TTL_MS, MIN_TTL_MS } from '../../api/call-table/client-limits.ts';
 import type { GrantOptions, LeaseAnswer } from '../../api/coordination.ts';
@@ -88,7 +89,7 @@ export class KeyLeases {
     if (this.#borrowsLeft === 0) return null;
     this.#borrowsLeft--;
     const loan = this.#requestLoan('idempotent', ttlMs, remaining()).then((lease) => {
-      // On its peer port, a node of 0.5.0 ignores `forKey`, and would grant a lease for each put.
+      // A member that does not lend would grant a lease for each put.
       if (lease === null || lease.ttlMs <= Math.ceil(ttlMs)) this.#borrowsLeft = 0;
       return lease?.id ?? null;
     });

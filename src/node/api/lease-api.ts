@@ -1,7 +1,7 @@
 /** Calls for leases. */
 import { MAX_PAGE } from '../../api/limits.ts';
 import { MAX_LIFE, MIN_LENT_TTL_MS } from '../../api/shared-leases.ts';
-import { KvorumError } from '../../errors.ts';
+import { invalid, KvorumError } from '../../errors.ts';
 import type { Lease } from '../../kv/leases.ts';
 import type { Sliced } from '../../kv/slices.ts';
 import type { Coordinator } from '../../machine/coordinator.ts';
@@ -29,10 +29,13 @@ import type { CallOptions, StateOptions } from '../../api/calls.ts';
 import { TtlLeases } from './ttl-leases.ts';
 
 /**
- * Number of leases from which a put with an idempotency key shares one too. Below it, such a put
- * has a lease of its own, which programs may renew or revoke.
+ * Number of leases from which members lend leases for keys. Below it, the lease of a key belongs to
+ * one client, which may renew or revoke it.
  */
 export const SCARCE_LEASES = MAX_LEASES / 4;
+
+/** Stored owner of a lent lease. It is not JSON, so no caller can give it to another lease. */
+const LENT_OWNER = 'lent to the keys of several clients';
 
 type Grant = Extract<Operation, { type: 'leaseGrant' }>;
 
@@ -47,7 +50,12 @@ export class LeaseApi implements Leases {
     this.#calls = calls;
     this.#lessor = lessor;
     this.#renewals = renewals;
-    this.#lent = new TtlLeases({ leases: this }, calls.env);
+    const leases: Pick<Leases, 'grant' | 'renew'> = {
+      grant: (options = {}) =>
+        this.#propose({ type: 'leaseGrant', ttlMs: checkTtl(options.ttlMs), owner: LENT_OWNER }, options),
+      renew: (id, options = {}) => this.#renew(id, options),
+    };
+    this.#lent = new TtlLeases({ leases }, calls.env);
   }
 
   async grant(options: GrantOptions = {}): Promise<LeaseAnswer> {
@@ -70,7 +78,7 @@ export class LeaseApi implements Leases {
       if (!exists()) throw gone(id);
       // A repetition must get the same lease from any member, so the log records the choice.
       if (options.once !== undefined) return await this.#propose({ ...grant, shared: id }, { ...options, timeoutMs });
-      // By the longer TTL, a client tells this answer from that of a release that ignores `forKey`.
+      // By the longer TTL, a client tells a lent lease from a lease of its own.
       return { revision: this.#calls.machine.revision, id, ttlMs: Math.ceil(grant.ttlMs * MAX_LIFE) };
     });
   }
@@ -84,8 +92,8 @@ export class LeaseApi implements Leases {
       (access?.refusal(caller, needsOfGrant(grant, access.record.policy, caller.name)) ?? null) !== null
     )
       return false;
-    const lendsToKeyed = featureLevel >= LONG_LIFE_FEATURE_LEVEL && coordinator.leaseCount >= SCARCE_LEASES;
-    return grant.ttlMs >= MIN_LENT_TTL_MS && (once === undefined || lendsToKeyed);
+    if (once !== undefined && featureLevel < LONG_LIFE_FEATURE_LEVEL) return false;
+    return grant.ttlMs >= MIN_LENT_TTL_MS && coordinator.leaseCount >= SCARCE_LEASES;
   }
 
   async #propose(grant: Grant, options: MutationOptions): Promise<LeaseAnswer> {
@@ -96,15 +104,35 @@ export class LeaseApi implements Leases {
   async renew(id: string, options: CallOptions = {}): Promise<LeaseAnswer> {
     const { leases } = this.#calls.machine.coordinator;
     // This node may not have applied the grant yet.
-    if (currentCaller() !== null && !leases.has(checkLeaseId(id))) await this.#calls.confirm(options);
+    if (this.#isAhead(checkLeaseId(id)) || (currentCaller() !== null && !leases.has(id)))
+      await this.#calls.confirm(options);
     this.#calls.checkLeaseOwner(id);
-    const ttlMs = await this.#renewals.renew(checkLeaseId(id), checkTimeout(options.timeoutMs));
+    this.#refuseIfLent(id, 'put the key again to extend its TTL');
+    return await this.#renew(id, options);
+  }
+
+  /** The id of a lent lease is the number of its entry. True if this node has yet to apply that. */
+  #isAhead(id: string): boolean {
+    const { appliedNumber, coordinator } = this.#calls.machine;
+    return Number(id) > appliedNumber && !coordinator.leases.has(id);
+  }
+
+  #refuseIfLent(id: string, advice: string): void {
+    if (this.#calls.machine.coordinator.leases.get(id)?.owner !== LENT_OWNER) return;
+    this.#calls.checkLeaseOwner(id);
+    throw invalid(`lease ${id} is ${LENT_OWNER}: ${advice}`, { details: { lease: id } });
+  }
+
+  async #renew(id: string, options: CallOptions): Promise<LeaseAnswer> {
+    const ttlMs = await this.#renewals.renew(id, checkTimeout(options.timeoutMs));
     if (ttlMs === null) throw gone(id);
     return { revision: this.#calls.machine.revision, id, ttlMs };
   }
 
   async revoke(id: string, options: MutationOptions = {}): Promise<Written & { readonly deleted: number }> {
     const operation = { type: 'leaseRevoke', lease: checkLeaseId(id) } as const;
+    if (this.#isAhead(id)) await this.#calls.confirm(options);
+    this.#refuseIfLent(id, 'delete the key instead');
     const result = typed(await this.#calls.propose(operation, options), 'ended');
     return { ...written(result), deleted: result.deleted };
   }

@@ -9,12 +9,12 @@ import { currentCaller } from '../platform/caller.ts';
 import type { Environment } from '../platform/env.ts';
 
 export class TtlLeases {
-  readonly #node: { readonly leases: Leases };
+  readonly #node: { readonly leases: Pick<Leases, 'grant' | 'renew'> };
   readonly #env: Environment;
   readonly #leaseNow: () => number;
   readonly #shared = new Map<string, SharedLeases>();
 
-  constructor(node: { readonly leases: Leases }, env: Environment) {
+  constructor(node: { readonly leases: Pick<Leases, 'grant' | 'renew'> }, env: Environment) {
     this.#env = env;
     this.#leaseNow = sleepAwareClock(
       () => env.now(),
