@@ -15,6 +15,11 @@ export interface Held {
    * the wall clock makes no record immortal.
    */
   readonly expiresMs: number;
+  /**
+   * Latest expiry of this value and of the values that it has replaced. Nodes that are no longer
+   * among the closest still have those, so until then an expired value stays as a tombstone.
+   */
+  readonly keptUntilMs: number;
   /** Time of the next replication, unless another node replicates the record before. */
   replicateMs: number;
   /** Other processes that have the record, as far as this node knows (hand-over.ts). */
@@ -60,9 +65,10 @@ export class RecordStore {
     return this.#bytes;
   }
 
+  /** Returns the live records and the tombstones. */
   find(key: DhtId, nowMs: number): readonly SignedRecord[] {
     const held = this.#byKey.get(idText(key));
-    return held === undefined ? [] : held.filter(({ expiresMs }) => expiresMs > nowMs).map(({ record }) => record);
+    return held === undefined ? [] : held.filter(({ keptUntilMs }) => keptUntilMs > nowMs).map(({ record }) => record);
   }
 
   /** Returns the stored record that `record` replaces if it is newer. */
@@ -73,7 +79,7 @@ export class RecordStore {
   /** Returns why the record would be refused, or null. Makes only checks that cost nothing. */
   refusal(record: SignedRecord, nowMs: number): StoreRefusal | null {
     const existing = this.existing(record);
-    if (existing !== undefined && existing.expiresMs > nowMs && compareRecords(record, existing.record) < 0)
+    if (existing !== undefined && existing.keptUntilMs > nowMs && compareRecords(record, existing.record) < 0)
       return 'older';
     const { maxRecordsPerPeer, maxBytesPerPeer, maxProvidersPerKey, maxRecords, maxStoredBytes } = this.#tuning;
     const bytes = record.value.length;
@@ -115,7 +121,17 @@ export class RecordStore {
     }
     const text = idText(record.key);
     const shelf = this.#byKey.get(text);
-    const held: Held = { record, expiresMs, replicateMs, holders: [], owedTo: 0, signerEpoch: 1, orphanedMs: null };
+    const keptUntilMs = this.#kind === 'value' ? Math.max(expiresMs, existing?.keptUntilMs ?? expiresMs) : expiresMs;
+    const held: Held = {
+      record,
+      expiresMs,
+      keptUntilMs,
+      replicateMs,
+      holders: [],
+      owedTo: 0,
+      signerEpoch: 1,
+      orphanedMs: null,
+    };
     if (shelf === undefined) this.#byKey.set(text, [held]);
     else shelf.push(held);
     this.#count(record, 1);
@@ -123,7 +139,7 @@ export class RecordStore {
   }
 
   expire(nowMs: number): void {
-    this.remove(({ expiresMs }) => expiresMs <= nowMs);
+    this.remove(({ keptUntilMs }) => keptUntilMs <= nowMs);
   }
 
   /** Removes the matching records: those of one key, or of all keys. */

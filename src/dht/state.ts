@@ -225,14 +225,21 @@ export class DhtState {
     return this.contentRefusalOf(record) ?? (this.#isSigned(record) ? null : 'bad-signature');
   }
 
-  /** As `refusalOf`, without the signature. A stored record fails this if the clock was wrong. */
+  /**
+   * As `refusalOf`, without the signature. A stored record fails this if the clock was wrong. An
+   * expired value passes, because it may be a tombstone.
+   */
   contentRefusalOf(record: SignedRecord): StoreRefusal | null {
     const { maxRecordBytes, maxTtlMs, clockToleranceMs } = this.tuning;
     if (record.value.length > maxRecordBytes) return 'too-large';
     const leftMs = record.notAfter - this.options.wallMs();
-    if (leftMs <= -clockToleranceMs) return 'expired';
+    if (record.kind !== 'value' && this.#hasExpired(record)) return 'expired';
     if (leftMs > maxTtlMs + clockToleranceMs) return 'too-far-ahead';
     return this.options.accepts?.(record) === false ? 'not-accepted' : null;
+  }
+
+  #hasExpired({ notAfter }: SignedRecord): boolean {
+    return notAfter - this.options.wallMs() <= -this.tuning.clockToleranceMs;
   }
 
   /** Stores a record, or returns why it is refused. */
@@ -265,6 +272,7 @@ export class DhtState {
 
   /** Returns why a new record is refused. Records that are of no use any more give way to it. */
   #admit(record: SignedRecord): StoreRefusal | null {
+    if (this.#hasExpired(record)) return 'expired';
     const { kind, key } = record;
     const store = this.stores[kind];
     const isSpent = (held: Held): boolean => held.expiresMs <= this.nowMs || this.isOrphan(held.record);

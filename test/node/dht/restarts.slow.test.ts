@@ -71,6 +71,20 @@ describe('values', () => {
     for (const node of cluster.nodes) expect(await missing(node, ['key'])).toEqual(['key']);
   });
 
+  test('that were replaced do not return when the newer value expires', async () => {
+    cluster = await simCluster({ seed: 1 });
+    const names = Array.from({ length: 23 }, (_, at) => `a${at}`);
+    const n1 = cluster.node('n1');
+    await agents(...names.slice(0, 17));
+    const keys = await putValues(n1, 10);
+    await agents(...names.slice(17));
+    for (const key of keys) await cluster.run(n1.node.dht.put(key, 'newer', { ttlMs: 5000 }));
+    // Longer than the tolerance for clocks, and than a round of upkeep.
+    await cluster.advance('70s');
+    expect(await missing(n1, keys)).toEqual(keys);
+    expect(await missing(n1, await putValues(n1, 10))).toEqual([]);
+  });
+
   test('beyond the share of a node get ERR_QUOTA with the limit, until others expire', async () => {
     cluster = await simCluster({ seed: 4, nodes: 1 });
     await cluster.advance('1s');
