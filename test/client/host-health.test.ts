@@ -5,12 +5,12 @@ import { HostHealth } from '../../src/client/transport/host-health.ts';
 import type { Health } from '../../src/client/transport/host.ts';
 
 function scene(members: Record<string, Health>) {
-  const made = { now: 0, asked: 0, members };
+  const made = { now: 0, asked: 0, leader: 'n1' as string | null, members };
   const host = {
     id: '1',
     cluster: () => {
       made.asked++;
-      return { members: Object.entries(made.members).map(([id, health]) => ({ id, health })) };
+      return { leader: made.leader, members: Object.entries(made.members).map(([id, health]) => ({ id, health })) };
     },
   };
   return Object.assign(made, { neighbours: new HostHealth(host, () => made.now) });
@@ -49,4 +49,12 @@ test('a member that disappears is unreachable until it returns, but thousands of
   expect(neighbours.healthOf('3')).toBeNull();
   expect(many.filter((id) => neighbours.healthOf(id) === 'unreachable').length).toBeLessThanOrEqual(1000);
   expect(neighbours.healthOf(many.at(-1)!)).toBe('unreachable');
+});
+
+test('a node that was never listed is unreachable only while there is no leader', () => {
+  const made = scene({ '2': 'alive' });
+  made.leader = null;
+  expect(['2', '9'].map((id) => made.neighbours.healthOf(id))).toEqual(['alive', 'unreachable']);
+  Object.assign(made, { leader: 'n1', now: 50 });
+  expect(made.neighbours.healthOf('9')).toBeNull();
 });
