@@ -6,6 +6,7 @@ test.each([
   [{}, undefined],
   [{ 'if-match': '*' }, { type: 'exists' }],
   [{ 'if-match': '"7"' }, { type: 'modRevision', revision: 7 }],
+  [{ 'if-match': 'W/"7"' }, { type: 'modRevision', revision: 7 }],
   [{ 'if-match': '"0"' }, { type: 'modRevision', revision: 0 }],
   [{ 'if-none-match': '*' }, { type: 'absent' }],
 ])('%j', (headers, condition) => {
@@ -18,7 +19,8 @@ test.each([
   { 'if-match': '"07"' },
   { 'if-match': '"-7"' },
   { 'if-match': '"abc"' },
-  { 'if-match': 'W/"7"' },
+  { 'if-match': 'W/"7", W/"8"' },
+  { 'if-match': 'W/*' },
   { 'if-match': '"7", "8"' },
   { 'if-match': '"9007199254740993"' },
   { 'if-none-match': '"7"' },

@@ -186,7 +186,7 @@ test('If-Match and If-None-Match on writes', async () => {
     revision: 4,
     deleted: 1,
   });
-  for (const bad of ['1', 'W/"2"', '"2", "3"', '"x"']) {
+  for (const bad of ['1', 'W/2', '"2", "3"', '"x"']) {
     expect(await code(put('/v1/kv/a', 'x', { 'if-match': bad }))).toEqual([400, 'ERR_INVALID_ARGUMENT']);
   }
 });

@@ -8,7 +8,8 @@ import type { IncomingHttpHeaders } from 'node:http';
 import { invalid } from '../../errors.ts';
 import type { Condition } from '../../kv/types.ts';
 
-const ETAG = /^"(0|[1-9]\d{0,15})(?:-entry)?"$/u;
+/** A proxy that compresses marks a tag as weak. The tag still names exactly one version. */
+const ETAG = /^(?:W\/)?"(0|[1-9]\d{0,15})(?:-entry)?"$/u;
 
 export type Representation = 'value' | 'entry';
 
@@ -18,7 +19,7 @@ export function etagOf(modRevision: number, representation: Representation = 'va
 
 /**
  * Returns the condition of a PUT or DELETE, undefined for none. A write is never made under another
- * condition than the client has sent. So weak tags, lists and tags of other systems throw
+ * condition than the client has sent. So lists and tags of other systems throw
  * ERR_INVALID_ARGUMENT.
  */
 export function conditionOf(headers: IncomingHttpHeaders): Condition | undefined {
@@ -56,7 +57,7 @@ function revisionOfTag(header: string): number {
   const match = ETAG.exec(header);
   const revision = match === null ? Number.NaN : Number(match[1]);
   if (!Number.isSafeInteger(revision)) {
-    throw invalid('If-Match must be * or a single strong ETag of a GET or PUT, such as "7" with its quotes');
+    throw invalid('If-Match must be * or a single ETag of a GET or PUT, such as "7" with its quotes');
   }
   return revision;
 }
