@@ -5,6 +5,8 @@
  *     [{"key": "a", "flags": 0, "value": BASE64}]                  consul kv export
  *     {"header": {…}, "kvs": [{"key": BASE64, "value": BASE64}]}   etcdctl get -w json
  */
+import { isUtf8 } from 'node:buffer';
+
 import { messageOf } from '../../src/errors.ts';
 import type { ByteKey } from '../../src/kv/types.ts';
 import type { JsonEntry } from '../output/output.ts';
@@ -56,7 +58,7 @@ export function parseKeyFile(bytes: Uint8Array): KeyFile {
   const root = parseJsonFile(bytes, { allowsRounding: true });
   if (Array.isArray(root)) {
     const keys = readAll(root, ofConsul);
-    return { keys, flagged: root.filter((entry: Fields) => entry['flags'] !== 0).length, mayLackValues: false };
+    return { keys, flagged: root.filter((entry: Fields) => (entry['flags'] ?? 0) !== 0).length, mayLackValues: false };
   }
   const { entries, nextCursor = null, header, kvs = [], more, count } = isObject(root) ? root : ({} as Fields);
   if (Array.isArray(entries)) {
@@ -110,9 +112,13 @@ function ofKvorum(entry: Fields): FileKey {
 }
 
 function ofConsul({ key, value, flags }: Fields): FileKey {
-  // A text such as "true" is also valid base64.
-  if (typeof flags !== 'number') {
-    throw new Error('a list of Consul has a number in "flags"; for values as text, write {"entries": [...]}');
+  if (typeof (flags ?? 0) !== 'number') throw new Error('"flags" must be a number');
+  // A list without flags may be written by hand, and a text such as "true" is also valid base64.
+  if (typeof flags !== 'number' && typeof value === 'string' && !isBase64OfText(value)) {
+    throw new Error(
+      '"value" is not the base64 of a text. If it is base64 of other bytes, add "flags": 0. ' +
+        'If the values are plain text, write {"entries": [...]}',
+    );
   }
   return {
     key: decode('key', key, 'utf8').toString('latin1'),
@@ -120,6 +126,11 @@ function ofConsul({ key, value, flags }: Fields): FileKey {
     contentType: null,
     isLeased: false,
   };
+}
+
+function isBase64OfText(value: string): boolean {
+  const bytes = Buffer.from(value, 'base64');
+  return bytes.toString('base64') === value && isUtf8(bytes);
 }
 
 function ofEtcd({ key, value = '', lease = 0 }: Fields): FileKey {

@@ -86,6 +86,13 @@ test('files of etcdctl and Consul are imported, and keep the present content typ
   expect(await client.get('consul/a')).toMatchObject({ value: 'new', contentType: 'text/x-own' });
 });
 
+test('a file of Consul needs no flags, unless a value may be plain text', () => {
+  const parse = (entry: object): unknown => parseKeyFile(Buffer.from(JSON.stringify([{ key: 'a', ...entry }])));
+  expect(parse({ value: 'bmV3' })).toMatchObject({ keys: [{ value: 'bmV3' }], flagged: 0 });
+  expect(() => parse({ value: 'true' })).toThrow('add "flags": 0');
+  expect(parse({ value: 'true', flags: 0 })).toMatchObject({ keys: [{ value: 'true' }] });
+});
+
 test('a file with a byte order mark, CRLF or UTF-16 has the same keys', () => {
   const plain = fileOf({ key: 'zoé', value: 'a\n😀' });
   const saved = `\uFEFF// Edited.\r\n${plain.replaceAll('\n', '\r\n')}`;
@@ -103,7 +110,7 @@ test.each([
   ['is no output of', '{"a": "1"}'],
   ['only one page', '{"entries": [], "nextCursor": "x"}'],
   ['without --limit', OF_ETCD.replace('"count"', '"more":true,"count"')],
-  ['for values as text', '[{"key": "a", "value": "true"}]'],
+  ['If the values are plain text', '[{"key": "a", "value": "true"}]'],
   ['entry 131 ("good/0"): entry 1 has the same key', fileOf(...GOOD, GOOD[0])],
   ['"value" is missing', fileOf(...GOOD, { key: 'x' })],
   ['"value" must be text', fileOf(...GOOD, { key: 'x', value: 5 })],
