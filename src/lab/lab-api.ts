@@ -112,7 +112,7 @@ export interface LabRunOptions {
   readonly invariant?: ((operations: readonly Operation[]) => unknown) | undefined;
   /**
    * Kinds of faults, or a function that calls the fault methods of the lab. If a named kind finds
-   * nothing to aim at, the run is void. Default: all, with about 35 s for each
+   * nothing to aim at, `skipped` and the headline say so. Default: all, with about 35 s for each
    * of the three faults at backends. If named, those go on until each kind of request was hit.
    * With `time`, each gets at most a tenth of it before the other faults have their turns.
    */

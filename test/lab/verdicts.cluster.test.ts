@@ -139,6 +139,16 @@ describe('the verdict of the lab', { ...needs('linux'), timeout: 240_000 }, () =
     });
   });
 
+  test('a run passes if one named fault finds nothing to aim at, and its headline says so', async () => {
+    const lab = await start();
+    const result = await lab.run(
+      { ...FAST, check: () => true, faults: ['kill-at-backend', 'pause-leader'] },
+      (client) => client.record({ op: 'get' }, () => Promise.resolve(1)),
+    );
+    expect(result).toMatchObject({ verdict: 'ok', skipped: { 'kill-at-backend': 'nothing to aim at' } });
+    expect(result.summary.split('\n')[0]).toContain('Skipped: kill-at-backend.');
+  });
+
   test('after SIGTERM, the service behind a script gets its time to shut down', async () => {
     const lab = await start();
     const program = `process.on('SIGTERM', () => setTimeout(() => (console.log('drained'), process.exit()), 200));

@@ -170,13 +170,12 @@ export class ServiceRun {
     const [run, { instances }, { options, nemeses }] = [this.#run, this.#scope, this.#plan];
     const { model, init, check, invariant, faults } = options;
     const gaps: string[] = [];
-    for (const nemesis of faults === undefined ? [] : run.nemeses) {
-      // If `time` has ended the run before the turn of a fault, the summary only notes that.
-      if (nemesis.injected === 0 && nemesis.passed > 0)
-        gaps.push(`${nemesis.name} was not injected: ${whyUnused(nemesis)}\nIt means: ${nemesis.about}.`);
-    }
     const wantsFaults = typeof faults === 'function' || nemeses.length > 0;
-    if (wantsFaults && run.faultRecords().length === 0) gaps.push('no fault was injected');
+    if (wantsFaults && run.faultRecords().length === 0) {
+      for (const nemesis of this.#withoutAim())
+        gaps.push(`${nemesis.name} was not injected: ${whyUnused(nemesis)}\nIt means: ${nemesis.about}.`);
+      gaps.push('no fault was injected');
+    }
     for (const [op, { succeeded, refused, unknown, lastError }] of this.#clients.tallies) {
       // A test may expect that an operation is always refused, such as an overdraft.
       if (succeeded + refused === 0 && unknown >= MIN_ATTEMPTS)
@@ -195,6 +194,12 @@ export class ServiceRun {
       gaps.push('no instance used the cluster of the lab\nLet the service connect to KVORUM_ENDPOINTS.');
     }
     return gaps;
+  }
+
+  /** Returns the faults that the test has named, and that found nothing to aim at in their turn. */
+  #withoutAim(): readonly NemesisResult[] {
+    if (this.#plan.options.faults === undefined) return [];
+    return this.#run.nemeses.filter(({ injected, passed }) => injected === 0 && passed > 0);
   }
 
   #result(loadMs: number, skipped: readonly NemesisResult[]): LabResult {
@@ -220,10 +225,12 @@ export class ServiceRun {
     const report = this.#keepReport(verdict);
     const isOfModel = result.workloads.some((workload) => workload.verdict === 'bad');
     const [, ...details] = isOfModel ? [] : (run.violations[0] ?? run.voids[0] ?? '').split('\n');
+    const missed = verdict === 'ok' ? this.#withoutAim().map(({ name }) => name) : [];
+    const headline = result.summary + (missed.length === 0 ? '' : ` Skipped: ${missed.join(', ')}.`);
     const last = `Seed ${seed}.${report === null ? '' : ` Report: ${report}`}`;
     return {
       verdict,
-      summary: [result.summary, result.cause, ...details, ...notes, last].filter((line) => line !== '').join('\n'),
+      summary: [headline, result.cause, ...details, ...notes, last].filter((line) => line !== '').join('\n'),
       report,
       seed,
       operations: this.#clients.operations,
