@@ -40,6 +40,7 @@ interface LastLookup {
   /** Null if the name has never resolved, or no longer exists. */
   readonly addresses: readonly FoundAddress[] | null;
   readonly wasSilent: boolean;
+  readonly hasFailed: boolean;
 }
 
 interface Flight {
@@ -74,6 +75,11 @@ export class NameResolver {
 
   hasAddresses(host: string): boolean {
     return (this.#last.get(host)?.addresses ?? null) !== null;
+  }
+
+  /** True if the last lookup has failed, and the addresses of an earlier lookup stand in. */
+  isStale(host: string): boolean {
+    return this.hasAddresses(host) && this.#last.get(host)!.hasFailed;
   }
 
   /** The option `lookup` of `net.connect`. */
@@ -118,11 +124,13 @@ export class NameResolver {
   async #run(host: string): Promise<readonly FoundAddress[]> {
     let addresses = this.#last.get(host)?.addresses ?? null;
     let wasSilent = false;
+    let hasFailed = false;
     const cancel = this.#service.after(SILENT_MS, () => (wasSilent = true));
     this.#running++;
     try {
       addresses = await this.#service.lookup(host);
     } catch (error) {
+      hasFailed = true;
       // Any other error, such as EAI_AGAIN, says nothing about the name.
       if ((error as NodeJS.ErrnoException).code === 'ENOTFOUND') addresses = null;
       if (addresses === null) throw error;
@@ -130,7 +138,7 @@ export class NameResolver {
       cancel();
       this.#flights.delete(host);
       this.#last.delete(host);
-      this.#last.set(host, { addresses, wasSilent });
+      this.#last.set(host, { addresses, wasSilent, hasFailed });
       if (this.#last.size > MAX_NAMES) this.#last.delete(this.#last.keys().next().value!);
       if (--this.#running === 0) this.#queue.values().next().value?.();
     }

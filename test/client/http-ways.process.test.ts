@@ -96,7 +96,7 @@ test('the global dispatcher and the instrumentations of fetch see each request',
   expect([named.ways(), other.ways(), observe.mock.calls.length]).toEqual([[], ['direct'], 1]);
 });
 
-test('a replaced http.request, as of global-agent or nock, gets neither a call nor its token', async () => {
+test('a replaced http.request, as of global-agent, gets neither a call nor its token', async () => {
   const { url, requests } = await serve();
   const request = vi.spyOn(http, 'request');
   await put(url, { token: 'secret' });

@@ -33,7 +33,8 @@ export async function judgeForeignAnswer(
 async function follow(redirect: HttpAnswer, sent: SentRequest): Promise<HttpAnswer | KvorumError | null> {
   const url = new URL(sent.base + sent.path);
   // A node would answer another path too, for example with the value of another key.
-  const isSameCall = ({ href }: URL): boolean => href.endsWith(url.href.slice(sent.base.length));
+  const isSameCall = ({ href }: URL): boolean =>
+    keepsTls(sent, href) && href.endsWith(url.href.slice(sent.base.length));
   const target = new URL(redirect.headers.get('location') ?? '', url);
   if (redirect.status !== 0 && (target.href === url.href || !isSameCall(target))) return null;
   discard(redirect);
@@ -62,7 +63,12 @@ async function leadsToNode({ base, fetch, init: { signal = null } }: SentRequest
   const url = `${base}/v1/cluster`;
   const answer = await fetch(url, { method: 'GET', headers: {}, signal, cache: 'no-store', redirect: 'follow' });
   discard(answer);
-  return isOfNode(answer) && answer.url !== url;
+  return isOfNode(answer) && answer.url !== url && keepsTls({ base }, answer.url ?? '');
+}
+
+/** Values of an `https://` endpoint never travel without TLS. */
+function keepsTls({ base }: Pick<SentRequest, 'base'>, target: string): boolean {
+  return !base.startsWith('https:') || target.startsWith('https:');
 }
 
 /** Returns the answer if it has the form of a node's. Each call then checks its own fields. */

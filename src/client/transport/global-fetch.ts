@@ -10,28 +10,24 @@ import type { IncomingHttpHeaders } from 'node:http';
 import type { Readable } from 'node:stream';
 import type { HttpAnswer } from './http-link.ts';
 import { FETCH_HEADERS, MessageAnswer } from './message-answer.ts';
+import { hasFakeTimers, isPlainAgent, keyOfDispatcher } from './surroundings.ts';
+
+type Dispatch = (request: { readonly origin: string | URL }, handler: unknown) => boolean;
 
 interface Dispatcher {
-  readonly dispatch: unknown;
+  compose?(interceptor: (dispatch: Dispatch) => Dispatch): unknown;
   request?(
     options: object,
     done: (error: Error | null, answer: { statusCode: number; headers: IncomingHttpHeaders; body: Readable }) => void,
   ): void;
 }
 
-/** Major version of undici → the key under which its copies share the global dispatcher. */
-const KEYS: Readonly<Record<number, symbol>> = {
-  6: Symbol.for('undici.globalDispatcher.1'),
-  7: Symbol.for('undici.globalDispatcher.1'),
-  8: Symbol.for('undici.globalDispatcher.2'),
-};
-
-let last: { readonly fetch: unknown; readonly key: symbol | undefined } | undefined;
-
 /** The choice is made for each request, because a program may change both at any time. */
 export function globalFetch(url: string, init: RequestInit): Promise<HttpAnswer> {
-  if (last?.fetch !== fetch) last = { fetch, key: keyOfDispatcher() };
-  const dispatcher = last.key && (Reflect.get(globalThis, last.key) as Dispatcher | undefined);
+  const dispatcher = globalDispatcher();
+  if (init.redirect === 'follow' && url.startsWith('https:') && dispatcher?.compose !== undefined) {
+    return fetch(url, { ...init, dispatcher: dispatcher.compose(onlyTls) } as RequestInit);
+  }
   if (dispatcher?.request === undefined || init.redirect === 'follow') return fetch(url, init);
   const { method, body, signal } = init;
   const pathAt = url.indexOf('/', url.indexOf('//') + 2);
@@ -42,6 +38,8 @@ export function globalFetch(url: string, init: RequestInit): Promise<HttpAnswer>
     const abort = (): void => reject(signal!.reason as Error);
     signal?.addEventListener('abort', abort);
     const request = { origin: url.slice(0, pathAt), path: url.slice(pathAt), method, headers, body, signal };
+    // undici waits for `setImmediate` before it uses a connection again, so a call would hang under
+    // the fake timers of a test. Such a call leaves no connection behind.
     const reset = hasFakeTimers();
     const agent = reset ? withoutConnections(dispatcher, url) : dispatcher;
     agent.request!({ ...request, maxRedirections: 0, ...(reset && { reset }) }, (error, answer) => {
@@ -52,27 +50,22 @@ export function globalFetch(url: string, init: RequestInit): Promise<HttpAnswer>
   });
 }
 
-/**
- * undici waits for `setImmediate` before it uses a connection again, so a call would hang under the
- * fake timers of a test. Such a call leaves no connection behind.
- */
-function hasFakeTimers(): boolean {
-  const timer: { readonly name: string } | undefined = globalThis.setImmediate;
-  // Vitest and Sinon mark their timers, and node:test binds its own.
-  return timer !== undefined && ('clock' in timer || timer.name.startsWith('bound '));
+function globalDispatcher(): Dispatcher | undefined {
+  const key = keyOfDispatcher();
+  // Node.js loads undici, and creates the dispatcher, at the first use of one of its classes.
+  if (key !== undefined && !(key in globalThis)) void new Headers();
+  return key && (Reflect.get(globalThis, key) as Dispatcher | undefined);
 }
 
 /** Returns a new agent, unless the usual one is a proxy or mock, or may have certificates. */
 function withoutConnections(usual: Dispatcher, url: string): Dispatcher {
-  const Agent = usual.constructor as (new () => Dispatcher) & { readonly prototype: Dispatcher };
-  const isPlain = Agent.name === 'Agent' && usual.dispatch === Agent.prototype.dispatch;
-  return isPlain && url.startsWith('http:') ? new Agent() : usual;
+  return isPlainAgent(usual) && url.startsWith('http:') ? new (usual.constructor as new () => Dispatcher)() : usual;
 }
 
-/** The `fetch` of Node.js is a few lines that load undici. A wrapper or `Proxy` has other text. */
-function keyOfDispatcher(): symbol | undefined {
-  if (!Function.prototype.toString.call(fetch).includes('internal/deps/undici/undici')) return undefined;
-  // Node.js loads undici, and creates the dispatcher, at the first use of one of its classes.
-  void new Headers();
-  return KEYS[Number.parseInt(process.versions['undici'] ?? '', 10)];
+/** Stops a chain of redirects before its first request without TLS. */
+function onlyTls(dispatch: Dispatch): Dispatch {
+  return (request, handler) => {
+    if (!String(request.origin).startsWith('https:')) throw new Error('a redirect leaves TLS');
+    return dispatch(request, handler);
+  };
 }

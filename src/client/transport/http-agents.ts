@@ -7,13 +7,27 @@ import { builtin } from './builtin.ts';
 const IDLE_MS = 4000;
 const TCP_PROBE_AFTER_MS = 60_000;
 
+const sharedAgents = new Map<typeof Http, Http.Agent>();
+
+/**
+ * Returns the agent that all clients share: a program may create a client for each request. It
+ * stands in for `fetch`, so it ignores the global agent too, which may switch TLS checks off.
+ */
+export function sharedAgent(http: typeof Http): Http.Agent {
+  if (!sharedAgents.has(http)) sharedAgents.set(http, agentOf(http, {}));
+  return sharedAgents.get(http)!;
+}
+
 /** Returns an agent for one endpoint. Its idle connections do not outlast the client for long. */
 export function createAgent(http: typeof Http, ca: string | undefined): Http.Agent {
   // The global agent has the proxy and the certificates of the process.
   const { options } = http.globalAgent as { readonly options?: Http.AgentOptions };
+  return agentOf(http, { ...options, ...(ca !== undefined && { secureContext: contextOf(ca) }) });
+}
+
+function agentOf(http: typeof Http, options: Http.AgentOptions): Http.Agent {
   return new http.Agent({
     ...options,
-    ...(ca !== undefined && { secureContext: contextOf(ca) }),
     keepAlive: true,
     keepAliveMsecs: TCP_PROBE_AFTER_MS,
     timeout: IDLE_MS,

@@ -10,7 +10,7 @@ import type { LookupFunction } from 'node:net';
 import { NAMES } from '../../base/name-resolver.ts';
 import { currentOf } from '../credential-file.ts';
 import { builtin } from './builtin.ts';
-import { createAgent } from './http-agents.ts';
+import { createAgent, sharedAgent } from './http-agents.ts';
 import type { SendRequest } from './http-link.ts';
 import { FETCH_HEADERS, MessageAnswer } from './message-answer.ts';
 
@@ -23,11 +23,18 @@ export interface NodeFetch {
   readonly close: () => Promise<void>;
 }
 
+interface NodeFetchOptions {
+  readonly ca?: Authorities;
+  readonly lookup?: LookupFunction;
+  /** The requests use `sharedAgent`. */
+  readonly isShared?: boolean;
+}
+
 /** Limits the wait for a vanished host, as `fetch` does. An attempt may last a minute. */
 const CONNECT_TIMEOUT_MS = 10_000;
 
 /** Returns a function for the URLs that begin with `endpoint`. */
-export function nodeFetch(endpoint: string, { ca, lookup }: { ca?: Authorities; lookup?: LookupFunction }): NodeFetch {
+export function nodeFetch(endpoint: string, { ca, lookup, isShared = false }: NodeFetchOptions): NodeFetch {
   const { protocol, hostname, port, pathname } = new URL(endpoint);
   const isSecure = protocol === 'https:';
   const http = builtin(isSecure ? 'node:https' : 'node:http');
@@ -55,7 +62,7 @@ export function nodeFetch(endpoint: string, { ca, lookup }: { ca?: Authorities; 
         method,
         path: basePath + url.slice(endpoint.length),
         headers: { ...FETCH_HEADERS, ...(headers as Readonly<Record<string, string>>) },
-        agent: currentAgent(),
+        agent: isShared ? sharedAgent(http) : currentAgent(),
         lookup: lookup ?? NAMES.lookup,
       });
       let isAnswered = false;
