@@ -1,5 +1,5 @@
 /** Tests locks and elections with a callback. */
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 
 import { failure } from './fake-time.ts';
 import type { Scene } from './fake-transport.ts';
@@ -74,4 +74,56 @@ test('withElection leads while the function runs, then resigns', async () => {
   expect(made.node.of('electionCampaign')[0]!.request).toMatchObject({ name: 'relay', value: 'me' });
   expect(made.node.of('electionResign')).toHaveLength(1);
   expect(await made.time.until(made.client.withElection('relay', (term) => term.signal.aborted))).toBe(false);
+});
+
+/** Returns a scene whose releases wait for `commit`. */
+function releasingLate(): Scene & { readonly commit: () => void } {
+  const made = granting();
+  const { promise, resolve } = Promise.withResolvers<object>();
+  made.node.always('lockRelease', () => promise);
+  return { ...made, commit: () => resolve({ released: true }) };
+}
+
+test('with awaitRelease: false, only the next acquisition of the name waits for the release', async () => {
+  const { client, node, time, commit } = releasingLate();
+  const returned = vi.fn<(isAborted: boolean) => void>();
+  void client
+    .withLock('orders', { awaitRelease: false }, (lock) => lock)
+    .then(({ signal }) => returned(signal.aborted));
+  await time.pass(100);
+  expect(returned).toHaveBeenCalledWith(true);
+  const next = client.lock('orders');
+  await time.until(client.lock('stock'));
+  expect(node.of('lockAcquire')).toHaveLength(2);
+  commit();
+  await time.until(next);
+  expect(node.of('lockAcquire')).toHaveLength(3);
+});
+
+test.each([
+  ['close() after awaitRelease: false', { awaitRelease: false }, true],
+  ['withLock by default', {}, false],
+  ['withLock with a lease and a lock delay', { awaitRelease: false, lease: '500', delay: '1s' }, false],
+] as const)('%s waits for the release', async (_, options, closes) => {
+  const { client, node, time, commit } = releasingLate();
+  const ended = vi.fn<() => void>();
+  const done = client
+    .withLock('orders', options, () => 0)
+    .then(() => (closes ? client.close() : undefined))
+    .then(ended);
+  await time.pass(1000);
+  expect([node.of('lockRelease').length, ended.mock.calls.length]).toEqual([1, 0]);
+  commit();
+  await time.until(done);
+});
+
+test('a refused release that nobody waits for becomes a warning', async () => {
+  const { client, node, time } = granting();
+  using warning = vi.spyOn(process, 'emitWarning').mockReturnValue();
+  node.always('lockRelease', fails('ERR_UNAUTHENTICATED'));
+  await time.until(client.withLock('orders', { awaitRelease: false }, () => 0).then(() => client.close()));
+  expect(warning).toHaveBeenCalledExactlyOnceWith(
+    expect.stringContaining('stays until its lease ends'),
+    'KvorumWarning',
+  );
 });

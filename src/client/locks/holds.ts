@@ -33,6 +33,8 @@ export class Holds {
   readonly leases = new Map<string, LockLease>();
   /** Controllers of the acquisitions that wait in a queue. */
   readonly waits = new Set<AbortController>();
+  /** Releases in the background, by scope and name. They never reject. */
+  readonly releases = new Map<string, Promise<void>>();
   readonly #byLease = new Map<string, Set<Drainable>>();
   #isClosing = false;
 

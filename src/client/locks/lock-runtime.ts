@@ -1,5 +1,8 @@
 /** Locks, elections and leases. `lock-loader.ts` loads this file on first use. */
 import { durationMs } from '../../base/duration-option.ts';
+import { warn } from '../../base/warning.ts';
+import { messageOf } from '../../errors.ts';
+import { checkType, runOptions } from '../calls/run-options.ts';
 import { asText } from '../calls/loose-values.ts';
 import { CALL, checkCalls } from '../calls/unknown-options.ts';
 import type { ClientContext } from '../client-context.ts';
@@ -25,6 +28,31 @@ class LockHandle extends HoldHandle implements Lock {
   }
 }
 
+/** Handle of a lock with `awaitRelease: false`. */
+class UnawaitedLockHandle extends LockHandle {
+  #isReleasing = false;
+
+  override close(): Promise<void> {
+    if (this.#isReleasing) return Promise.resolve();
+    this.#isReleasing = true;
+    const { context } = this;
+    const { releases } = context.holds;
+    const key = this.scope + this.name;
+    const own = super.close().catch((error: unknown) => {
+      warn(`lock ${JSON.stringify(key)} stays until its lease ends: ${messageOf(error)}`);
+    });
+    // Readers and permits of one name may have several releases under way.
+    const released: Promise<void> = Promise.all([releases.get(key), own]).then(() => {
+      if (releases.get(key) === released) releases.delete(key);
+      context.untrack(pending);
+    });
+    const pending = { close: () => released };
+    releases.set(key, released);
+    context.track(pending);
+    return Promise.resolve();
+  }
+}
+
 /** Acquires one lock, or a set of locks for a list of names. */
 export function acquireLocks(
   context: ClientContext,
@@ -41,7 +69,7 @@ export function acquireLocks(
 export async function acquireLock(
   context: ClientContext,
   name: string,
-  { mode, delay, ...options }: LockOptions,
+  { mode, delay, awaitRelease, ...options }: LockOptions,
   permits: number | undefined,
 ): Promise<LockHandle> {
   const delayMs = delay === undefined ? undefined : durationMs('delay', delay);
@@ -57,7 +85,11 @@ export async function acquireLock(
       transport.call('locks', 'release', [held.name, { token: held.token }], attempt),
   };
   announceLockRequest(calls.what);
-  return acquire(context, options, calls, LockHandle);
+  checkType('awaitRelease', awaitRelease ?? true, 'boolean');
+  const released = context.holds.releases.get(context.scope + name);
+  if (released !== undefined) await context.caller.waitFor(released, runOptions(options));
+  const isAwaited = awaitRelease !== false || (options.lease !== undefined && calls.delayMs > 0);
+  return acquire(context, options, calls, isAwaited ? LockHandle : UnawaitedLockHandle);
 }
 
 /** The value of a leader is data, so a Date has the text that it has in JSON. */

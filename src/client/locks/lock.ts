@@ -17,6 +17,13 @@ export interface LockOptions extends AcquireOptions {
    * apply after a release. Default 0, at most '1h'.
    */
   readonly delay?: Duration | undefined;
+  /**
+   * False: `withLock` and `release` resolve before the release is committed. This client's next
+   * acquisition of the name, and its `close`, wait for the release. Other clients may find the lock
+   * held a moment longer, or until its TTL ends after `process.exit()`. Ignored for a lock with
+   * both `lease` and `delay`, whose lease must not end first. Default true.
+   */
+  readonly awaitRelease?: boolean | undefined;
 }
 
 /** Options of `client.semaphore`. */
