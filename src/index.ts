@@ -143,7 +143,7 @@ export interface NodeOptions extends Options {
 /** Options of `node.client()`. */
 export type EmbeddedClientOptions = Omit<
   ConnectOptions,
-  'token' | 'ca' | 'fetch' | 'secret' | 'name' | 'preferLeader' | 'discover' | 'tracer'
+  'token' | 'ca' | 'fetch' | 'secret' | 'name' | 'preferLeader' | 'discover' | 'tracer' | 'batch'
 > & {
   /**
    * Principal of the access policy, whose permissions the client gets. This protects against

@@ -16,6 +16,8 @@ export type LockClientOptions =
       readonly checkout: string;
       readonly endpoints: readonly string[];
       readonly secret: string;
+      readonly batch?: boolean;
+      readonly awaitRelease?: boolean;
     }
   | { readonly kind: 'etcd3'; readonly hosts: readonly string[] }
   | { readonly kind: 'redlock'; readonly packages: string; readonly ports: readonly number[] };
@@ -56,8 +58,8 @@ const REDLOCK_RETRIES = 1000;
 async function open(options: LockClientOptions): Promise<WithLock> {
   if (options.kind === 'kvorum') {
     const { connect } = requireFrom(options.checkout, './src/client/index.ts') as typeof Kvorum;
-    const client = connect(options.endpoints, { secret: options.secret });
-    return (name, work) => client.withLock(name, { wait: '30s' }, work);
+    const client = connect(options.endpoints, { secret: options.secret, batch: options.batch });
+    return (name, work) => client.withLock(name, { wait: '30s', awaitRelease: options.awaitRelease }, work);
   }
   if (options.kind === 'etcd3') {
     const { Etcd3 } = await import('etcd3');

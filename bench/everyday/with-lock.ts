@@ -38,9 +38,11 @@ Shapes:
 
 Each system has three servers that sync their writes, and its own client with its defaults. etcd is
 called through the package etcd3, which cannot wait for a lock. Redlock needs redis-server in the
-PATH, and its packages are installed for the run.`,
+PATH, and its packages are installed for the run.
+
+The system batches is http with batch: true, and unawaited is http with awaitRelease: false.`,
   otherSystems: ['etcd', 'redlock'],
-  own: ['http', 'stream'],
+  own: ['http', 'batches', 'unawaited', 'stream'],
   seconds: 4,
   warmupSeconds: 4,
   figures: [
@@ -80,6 +82,9 @@ async function startSystems({ sandbox, etcd, hasRedlock, checkouts }: EverydayRu
     for (const via of ['http', 'stream'] as const) {
       const client = { checkout, endpoints: cluster.endpoints(via), secret: cluster.joining().secret };
       add(at === 0 ? via : `${via} of ${checkout}`, cluster.pids(), { kind: 'kvorum', ...client });
+      if (at > 0 || via !== 'http') continue;
+      add('batches', cluster.pids(), { kind: 'kvorum', ...client, batch: true });
+      add('unawaited', cluster.pids(), { kind: 'kvorum', ...client, awaitRelease: false });
     }
   }
   if (etcd !== null) {

@@ -4,6 +4,7 @@ import { KvorumError } from '../errors.ts';
 import { isLoopbackHost, isWildcardHost } from '../base/hosts.ts';
 import { firstToken, splitLists } from '../base/outside-text.ts';
 import type { ClientTransport, MemberInfo } from './transport/api.ts';
+import type { Batcher } from './transport/batcher.ts';
 import { createClient } from './client.ts';
 import type { Client } from './client.ts';
 import { text } from './codec.ts';
@@ -16,6 +17,7 @@ import { baseUrlOf } from './transport/http-link.ts';
 import type { HttpLinkOptions, SendRequest } from './transport/http-link.ts';
 import { CONNECT_OPTIONS, type ConnectOptions } from './options.ts';
 import { isStreamEndpoint, peerAddressOf, StreamEndpoints, streamEndpoint } from './transport/stream-endpoints.ts';
+import { checkType } from './calls/run-options.ts';
 import { checkNames } from './calls/unknown-options.ts';
 
 /**
@@ -84,6 +86,7 @@ export function openEndpoints(
     tracer === undefined
       ? send
       : async (url, init) => (await import('./transport/traced-fetch.ts')).tracedFetch(tracer, send, url, init);
+  checkType('batch', options.batch ?? false, 'boolean');
   const token = tokenOf(options.token);
   const ca = options.fetch === undefined ? options.ca : undefined;
   if (ca !== undefined && !/-----END/u.test(currentOf(ca))) {
@@ -94,10 +97,24 @@ export function openEndpoints(
   const peers = streams.length === 0 ? null : new StreamEndpoints({ ...options, token, now: () => environment.now() });
   const judge: HttpLinkOptions['judge'] = async (answer, sent) =>
     (await import('./transport/foreign-answer.ts')).judgeForeignAnswer(answer, sent, options.fetch !== undefined);
+  const batched = (endpoint: string, send: SendRequest): HttpLinkOptions['batch'] => {
+    let loaded: Promise<Batcher> | undefined;
+    return (path, init, attempt) => {
+      if (!(options.batch ?? attempt.prefersBatch)) return null;
+      loaded ??= import('./transport/batcher.ts').then(({ Batcher }) => new Batcher(endpoint, send, environment));
+      return loaded.then((batcher) => batcher.send(path, init, attempt));
+    };
+  };
   const open = (endpoint: string, send: SendRequest = options.fetch ?? fetchOf(endpoint, ca)): ClientTransport =>
     peers !== null && isStreamEndpoint(endpoint)
       ? peers.open(endpoint)
-      : new FetchTransport(endpoint, { fetch: traced(send), token, environment, judge });
+      : new FetchTransport(endpoint, {
+          fetch: traced(send),
+          token,
+          environment,
+          judge,
+          batch: batched(endpoint, traced(send)),
+        });
   // A `fetch` of the user decides by itself where a name leads.
   const openGiven = (endpoint: string): GivenTransport => {
     const transport: GivenTransport = open(endpoint);

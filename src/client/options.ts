@@ -54,6 +54,12 @@ export interface ConnectOptions {
    */
   readonly discover?: boolean | undefined;
   /**
+   * True: over HTTP, the gets, puts, deletes, transactions and lock calls of one turn of the event
+   * loop share a request, `POST /v1/batch`. Proxies and tracers then see only that route. False: no
+   * call does. Default: only the calls of `update` and of entities do. Ignored in browsers.
+   */
+  readonly batch?: boolean | undefined;
+  /**
    * Description of this client, shown with its leases and locks: any JSON up to 4 KiB, or null for
    * none. Default: `{ host, pid }` of the process, if the runtime tells them, which browsers and
    * Deno without `--allow-sys` do not. A call with `once: { key }` has no default.
@@ -109,6 +115,7 @@ export const CONNECT_OPTIONS: OptionNames<ConnectOptions> = {
   name: 1,
   preferLeader: 1,
   discover: 1,
+  batch: 1,
   tracer: 1,
   fetch: 1,
 };

@@ -88,11 +88,16 @@ export function createApp(
         isStream: isStream(route),
         metrics: serverContext.metrics.of({ method, path: route.path }),
       };
+      if (method === route.method) serverContext.routes.set(route.operationId, served);
+      const { priorityTarget } = route;
+      const urgent = priorityTarget && { ...served, isPriority: true };
       app.route({
         method,
         url: route.path.replaceAll(/\{(\w+)\}/gu, ':$1'),
-        handler: (request, reply) =>
-          new RequestContext(serverContext, served, request.raw, reply.raw).begin(route.handle),
+        handler: (request, reply) => {
+          const rules = priorityTarget?.test(request.originalUrl) === true ? urgent! : served;
+          new RequestContext(serverContext, rules, request.raw, reply.raw).begin(route.handle);
+        },
       });
     }
   }

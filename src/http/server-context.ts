@@ -25,7 +25,8 @@ import { BearerTokens } from './bearer-tokens.ts';
 import { BrowserGuard } from './browser-guard.ts';
 import { EventStreams } from './request/event-stream.ts';
 import { HttpMetrics } from './metrics.ts';
-import type { ShedReason, TlsState } from './metrics.ts';
+import type { RouteMetrics, ShedReason, TlsState } from './metrics.ts';
+import type { RouteRules } from './request/route-rules.ts';
 import type { ServeOptions } from './options.ts';
 import { RefusalLog } from './refusal-log.ts';
 import { TtlLeases } from '../node/api/ttl-leases.ts';
@@ -111,6 +112,8 @@ export class ServerContext {
   readonly shares: CallerShares;
   readonly streams: EventStreams;
   readonly metrics: HttpMetrics;
+  /** Rules and metrics of the routes by their `operationId`, for the calls of batches. */
+  readonly routes = new Map<string, RouteRules & { readonly metrics: RouteMetrics }>();
   readonly browsers: BrowserGuard;
   /** CORS headers of answers to pages of `--cors-origin`; null without it. */
   readonly #cors: readonly string[] | null;

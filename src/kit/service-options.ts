@@ -194,6 +194,7 @@ const CONNECT_OPTIONS: OptionNames<ConnectOptions> = {
   name: true,
   preferLeader: true,
   discover: true,
+  batch: true,
   owner: true,
   backoff: true,
   sessionTtl: true,

@@ -28,6 +28,7 @@ const MAX_COMPRESSED_BYTES = 48_000;
 const LAZY = new Set([
   "src/client/connect.ts './transport/foreign-answer.ts'",
   "src/client/fence/fence.ts './orm-connection.ts'",
+  "src/client/connect.ts './transport/batcher.ts'",
   "src/client/scope.ts './scoped-transport.ts'",
   "src/client/cells/connect-cells.ts './open-cells.ts'",
   "src/client/transport/stream-endpoints.ts '../stream/open.ts'",

@@ -109,3 +109,16 @@ test('a caller with half of all connections gets no further one, and another cal
   while (status === 429) ({ status } = await open('orders'));
   expect(status).toBe(200);
 });
+
+test('each call of a batch counts once towards the rate, and the batch itself does not', async () => {
+  const { post } = await serveLimited({ principals: { orders: { rate: 3 } } });
+  const calls = Array.from({ length: 4 }, () => ({ method: 'GET', path: '/v1/kv/a' }));
+  const { json } = await post('/v1/batch', { calls }, as('orders'));
+  expect(json['answers']).toMatchObject([
+    { status: 404 },
+    { status: 404 },
+    { status: 404 },
+    { status: 429, retryAfter: 1 },
+  ]);
+  expect((await post('/v1/batch', { calls }, as('orders'))).status).toBe(429);
+});

@@ -67,7 +67,7 @@ test('the conventions of docs/http-api.md hold for every call', () => {
   for (const { method, path, query, headers = {}, mutating } of ROUTES) {
     const call = `${method} ${path}`;
     expect(Object.hasOwn(query, 'timeout'), call).toBe(path.startsWith('/v1/'));
-    const isOnce = mutating && !/^\/v1\/(?:cluster|dht|access|snapshot)\b/u.test(path);
+    const isOnce = mutating && !/^\/v1\/(?:cluster|dht|access|snapshot|batch)\b/u.test(path);
     expect(Object.hasOwn(headers, 'Idempotency-Key'), call).toBe(isOnce);
   }
 });
@@ -204,6 +204,8 @@ const CALLS: readonly (readonly [string, string, string, unknown, number])[] = [
   ['POST', '/v1/txn', '/v1/txn', {}, 200],
   ['POST', '/v1/txn', '/v1/txn', { then: txn.then }, 200],
   ['POST', '/v1/txn', '/v1/txn', { if: [{}] }, 400],
+  ['POST', '/v1/batch', '/v1/batch', { calls: [{ method: 'GET', path: '/v1/kv/a' }] }, 200],
+  ['POST', '/v1/batch', '/v1/batch', { calls: [] }, 400],
   ['POST', '/v1/compact', '/v1/compact', { revision: 1 }, 200],
   ['POST', '/v1/compact', '/v1/compact', { revision: 99 }, 400],
   ['DELETE', '/v1/kv/{key}', '/v1/kv/a?prev=true', undefined, 200],

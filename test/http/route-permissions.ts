@@ -24,6 +24,17 @@ export const ROWS: Readonly<Record<string, Row>> = {
   listKeys: ['read', 'prefix=a'],
   deleteRange: ['write', 'prefix=a'],
   txn: ['write', '', { then: [{ put: { key: 'a', value: 'x' } }] }],
+  // Each call of a batch needs its own permission: test/client/batches.process.test.ts.
+  batch: [
+    'any',
+    '',
+    {
+      calls: [
+        { method: 'GET', path: '/v1/kv/a' },
+        { method: 'DELETE', path: '/v1/kv/a2', headers: { 'idempotency-key': 'a2' } },
+      ],
+    },
+  ],
   compact: ['operate', '', { revision: 1 }],
   watchKeys: ['read', 'prefix=a'],
   grantLease: ['any', '', {}],

@@ -62,6 +62,8 @@ export interface RunOptions extends RaceTiming {
   readonly isPriority?: boolean;
   /** A renewal waits for no turn: its lease could expire meanwhile. */
   readonly isRenewal?: boolean;
+  /** See `Attempt.prefersBatch`. */
+  readonly prefersBatch?: boolean;
   /** The call opens a stream. */
   readonly isStream?: boolean;
   /** Takes the answer of an attempt that has lost its race, if that holds a resource. */
@@ -103,6 +105,8 @@ class PendingAttempt implements Attempt {
   /** Null for a wait that is no request. */
   readonly race: { readonly isOver: boolean } | null;
   inflow: Inflow | undefined = undefined;
+  prefersBatch = false;
+  onResend: (() => void) | undefined = undefined;
   /** Time up to which an answer that is arriving extends the limit of the attempt. */
   deadline = 0;
   /** Called at the limit of the attempt. Returns the time by which the limit is extended. */
@@ -264,6 +268,8 @@ export class Caller {
                 race,
               );
               attempt.deadline = deadline;
+              attempt.prefersBatch = options.prefersBatch === true;
+              attempt.onResend = () => (uncertain = true);
               // The late answer to another call may come after this attempt was sent.
               attempt.extraMs = () => limitMs(this.#hedging.slow === to) - budgetMs;
               raced.progress = attempt;

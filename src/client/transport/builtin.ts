@@ -5,6 +5,7 @@ import type * as Channels from 'node:diagnostics_channel';
 import type * as Dns from 'node:dns';
 import type * as Fs from 'node:fs';
 import type * as Http from 'node:http';
+import type * as Timers from 'node:timers';
 import type * as Tls from 'node:tls';
 import type * as Zlib from 'node:zlib';
 
@@ -16,6 +17,7 @@ interface Builtins {
   readonly 'node:fs': typeof Fs;
   readonly 'node:http': typeof Http;
   readonly 'node:https': typeof Http;
+  readonly 'node:timers': typeof Timers;
   readonly 'node:tls': typeof Tls;
   readonly 'node:zlib': typeof Zlib;
 }

@@ -25,6 +25,8 @@ export interface HttpAnswer extends AnswerHead {
 
 export interface HttpLinkOptions<A = HttpAnswer> {
   readonly fetch: SendRequest<A>;
+  /** Takes the place of `fetch` for a call that may go in a batch, and otherwise returns null. */
+  readonly batch?: ((path: string, init: RequestInit, attempt: Attempt) => Promise<A> | null) | undefined;
   /** Bearer token; null for none. */
   readonly token: string | null | (() => string | null);
   readonly environment: ClientEnvironment;
@@ -68,14 +70,16 @@ export class HttpLink<A extends HttpAnswer = HttpAnswer> {
   readonly #fetch: SendRequest<A>;
   readonly #token: HttpLinkOptions['token'];
   readonly #judge: HttpLinkOptions<A>['judge'];
+  readonly #batch: HttpLinkOptions<A>['batch'];
   #oldUntil = -Infinity;
 
-  constructor(base: string, { fetch, token, environment, judge }: HttpLinkOptions<A>) {
+  constructor(base: string, { fetch, token, environment, judge, batch }: HttpLinkOptions<A>) {
     this.base = base;
     this.environment = environment;
     this.#fetch = fetch;
     this.#token = token;
     this.#judge = judge;
+    this.#batch = batch;
   }
 
   /**
@@ -134,7 +138,7 @@ export class HttpLink<A extends HttpAnswer = HttpAnswer> {
     }
     let answer: A;
     try {
-      answer = await this.#fetch(this.base + path, init);
+      answer = await (this.#batch?.(path, init, attempt) ?? this.#fetch(this.base + path, init));
     } catch (error) {
       throw networkError(error, this.base, false);
     }

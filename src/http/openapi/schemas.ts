@@ -32,6 +32,7 @@ import {
   DhtStep,
   DhtValue,
 } from './dht-schemas.ts';
+import { BATCH, BatchAnswer } from './batch-schemas.ts';
 import { INSPECT_SCHEMAS } from './inspect-schemas.ts';
 import { count, id, nullable, revision, leasePrincipal } from './schema-fields.ts';
 import { SERVICE_SCHEMAS } from './service-schemas.ts';
@@ -550,6 +551,8 @@ export const SCHEMAS = {
   TxnCompare,
   TxnOperation,
   TxnAnswer,
+  BatchRequest: schemaOf(BATCH, 'Calls that share a request'),
+  BatchAnswer,
   CompactRequest: schemaOf(COMPACT, 'Oldest revision to keep'),
   CompactAnswer,
   WatchEvents,

@@ -46,7 +46,7 @@ export function onceOf(request: IncomingMessage): Once | undefined {
   for (const name of ['idempotency-key', 'kvorum-session', 'kvorum-sequence', 'kvorum-unanswered']) {
     // Node.js joins repeated headers by a comma, which may also be part of a key. `headersDistinct`
     // reads all headers a second time, so it is used only then.
-    if (headers[name]?.includes(',') === true && request.headersDistinct[name]!.length > 1)
+    if (headers[name]?.includes(',') === true && (request.headersDistinct[name]?.length ?? 1) > 1)
       throw invalid(name, 'was given twice');
   }
   if (key !== undefined) {

@@ -75,18 +75,21 @@ export class Pass<Route extends ServedRoute = ServedRoute> {
     return message === null ? null : server.browsers.refusal(message, route.linkable === true);
   }
 
-  /** Counts the request and its connection for the caller. Returns why the caller is refused. */
-  admit(identity: Caller | 'everyone'): KvorumError | null {
+  /**
+   * Counts the request and its connection for the caller. Returns why the caller is refused.
+   * `isCounted`: this is the first call of a batch, which has passed the limits in its place.
+   */
+  admit(identity: Caller | 'everyone', isCounted = false): KvorumError | null {
     const caller = (this.caller = identity === 'everyone' ? null : identity);
     const { connection, route } = this;
     const { shares } = this.server;
     if (route.always || route.open || !shares.active) return null;
-    shares.count(caller);
+    if (!isCounted) shares.count(caller);
     const from = this.#socket.remoteAddress ?? '';
     const { counted } = connection;
     // Most connections have a single caller, whose share is known.
     const share = counted?.caller === caller ? counted.share : shares.of(caller, from);
-    if (route.isPriority !== true) {
+    if (route.isPriority !== true && !isCounted) {
       const refusal =
         (counted === null ? shares.connectionRefusal(caller, from) : null) ??
         shares.requestRefusal(caller, from, share);
@@ -148,7 +151,7 @@ export class Pass<Route extends ServedRoute = ServedRoute> {
     this.leaveShare();
   }
 
-  protected leaveShare(): void {
+  leaveShare(): void {
     if (this.#share === null) return;
     this.#share.requests--;
     this.server.shares.release(this.#share);

@@ -13,6 +13,7 @@ import type { Written } from '../../api/coordination.ts';
 import type { AnswerHead, Key } from '../../api/kvorum-node.ts';
 import { holdUntilSent, STEP_WEIGHT } from '../../base/outflow.ts';
 import { PAUSED_BYTES, READ_BYTES, type Applicant } from '../../api/api-gate.ts';
+import { BATCH_OFFER, MAX_BATCHED_ANSWER_BYTES, STATUS_SEND_ALONE, type BatchedAnswer } from '../../api/batch.ts';
 import { DEFAULT_TIMEOUT_MS } from '../../api/limits.ts';
 import type { BodyParser } from './body.ts';
 import type { BodyReader } from '../connection.ts';
@@ -53,6 +54,14 @@ const ONE_WRITE_BYTES = 8 * 1024;
 /** Statuses of errors that pass, as while a node starts, closes or is overloaded. */
 const PASSING_STATUSES: ReadonlySet<number> = new Set([429, 503, 504]);
 
+/** A call in a batch. It neither reads from its connection, nor writes to it. */
+export interface BatchPart {
+  readonly body: Uint8Array;
+  readonly isFirst: boolean;
+  /** Called once, also if the client is gone. */
+  answer(answer: BatchedAnswer): void;
+}
+
 export class RequestContext implements BodyReader, Applicant {
   readonly server: ServerContext;
   readonly request: Request;
@@ -60,6 +69,7 @@ export class RequestContext implements BodyReader, Applicant {
   readonly #route: ServedRoute;
   readonly #response: ServerResponse;
   readonly #pass: Pass;
+  readonly #part: BatchPart | null;
   /** Continues the request after its wait for a limit. */
   #afterWait: (() => void) | null = null;
   /** Time that the request has waited for its slot. */
@@ -73,14 +83,35 @@ export class RequestContext implements BodyReader, Applicant {
   #receivedBytes = 0;
   #discardedBytes = 0;
 
-  constructor(server: ServerContext, route: ServedRoute, request: IncomingMessage, response: ServerResponse) {
+  constructor(
+    server: ServerContext,
+    route: ServedRoute,
+    request: IncomingMessage,
+    response: ServerResponse,
+    part: BatchPart | null = null,
+  ) {
+    this.#part = part;
     this.server = server;
     this.request = request;
     this.#route = route;
     this.#response = response;
     this.requestId = server.requestId(request.headers['x-request-id']);
     this.#pass = new Pass(server, route, request, request.method ?? '', this.requestId);
-    this.#pass.connection.last = response;
+    if (part === null) this.#pass.connection.last = response;
+  }
+
+  /**
+   * Returns the context of a call of this batch. The batch leaves its slot and its share to its
+   * calls: otherwise batches could take all slots, and wait for their own calls.
+   */
+  openPart(route: ServedRoute, request: IncomingMessage, part: BatchPart): RequestContext {
+    this.#pass.load.leave();
+    this.#pass.leaveShare();
+    return new RequestContext(this.server, route, request, this.#response, part);
+  }
+
+  get isBatched(): boolean {
+    return this.#part !== null;
   }
 
   /** Runs `handle` when the request has a slot, or answers with the reason for refusing it. */
@@ -134,7 +165,7 @@ export class RequestContext implements BodyReader, Applicant {
   /** Checks the caller. Answers with the reason if it is refused. */
   #admit(): boolean {
     const { server, request } = this;
-    const refused = this.#pass.portRefusal(request);
+    const refused = this.#pass.portRefusal(this.isBatched ? null : request);
     if (refused !== null) {
       this.fail(refused);
       return false;
@@ -149,7 +180,7 @@ export class RequestContext implements BodyReader, Applicant {
       this.fail(new KvorumError('ERR_INVALID_ARGUMENT', 'the Host header is missing'));
       return false;
     }
-    const limited = this.#pass.admit(caller);
+    const limited = this.#pass.admit(caller, this.#part?.isFirst);
     // A caller with too many connections must not keep this one.
     if (limited !== null)
       this.fail(limited, limited.details['reason'] === 'connections' ? ['Connection', 'close'] : []);
@@ -176,6 +207,7 @@ export class RequestContext implements BodyReader, Applicant {
    * other requests. Throws ERR_OVERLOADED if too many calls wait.
    */
   wait(): void {
+    if (this.isBatched) return;
     this.#pass.becomeWaiter();
     this.#pass.connection.waiting = true;
   }
@@ -235,6 +267,10 @@ export class RequestContext implements BodyReader, Applicant {
   /** Reads the whole body, up to the limit of the route, and passes it to `next`. */
   readBody(next: (context: RequestContext, body: Uint8Array) => void): void {
     const limit = this.#route.body?.maxBytes?.(this.server.node.limits) ?? MAX_JSON_BYTES;
+    if (this.#part !== null) {
+      if (this.#part.body.length > limit) throw tooLarge(limit);
+      return next(this, this.#part.body);
+    }
     const { headers } = this.request;
     const length = headers['content-length'];
     const encoding = headers['content-encoding'];
@@ -348,6 +384,8 @@ export class RequestContext implements BodyReader, Applicant {
       head.servedBy,
       'X-Request-Id',
       this.requestId,
+      BATCH_OFFER,
+      '1',
     );
     const { limiter } = this.server;
     const cors = this.server.corsOf(this.request);
@@ -361,6 +399,7 @@ export class RequestContext implements BodyReader, Applicant {
    */
   send(status: number, headers: string[], revision: number | null, body: string | Buffer): void {
     if (this.#done) return;
+    if (this.isBatched) return this.#finish(status, body);
     const head = this.server.node.head();
     headers.push('Content-Length', String(body.length));
     this.#write(status, this.#head(status, headers, head, revision ?? head.revision), body);
@@ -386,6 +425,7 @@ export class RequestContext implements BodyReader, Applicant {
   sendEntries(json: Iterable<string>, weight: number, written: Written): void {
     if (this.#done) return;
     if (weight <= STEP_WEIGHT) return this.sendWritten(200, [...json].join(''), written);
+    if (this.isBatched) return this.#finish(STATUS_SEND_ALONE);
     if (this.request.socket.destroyed) return this.#finish(STATUS_HUNG_UP);
     const { revision, replayed } = written;
     const { logger, node, streams } = this.server;
@@ -406,6 +446,7 @@ export class RequestContext implements BodyReader, Applicant {
   /** Answers without content, such as 304. */
   sendNothing(status: number, headers: string[], revision: number | null = null): void {
     if (this.#done) return;
+    if (this.isBatched) return this.#finish(status);
     const head = this.server.node.head();
     this.#write(status, this.#head(status, headers, head, revision ?? head.revision), '');
   }
@@ -424,6 +465,7 @@ export class RequestContext implements BodyReader, Applicant {
       this.server.logger?.error({ err: thrown, requestId: this.requestId }, 'request failed with an internal error');
     }
     const problem = problemOf(error, this.requestId);
+    if (this.isBatched) return this.#finish(problem.status, Buffer.from(problem.json, 'utf8'), problem.retryAfter);
     const isEvent = PASSING_STATUSES.has(problem.status) && this.#isEventSource;
     headers.push('Content-Type', isEvent ? 'text/event-stream' : PROBLEM_TYPE, 'X-Content-Type-Options', 'nosniff');
     if (error.details['replayed'] === true) headers.push(...REPLAYED);
@@ -558,8 +600,12 @@ export class RequestContext implements BodyReader, Applicant {
     this.#finish(status);
   }
 
-  #finish(status: number): void {
+  /** Ends the request. A call in a batch also hands over its answer: `body` and `retryAfter`. */
+  #finish(status: number, body: string | Buffer = '', retryAfter: number | null = null): void {
+    if (body.length > MAX_BATCHED_ANSWER_BYTES) return this.#finish(STATUS_SEND_ALONE);
     this.#record(status);
+    // Before the slot is free, since a node that closes waits only for the slots.
+    this.#part?.answer({ status, body: body.toString(), ...(retryAfter !== null && { retryAfter }) });
     this.#pass.load.leave();
     this.#source?.close();
   }

@@ -46,6 +46,8 @@ export interface Route extends RouteRules {
   readonly answers: Readonly<Record<number, AnswerDoc>>;
   /** Error codes of this route, in addition to the common ones. */
   readonly errors: readonly ErrorCode[];
+  /** A request whose path and query match this pattern has `isPriority`. */
+  readonly priorityTarget?: RegExp;
   readonly handle: (context: RequestContext) => void;
 }
 

@@ -1,8 +1,10 @@
 /** Routes of locks, read/write locks and semaphores: /v1/locks. */
+import { STATUS_SEND_ALONE, type UnlessInUse } from '../../api/batch.ts';
+import { KvorumError } from '../../errors.ts';
 import { ARGUMENT_FIELDS, OPTION_FIELDS } from '../../api/fields.ts';
 import { callParser } from '../openapi/body-fields.ts';
 import { MAX_PAGE } from '../../api/limits.ts';
-import type { LockInfo, Locks } from '../../api/coordination.ts';
+import type { LockInfo, LockOptions, Locks } from '../../api/coordination.ts';
 import { invalidField } from '../request/body.ts';
 import { callOptions, mutationOptions } from '../request/call.ts';
 import type { Open } from '../request/call.ts';
@@ -52,8 +54,25 @@ function acquireLock(context: RequestContext): void {
     if (lock.mode === 'read' && lock.permits !== undefined) {
       throw invalidField('mode', 'must not be read with "permits"');
     }
-    self.settle(self.server.node.locks.acquire(name, { ...call, ...lock }), answerAcquired);
+    if (self.isBatched && (lock.waitMs ?? 0) > 0) acquireAtOnce(self, name, { ...call, ...lock });
+    else self.settle(self.server.node.locks.acquire(name, { ...call, ...lock }), answerAcquired);
   });
+}
+
+/**
+ * Acquires a free lock for a call in a batch. A wait would hold back the other answers, perhaps
+ * that of the holder. If the lock is taken at the last moment, the shortest wait leaves the queue
+ * again. It is not 0, because the repetition must be the same command.
+ */
+function acquireAtOnce(context: RequestContext, name: string, given: LockOptions): void {
+  const options: LockOptions & UnlessInUse = { ...given, waitMs: 1, unlessInUse: true };
+  const acquired = context.server.node.locks.acquire(name, options).catch((error: unknown) => {
+    if (KvorumError.is(error, 'ERR_LOCK_HELD')) return null;
+    throw error;
+  });
+  context.settle(acquired, (self, answer) =>
+    answer === null ? self.sendNothing(STATUS_SEND_ALONE, []) : answerAcquired(self, answer),
+  );
 }
 
 function renewLock(context: RequestContext): void {

@@ -1,6 +1,7 @@
 /** All routes, in the order of the documentation. */
 import { ACCESS_ROUTES } from '../access/access-routes.ts';
 import { BARRIER_ROUTES } from './barrier-routes.ts';
+import { BATCH_ROUTES } from './batch-routes.ts';
 import { CELL_ROUTES } from '../cells/cell-routes.ts';
 import { CLUSTER_ROUTES } from './cluster-routes.ts';
 import { CONSOLE_ROUTES } from '../console/console-routes.ts';
@@ -23,6 +24,7 @@ import { WATCH_ROUTES } from './watch-routes.ts';
 export const ROUTES: readonly Route[] = [
   ...KV_ROUTES,
   ...TXN_ROUTES,
+  ...BATCH_ROUTES,
   ...WATCH_ROUTES,
   ...LEASE_ROUTES,
   ...LOCK_ROUTES,

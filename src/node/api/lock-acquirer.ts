@@ -6,6 +6,7 @@
  * whatever happens to this node.
  */
 import { hash } from 'node:crypto';
+import type { UnlessInUse } from '../../api/batch.ts';
 import { MAX_WAIT_MS } from '../../api/limits.ts';
 import { invalid, KvorumError } from '../../errors.ts';
 import type { LockKind, LockMode } from '../../lock/types.ts';
@@ -71,7 +72,7 @@ export class LockAcquirer {
     this.places = new KeptPlaces(calls, abandoned);
   }
 
-  async acquire(given: string, wanted: LockRequest, options: AcquireOptions): Promise<LockAnswer> {
+  async acquire(given: string, wanted: LockRequest, options: AcquireOptions & UnlessInUse): Promise<LockAnswer> {
     const name = checkName(given);
     const waitMs = checkMs('waitMs', options.waitMs, 0, MAX_WAIT_MS, 0);
     const timeoutMs = checkTimeout(options.timeoutMs);
@@ -91,6 +92,11 @@ export class LockAcquirer {
     const own = options.lease === undefined;
     const { keepPlace = false } = options;
     if (keepPlace && own) throw invalid('keepPlace needs a lease, which keeps the place');
+    const isInUse = options.unlessInUse === true && this.#calls.machine.coordinator.locks.get(name) !== undefined;
+    // A caller without permission must not learn whether the name is in use.
+    if (isInUse && this.#calls.refusal(operation) === null) {
+      throw new KvorumError('ERR_LOCK_HELD', `${name} is in use`, { details: { isUntried: true } });
+    }
     let { once } = options;
     for (let replays = 1; ; replays++) {
       const claim = { own, isRepeatable: !own || once !== undefined };

@@ -144,6 +144,7 @@ function oneOf<const T extends string>(...words: readonly T[]): (value: unknown,
 type Spec = Readonly<Record<string, (value: unknown, name: string) => unknown>>;
 
 const CALL = { timeoutMs: number };
+const UNLESS_IN_USE = { unlessInUse: boolean };
 const MUTATION = { ...CALL, once };
 export const consistency = oneOf('linearizable', 'stale');
 const STATE = { ...CALL, consistency };
@@ -219,7 +220,7 @@ export const OPTIONS = {
   lockList: { ...STATE, prefix: text, after: text },
   page: { ...STATE, after: text, limit: number },
   counters: PAGE,
-  lock: { ...MUTATION, ...decodersOf(OPTION_FIELDS.lock) },
+  lock: { ...MUTATION, ...decodersOf(OPTION_FIELDS.lock), ...UNLESS_IN_USE },
   campaign: { ...MUTATION, ...decodersOf(OPTION_FIELDS.campaign) },
   shardsLeave: { ...MUTATION, abandon: boolean },
   enter: { ...MUTATION, ...decodersOf(OPTION_FIELDS.enter) },

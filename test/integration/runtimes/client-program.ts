@@ -20,5 +20,19 @@ for await (const batch of client.watch({ prefix: key, initial: true })) {
   await client.withLock(key, { wait: '5s' }, () => client.txn({ if: [value(key).is('3')], then: [put(key, '2')] }));
 }
 
+if (secret === undefined) {
+  const batching = connect(endpoint, { batch: true });
+  const names = ['a', 'b', 'c'];
+  for (const round of ['1', '2']) {
+    await Promise.all(
+      names.map((name) => batching.withLock(name, { awaitRelease: false }, () => batching.put(name, round))),
+    );
+  }
+  await batching.close();
+  for (const name of names) assert.equal((await client.get(name))?.version, 2);
+  assert.deepEqual(await client.locks.list(), []);
+  assert.match(await (await fetch(`${endpoint}/metrics`)).text(), /route="\/v1\/batch"/u);
+}
+
 await client.close();
 console.log('closed');

@@ -23,6 +23,8 @@ export function audited(audit: AuditTrail | null, name: string, rule: AuditRule,
     if (origin === null) return call(...args);
     const caller = currentCaller();
     const record = (error: unknown, answer: unknown): void => {
+      // Nothing has happened, and the caller repeats the call outside of its batch.
+      if (KvorumError.is(error) && error.details['isUntried'] === true) return;
       const isRefused = KvorumError.is(error, 'ERR_FORBIDDEN');
       if (isRefused) refused.add(origin);
       else if (!isRecorded(audit, rule, args)) return;
@@ -32,7 +34,7 @@ export function audited(audit: AuditTrail | null, name: string, rule: AuditRule,
         ...(KvorumError.is(error) && error.outcome === 'unknown' && { effect: 'unknown' }),
         ...(isRefused && { reason: error.message }),
         revision: revisionOf(answer),
-        ...(isReplayed(answer) && { replayed: true }),
+        ...(isReplayed(KvorumError.is(error) ? error.details : answer) && { replayed: true }),
         principal: caller?.name ?? null,
         tokenId: caller?.tokenId ?? null,
         ...origin,
