@@ -45,6 +45,9 @@ type LockResult = Extract<Done, { readonly type: 'lock' }>;
  */
 const MAX_REPLAYS = 32;
 
+/** Limits the remembered releases. A follower lags by a few entries. */
+const MAX_RELEASES = 1024;
+
 /** Says whose a grant is if the caller leaves. */
 interface Claim {
   /** The lease is created for this call. */
@@ -59,6 +62,8 @@ export class LockAcquirer {
   readonly #waits: LockWaits;
   readonly #renewals: Renewals;
   readonly #abandoned: (error: unknown) => void;
+  /** Tokens of the latest releases that this node has answered, in two generations. */
+  #released = [new Set<number>(), new Set<number>()] as const;
 
   /**
    * `abandoned` logs a failure to release a lock or wait that has no caller any more. It ends with
@@ -92,7 +97,7 @@ export class LockAcquirer {
     const own = options.lease === undefined;
     const { keepPlace = false } = options;
     if (keepPlace && own) throw invalid('keepPlace needs a lease, which keeps the place');
-    const isInUse = options.unlessInUse === true && this.#calls.machine.coordinator.locks.get(name) !== undefined;
+    const isInUse = options.unlessInUse === true && this.#isInUse(name);
     // A caller without permission must not learn whether the name is in use.
     if (isInUse && this.#calls.refusal(operation) === null) {
       throw new KvorumError('ERR_LOCK_HELD', `${name} is in use`, { details: { isUntried: true } });
@@ -141,6 +146,22 @@ export class LockAcquirer {
       // A retry has found that its wait was cancelled when the connection broke.
       once = replays < MAX_REPLAYS ? nextOnce(once, result) : undefined;
     }
+  }
+
+  /** A follower answers a release before it applies it, so the lock looks held for a moment. */
+  noteRelease(token: number): void {
+    const [recent] = this.#released;
+    if (recent.add(token).size >= MAX_RELEASES) this.#released = [new Set(), recent];
+  }
+
+  /** Predicts whether an acquisition would wait. A wrong prediction costs only time. */
+  #isInUse(name: string): boolean {
+    const { locks } = this.#calls.machine.coordinator;
+    const holders = locks.get(name)?.holders;
+    if (holders === undefined) return false;
+    const isReleased =
+      holders.length > 0 && holders.every(({ token }) => this.#released.some((tokens) => tokens.has(token)));
+    return !isReleased || locks.waiting(name) > 0;
   }
 
   /**

@@ -123,6 +123,7 @@ export class LockApi implements Locks {
     const wanted = checkHolder(holder);
     const operation = { type: 'lockRelease', name, kind: 'lock', holder: wanted } as const;
     const result = typed(await this.#calls.propose(operation, options), 'count');
+    if (result.count > 0 && 'token' in wanted) this.#acquisition.noteRelease(wanted.token);
     return { ...written(result), released: result.count > 0 };
   }
 
