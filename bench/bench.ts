@@ -186,13 +186,14 @@ Examples:
   .enablePositionalOptions()
   .addCommand(hostsCommand())
   .addCommand(everydayCommand('with-lock'))
+  .addCommand(everydayCommand('updates'))
   .addCommand(everydayCommand('light'))
   .argument(
     '<case>',
     'shapes, put, get, lock, watch, load, failover, restart, rest, agents, shards, console, events, flows, links, snapshot, stages or access',
     (text: string): CaseName => {
       if (!Object.hasOwn(CASES, text))
-        throw new InvalidArgumentError(`Cases are ${Object.keys(CASES).join(', ')}, hosts, with-lock, light.`);
+        throw new InvalidArgumentError(`Cases are ${Object.keys(CASES).join(', ')}, hosts, with-lock, updates, light.`);
       return text as CaseName;
     },
   )

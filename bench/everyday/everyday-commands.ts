@@ -1,6 +1,6 @@
 /**
- * `npm run bench -- with-lock` and `-- light`: measure the load that most clusters have, beside any
- * number of other systems and checkouts. See docs/benchmarks.md.
+ * `npm run bench -- with-lock`, `updates` and `light`: measure the load that most clusters have,
+ * beside any number of other systems and checkouts. See docs/benchmarks.md.
  */
 import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
@@ -16,6 +16,7 @@ import { ProcessSandbox } from '../process-sandbox.ts';
 import type { EverydayCase } from './everyday-case.ts';
 import { summarizeSamples, summaryTables, type Sample } from './everyday-report.ts';
 import { LIGHT } from './light-load.ts';
+import { UPDATES } from './updates.ts';
 import { WITH_LOCK } from './with-lock.ts';
 
 interface Flags {
@@ -30,8 +31,8 @@ interface Flags {
 
 const say = (text: string): void => console.error(text);
 
-export function everydayCommand(name: 'with-lock' | 'light'): Command {
-  const chosen = name === 'light' ? LIGHT : WITH_LOCK;
+export function everydayCommand(name: 'with-lock' | 'updates' | 'light'): Command {
+  const chosen = { 'with-lock': WITH_LOCK, updates: UPDATES, light: LIGHT }[name];
   const command = new Command(name)
     .description(chosen.description)
     .option(

@@ -72,7 +72,7 @@ export const doctor: CommandDeclaration<typeof OPTIONS> = {
     '  voters    voters that are not linked to more than half of the others, as behind a NAT\n' +
     '  replicas  a damaged log; a member that awaits its repair, has no donor, or has repaired itself twice in a day\n' +
     '  hosts     a sick member\n' +
-    '  shards    an instance of a shard space that cannot work\n' +
+    '  shards    an instance of a shard space that cannot work, or is in the space of a service\n' +
     '  answers   the reason why a check was not made, such as a missing role monitor\n' +
     'If all endpoints are https://, the token goes to no member that advertises http://.\n' +
     '-o json prints the findings of GET /v1/findings; with --cells, each has the field cell.',
@@ -123,8 +123,8 @@ async function examineCluster(
   const { views, ...gaps } = await memberViews(connection);
   const nodes = await Promise.all(views.map((view) => report(connection, view)));
   const others = isAlone ? await checkOtherCells(connection, nodes[0]!.endpoint) : [];
-  const { checkShards } = await import('../doctor/shard-checks.ts');
-  const shards = await checkShards(connection, nodes);
+  const { checkClashes, checkShards } = await import('../doctor/shard-checks.ts');
+  const shards = [...(await checkShards(connection, nodes)), ...(await checkClashes(connection, nodes))];
   const findings = [...examine(nodes, Date.now(), gaps), ...shards, ...others, ...modes];
   if (!deep) return findings;
   const { checkFiles } = await import('../doctor/deep-check.ts');

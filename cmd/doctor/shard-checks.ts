@@ -1,6 +1,8 @@
-/** The check of `kvorum doctor` for instances of shard spaces that cannot work. */
+/** The checks of `kvorum doctor` for instances of shard spaces. */
 import type { FailingInstance } from '../../src/api/shard-failures.ts';
-import type { Connection } from '../requests/client.ts';
+import { clashKeys, clashMessage } from '../../src/base/kit-prefix.ts';
+import { KvorumError } from '../../src/errors.ts';
+import { callJson, type Connection } from '../requests/client.ts';
 import { readFailing } from '../shards/shard-failures.ts';
 import type { Finding, NodeReport } from './checks.ts';
 import { manual } from './manual.ts';
@@ -11,9 +13,7 @@ const MAX_INSTANCES = 5;
 
 /** The metrics name the instances. The reasons need the permission to read the space. */
 export async function checkShards(connection: Connection, nodes: readonly NodeReport[]): Promise<Finding[]> {
-  const [node] = nodes
-    .filter(({ metrics }) => metrics !== null)
-    .toSorted((a, b) => b.metrics!.max('kvorum_raft_applied_index')! - a.metrics!.max('kvorum_raft_applied_index')!);
+  const node = newestOf(nodes);
   const samples = node?.metrics!.labels('kvorum_shard_instance_failing') ?? [];
   const spaces = [...new Set(samples.map(({ space = '' }) => space))].slice(0, MAX_SPACES);
   const help = `mend the cause; the instance returns by itself: ${manual('Failing instances', 'sharding.md')}`;
@@ -31,4 +31,39 @@ export async function checkShards(connection: Connection, nodes: readonly NodeRe
       return { check: 'shards', level: 'warn', message: `${space}: ${[...named, ...more].join('; ')}`, help } as const;
     }),
   );
+}
+
+/** Finds spaces in which both a service and plain instances run. */
+export async function checkClashes(connection: Connection, nodes: readonly NodeReport[]): Promise<Finding[]> {
+  const node = newestOf(nodes);
+  const spaces = new Set(node?.metrics!.labels('kvorum_shard_instances').map(({ space = '' }) => space));
+  const findings: Finding[] = [];
+  for (const space of spaces) {
+    const query = { prefix: clashKeys(space).mark, consistency: 'stale' };
+    try {
+      const found = await callJson(
+        { ...connection, endpoints: [node!.endpoint] },
+        { method: 'GET', path: '/v1/kv', query },
+      );
+      if ((found as { readonly count: number }).count === 0) continue;
+      findings.push({
+        check: 'shards',
+        level: 'warn',
+        message: clashMessage(space),
+        help: manual('Names of spaces', 'sharding.md'),
+      });
+    } catch (error) {
+      // Other checks report a node that does not answer.
+      if (!KvorumError.is(error)) throw error;
+      if (error.code !== 'ERR_FORBIDDEN') break;
+    }
+  }
+  return findings;
+}
+
+function newestOf(nodes: readonly NodeReport[]): NodeReport | undefined {
+  const [node] = nodes
+    .filter(({ metrics }) => metrics !== null)
+    .toSorted((a, b) => b.metrics!.max('kvorum_raft_applied_index')! - a.metrics!.max('kvorum_raft_applied_index')!);
+  return node;
 }

@@ -3,6 +3,7 @@ import type { JSX } from 'preact';
 
 import { FAILING_SUFFIX, failingInstances } from '../../src/api/shard-failures.ts';
 import type { FailingInstance, FailureEntry } from '../../src/api/shard-failures.ts';
+import { shardOfKey } from '../../src/base/key-hash.ts';
 import { address, open } from '../tab/address-bar.ts';
 import { Age, Empty, Loading, Name, Problem, Time } from '../parts/basics.tsx';
 import { Fact, Facts, ItemHeading } from '../parts/facts.tsx';
@@ -84,7 +85,8 @@ function SpaceState({ space, version }: Pick<ShardSpace, 'space' | 'version'>): 
 function OneSpace({ name }: { readonly name: string }): JSX.Element {
   const loaded = useLoad<ShardMap>(`/v1/shards/${encodeURIComponent(name)}`);
   const { data, error } = loaded;
-  const selected = address.value.options['shard'];
+  const { key = '', shard: chosen } = address.value.options;
+  const selected = key === '' || data === null ? chosen : String(shardOfKey(key, data.shards));
   const failing = useFailing(name);
   // A member of an older version has no loads.
   const loads = useLoad<{ readonly loads: Loads }>(`/v1/shards/${encodeURIComponent(name)}/load`).data?.loads ?? [];
@@ -107,7 +109,16 @@ function OneSpace({ name }: { readonly name: string }): JSX.Element {
           <section class="card span-12">
             <header>
               <h2>{count(data.shards)} shards</h2>
-              <label class="gap find-shard">
+              <input
+                class="gap"
+                type="search"
+                aria-label="Find the owner of a key"
+                placeholder="Find the owner of a key"
+                value={key}
+                spellcheck={false}
+                onInput={({ currentTarget }) => open(addressOf('shards', name, { key: currentTarget.value }), true)}
+              />
+              <label class="find-shard">
                 Shard
                 <input
                   type="text"
@@ -218,14 +229,15 @@ interface RowProps extends ChoiceProps {
 
 function InstanceRow({ instance, own, all, loads, most, ...choice }: RowProps): JSX.Element {
   const { name, appVersion, leaving } = instance;
+  const details = [instance.address, appVersion].filter((text) => text !== null).join(' · ');
   const load = loads === null ? null : sumOfLoads(loads, own);
   return (
     <tr>
       <td>
         <Name text={name} /> {leaving && <span class="chip warn">Leaving</span>}
-        {appVersion !== null && (
+        {details !== '' && (
           <small class="faint">
-            <Name text={appVersion} />
+            <Name text={details} />
           </small>
         )}
       </td>

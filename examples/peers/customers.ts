@@ -5,8 +5,6 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Deployment } from './deployment.ts';
 
 const CUSTOMERS = 4;
-/** Fewer accounts than customers, so that payments compete for the locks. */
-const ACCOUNTS = 3;
 /** An order fails if no instance has taken it for this long. */
 const PATIENCE_MS = 30_000;
 
@@ -16,11 +14,12 @@ export class Customers {
   paid = 0;
   readonly #deployment: Deployment;
   /** The expected value of each key. */
-  readonly #books = new Map<string, number>();
+  readonly #books = new Map<string, unknown>();
   readonly #failed: number[] = [];
   #loops: Promise<void>[] = [];
   #isOpen = false;
   #nextId = 1;
+  #requests = 0;
 
   constructor(deployment: Deployment) {
     this.#deployment = deployment;
@@ -30,7 +29,7 @@ export class Customers {
     this.#isOpen = true;
     this.#loops = Array.from({ length: CUSTOMERS }, async () => {
       while (this.#isOpen) {
-        await this.#pay(this.#nextId++);
+        await this.#buy(this.#nextId++);
         await sleep(200);
       }
     });
@@ -41,38 +40,49 @@ export class Customers {
     await Promise.all(this.#loops);
   }
 
-  /** Stops the customers. Rejects unless each order is paid, and charged exactly once. */
+  /** Stops the customers. Rejects unless each order has its items, and is paid in full. */
   async checkBooks(): Promise<void> {
     await this.stop();
     assert.deepEqual(this.#failed, [], `orders have failed: ${this.repeats.at(-1)}`);
     assert.ok(this.paid > 0, 'no order was paid');
-    const stored = new Map<string, number>();
-    for (const prefix of ['orders/', 'accounts/'])
-      for await (const { key, value } of this.#deployment.client.entries({ prefix })) stored.set(key, Number(value));
+    const stored = new Map<string, unknown>();
+    for await (const { key, value } of this.#deployment.client.entries({ prefix: 'orders/' }))
+      stored.set(key, JSON.parse(value));
     assert.deepEqual(stored, this.#books);
   }
 
-  async #pay(id: number): Promise<void> {
-    const [account, cents] = [id % ACCOUNTS, 100 + (id % 900)];
+  /** Adds two items at once through different instances, and pays. */
+  async #buy(id: number): Promise<void> {
+    const [cup, plate] = [100 + (id % 900), 250];
+    const added = await Promise.all([this.#post(`${id}/items`, { cup }), this.#post(`${id}/items`, { plate })]);
+    if (added.includes(false) || !(await this.#post(`${id}/pay`, {}))) return void this.#failed.push(id);
+    this.#books.set(`orders/${id}`, { items: { cup, plate }, paid: cup + plate });
+    this.paid++;
+  }
+
+  /** Resolves with false if no instance has taken the request. */
+  async #post(path: string, body: object): Promise<boolean> {
     const signal = AbortSignal.timeout(PATIENCE_MS);
-    for (let attempt = 0; !signal.aborted; attempt++) {
+    const request = {
+      method: 'POST',
+      headers: { 'content-type': 'application/json' },
+      body: JSON.stringify(body),
+      signal,
+    };
+    while (!signal.aborted) {
       const { serving } = this.#deployment;
-      const pod = serving[(id + attempt) % serving.length];
+      const pod = serving[this.#requests++ % serving.length];
       if (pod === undefined) break;
       try {
-        const url = `http://${pod.host}:${pod.ports[0]}/orders/${id}/pay/${account}/${cents}`;
-        const response = await fetch(url, { method: 'POST', signal });
+        const response = await fetch(`http://${pod.host}:${pod.ports[0]}/orders/${path}`, request);
         const answer = await response.text();
-        if (!response.ok) throw new Error(answer);
-        this.#books.set(`orders/${id}`, cents);
-        this.#books.set(`accounts/${account}`, (this.#books.get(`accounts/${account}`) ?? 0) + cents);
-        this.paid++;
-        return;
+        if (response.ok) return true;
+        throw new Error(answer);
       } catch (error) {
-        this.repeats.push(`order ${id} at ${pod.name}: ${String(error)}`);
+        this.repeats.push(`order ${path} at ${pod.name}: ${String(error)}`);
         await sleep(200);
       }
     }
-    this.#failed.push(id);
+    return false;
   }
 }

@@ -75,7 +75,7 @@ await step('Scale to three', () => deployment.scale(3));
 await step('Deploy: new names and empty disks, one instance at a time', () => deployment.deploy());
 
 await customers.checkBooks();
-console.log(`\nThe books are right: ${customers.paid} orders, each charged once, and none has failed.`);
+console.log(`\nThe books are right: ${customers.paid} orders, each paid in full, and none has failed.`);
 console.log(`Requests that a customer had to repeat: ${customers.repeats.length}`);
 await deployment.end(deployment.pods, 'SIGKILL');
 rmSync(directory, { recursive: true });

@@ -4,10 +4,10 @@
  */
 import { isIPv6 } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
-import Fastify from 'fastify';
+import Fastify, { type FastifyReply, type FastifyRequest } from 'fastify';
 
 // Your project imports 'kvorum/client' and 'kvorum'.
-import { missing, put, token } from '../../src/client/index.ts';
+import { put, token } from '../../src/client/index.ts';
 import { startNode } from '../../src/index.ts';
 
 const { HOST = '127.0.0.1', PORT = '8080', PEER_PORT = '7201', API_PORT = '7101', JOIN } = process.env;
@@ -30,17 +30,25 @@ app.get('/readyz', (_, reply) =>
   reply.code(hasStarted && !signal.aborted && node.readiness().ready ? 200 : 503).send(),
 );
 
-// Any instance takes a payment, and routes it to the instance that owns the shard of the order.
-type Payment = { Params: { id: string; account: string; cents: string } };
-const PAYMENT = '/orders/:id/pay/:account/:cents(^\\d{1,9}$)';
-const afterStart = { onRequest: () => started.promise };
-app.post<Payment>(PAYMENT, afterStart, ({ params, url }) =>
-  orders.route(params.id, (owner) =>
-    fetch(`http://${owner.address}/owned${url}`, { method: 'POST', signal: owner.signal }),
-  ),
+// Any instance takes a request, and the owner of the order changes it. A retry changes nothing.
+type Order = { items: Record<string, number>; paid?: number };
+type Route = { Params: { id: string }; Body: Order['items'] };
+async function onRequest(request: FastifyRequest<Route>, reply: FastifyReply): Promise<void> {
+  await started.promise;
+  if (await instance.forward(request.params.id, request.raw, reply.raw)) reply.hijack();
+}
+const centsByItem = { type: 'object', additionalProperties: { type: 'integer', minimum: 0 } };
+app.post<Route>('/orders/:id/items', { onRequest, schema: { body: centsByItem } }, ({ params, body }) =>
+  orders.update(params.id, (order) => {
+    if (order?.paid !== undefined) throw Object.assign(new Error('the order is paid'), { statusCode: 409 });
+    return { items: { ...order?.items, ...body } };
+  }),
 );
-app.post<Payment>(`/owned${PAYMENT}`, afterStart, ({ params: { id, account, cents } }) =>
-  instance.run(id, () => pay(`orders/${id}`, `accounts/${account}`, Number(cents))),
+app.post<Route>('/orders/:id/pay', { onRequest }, ({ params }) =>
+  orders.update(
+    params.id,
+    (order) => order && { ...order, paid: Object.values(order.items).reduce((a, b) => a + b, 0) },
+  ),
 );
 await app.listen({ host: HOST, port: Number(PORT) });
 
@@ -63,33 +71,21 @@ const node = await startNode({
 void node.failed.then(fail);
 
 const client = node.client({ timeout: '20s' });
-const orders = client.shards('orders');
-const instance = await orders.join({
-  instance: node.name,
-  address: addressOf(PORT),
-  version: VERSION,
-  shards: 64,
-  onAcquire: () => undefined, // a real service loads the open orders of the shard here
-});
+const instance = await client
+  .shards('orders')
+  .join({ instance: node.name, address: addressOf(PORT), version: VERSION, shards: 64 });
+const orders = instance.entities<Order>({ prefix: 'orders/' });
 hasStarted = true;
 started.resolve();
 
 // One instance at a time writes the report. The others wait here, until they stop.
-while (!signal.aborted) {
-  await client
-    .withElection('report', { value: node.name, signal }, async (term) => {
-      for (; !signal.aborted; await sleep(1000)) {
-        term.guard();
-        const report = `${await client.count({ prefix: 'orders/' })} orders are paid`;
-        await client.txn({ if: [token('report').is(term.token)], then: [put('report', report)] });
-      }
-    })
-    .catch(async (error: unknown) => {
-      if (signal.aborted) return;
-      app.log.error(error, 'report failed');
-      await sleep(1000);
-    });
-}
+const onError = (error: unknown): void => app.log.error(error, 'report failed');
+await client.withElection('report', { repeat: true, value: node.name, signal, onError }, async (term) => {
+  for (; !term.signal.aborted; await sleep(1000)) {
+    const report = `${await client.count({ prefix: 'orders/' })} orders`;
+    await client.txn({ if: [token('report').is(term.token)], then: [put('report', report)] });
+  }
+});
 
 try {
   await instance.close(); // hands over the shards
@@ -97,21 +93,6 @@ try {
   await client.close();
 } finally {
   await node.close(); // hands over the vote, or stores the final backup
-}
-
-/** Charges an order once. The orders of an account have different owners, so it needs a lock. */
-function pay(order: string, account: string, cents: number): Promise<string> {
-  return client.withLock(account, { ttl: '5s', wait: '20s' }, async (lock) => {
-    const [paid, charged] = await Promise.all([client.get(order), client.get(account)]);
-    if (paid !== null) return 'paid before';
-    const { succeeded } = await client.txn({
-      // The token refuses an instance that was paused, and has lost the lock.
-      if: [token(account).is(lock.token), missing(order)],
-      then: [put(order, String(cents)), put(account, String(Number(charged?.value ?? 0) + cents))],
-    });
-    if (!succeeded) throw new Error(`the lock of ${account} has expired, or another account has paid`);
-    return 'paid';
-  });
 }
 
 function fail(error: unknown): never {

@@ -56,6 +56,7 @@ import { txnUploadMs, uploadMs } from '../api/call-timing.ts';
 import { txnRequest, txnResult } from './txn.ts';
 import type { Operation, Transaction, TransactionResult } from './txn.ts';
 import { ACQUIRE, CALL, checkCalls, OBSERVE, refuseOthers } from './calls/unknown-options.ts';
+import type { Change, Updated } from './updates/change.ts';
 import { openWatch } from './watch.ts';
 import type { ResyncBatch, Watch, WatchBatch, WatchOptions } from './watch.ts';
 
@@ -216,6 +217,32 @@ export class Client<V = string, I = V> implements AsyncDisposable {
     );
     const { revision, created } = answer;
     return { revision, created, ...(await this.#prev(answer)) };
+  }
+
+  /**
+   * Changes a key without a lock, and loses no concurrent write. Resolves with the new value once
+   * it is stored. The key keeps its lease.
+   *
+   * Changes of one key in this client take turns, and those that have waited share a commit, so a
+   * watch sees only their last value. After a conflict with another client, `change` runs again,
+   * until `timeout`. If it throws, or its result is invalid, only this call fails.
+   *
+   * An update takes effect at most once. An error with the outcome `unknown` leaves that open. The
+   * reason of `signal` means no effect: an update that has been sent waits for its outcome. Rejects
+   * with ERR_OVERLOADED if 10,000 updates of the key are waiting, or 100,000 of all keys.
+   *
+   * @example
+   * await client.update('stock/7', (left) => String(Number(left) - 1));
+   */
+  async update<Next extends I | null>(
+    key: Key,
+    change: Change<V, Next>,
+    options: Omit<CallOptions, 'once'> = {},
+  ): Promise<Updated<V, Next>> {
+    const checked = checkedKey(key);
+    return withLockRuntime(
+      ({ updateKey }) => updateKey(this.#context, checked, { codec: this.#codec, change }, options) as never,
+    );
   }
 
   /**
@@ -599,6 +626,7 @@ const WRITE = { ...CALL, condition: 1, prev: 1 } as const;
 checkCalls(Client.prototype, {
   get: [1, READ],
   put: [2, { ...WRITE, lease: 1, ttl: 1, contentType: 1 }],
+  update: [2, CALL],
   delete: [1, WRITE],
   deleteRange: [1, CALL],
   list: [0, LIST],

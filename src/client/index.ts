@@ -108,6 +108,8 @@ export type { ShardWatchOptions } from './shards/space.ts';
 export type { ShardInstance } from './shards/instance.ts';
 export type { ShardCheck, ShardJoinOptions, ShardSpaceOptions } from './shards/options.ts';
 export type { EndOfShard, Shard, ShardErrorContext } from './shards/shard.ts';
+export type { Change } from './updates/change.ts';
+export type { Entities, EntityOptions } from './updates/entity-types.ts';
 export type { RouteTarget, ShardOwner } from './shards/routing.ts';
 export type { ShardInstanceInfo, ShardMap, ShardSpaceInfo, ShardSpaceSettings, ShardState } from './shards/messages.ts';
 export type {

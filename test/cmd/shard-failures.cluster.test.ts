@@ -7,6 +7,7 @@ import { expect, onTestFinished, test } from 'vitest';
 
 import { FailureRecord } from '../../src/client/shards/failure-record.ts';
 import { startNode } from '../../src/index.ts';
+import { ServiceKeys } from '../../src/kit/keys.ts';
 import { inProcess } from './in-process.ts';
 
 test('shards list, doctor and the metrics name each instance that cannot work, and why', async () => {
@@ -34,4 +35,10 @@ test('shards list, doctor and the metrics name each instance that cannot work, a
   );
   await record.remove();
   expect(await run('doctor')).not.toContain('shop');
+
+  await client.put(new ServiceKeys(space).declaration, '{}');
+  for (const _ of [1, 2]) await client.shards(space).join();
+  await expect
+    .poll(() => run('doctor'), { interval: 500 })
+    .toMatch(/^warn +shards +service\("shop.* use the same shard space/m);
 });

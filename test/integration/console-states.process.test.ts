@@ -341,7 +341,7 @@ test('lists show no waiter of a lock without one, and no activity of a space wit
   const locks = [0, 2].map((waiting) => ({ ...answer.locks[0]!, name: `lock-${waiting}`, waiting }));
   node.script.set('inspect.locks', () => ({ ...answer, locks }));
   expect((await put('/v1/shards/idle', '{}', { 'content-type': 'application/json' })).status).toBe(201);
-  await post('/v1/shards/orders/instances', { name: 'shop-1' });
+  await post('/v1/shards/orders/instances', { name: 'shop-1', address: 'shop-1.example:8080' });
   await node.pass(FIRST_GRANT_MS);
   const { page } = await open(`${server.url}/#/locks`);
   await page.getByText('billing-2').first().waitFor();
@@ -361,6 +361,9 @@ test('lists show no waiter of a lock without one, and no activity of a space wit
   await put('/v1/kv/_kvorum/services/orders.failing/7', JSON.stringify(failure));
   await page.getByRole('link', { name: 'orders' }).click();
   await page.getByRole('row', { name: 'shop-2 Withdrawn no database' }).waitFor();
+  await page.getByRole('row', { name: 'shop-1.example:8080' }).waitFor();
+  await page.getByLabel('Find the owner of a key').fill('42');
+  await page.getByRole('heading', { name: 'Shard 25' }).waitFor();
 });
 
 test('a line of hex fits its card, and the API docs break no word on a phone', async () => {

@@ -7,6 +7,7 @@ import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
 import { readPage } from '../docs/pages.ts';
+import { freePorts } from '../support/processes/ports.ts';
 import { Cluster } from './cluster.ts';
 import { exampleDirectory, ported } from './doc-examples.ts';
 import { until } from './until.ts';
@@ -74,12 +75,17 @@ async function changeScheduler(run: Run): Promise<void> {
 async function shareShards(run: Run): Promise<void> {
   const owns = (worker: Terminal, count: number): Promise<unknown> =>
     worker.shows(new RegExp(`owns ${count} shards.*\\n$`, 'u'));
-  const first = run('worker.ts a');
+  const ports = await freePorts(2);
+  const add = async (port: number): Promise<string> =>
+    (await fetch(`http://127.0.0.1:${port}/42`, { method: 'POST', body: 'cup' })).text();
+  const first = run(`worker.ts ${ports[0]}`);
   await owns(first, 16);
-  const second = run('worker.ts b');
+  const second = run(`worker.ts ${ports[1]}`);
   await Promise.all([owns(first, 8), owns(second, 8)]);
+  await Promise.all(ports.map(add));
   await first.pressCtrlC();
   await owns(second, 16);
+  expect(await add(ports[1]!)).toBe(`${ports[1]} has stored cup,cup,cup\n`);
   await second.pressCtrlC();
 }
 

@@ -47,8 +47,9 @@ export const GENERATORS = {
     const { playLocks } = await import('../client/generated/lock-programs.ts');
     const { playShards } = await import('../client/generated/shard-case.ts');
     const { playOutages } = await import('../client/generated/outage-programs.ts');
+    const { playUpdates } = await import('../client/generated/update-programs.ts');
     const faults: string[] = [];
-    for (const play of [playLocks, playShards, playOutages]) faults.push(...(await play(seed, log)));
+    for (const play of [playLocks, playShards, playOutages, playUpdates]) faults.push(...(await play(seed, log)));
     return faults;
   },
 

@@ -12,6 +12,11 @@ const IDLE_LIMIT =
 /** SQLSTATE of a commit that has certainly failed: a deferred constraint, trigger or conflict. */
 const REFUSED_COMMIT = /^(?:2[23]|40(?!003)|P0)/u;
 
+interface ReleasedShard {
+  distrust?(): void;
+  release?(): void;
+}
+
 /** Last claim that a holder has begun. */
 const lastClaims = new WeakMap<TokenHolder, Promise<unknown>>();
 
@@ -95,7 +100,11 @@ export class FencedWork {
 
   /** The owner's memory may differ from the database. The next grant claims and loads anew. */
   #releaseShards(): void {
-    for (const holder of this.#holders) if (holder.space !== undefined) (holder as { release?(): void }).release?.();
+    for (const holder of this.#holders as readonly (TokenHolder & ReleasedShard)[]) {
+      if (holder.space === undefined) continue;
+      holder.distrust?.();
+      holder.release?.();
+    }
   }
 
   /**

@@ -1,4 +1,4 @@
-/** Locks, elections and leases. `lock-loader.ts` loads this file on first use. */
+/** Locks, elections, leases and updates. `lock-loader.ts` loads this file on first use. */
 import { durationMs } from '../../base/duration-option.ts';
 import { warn } from '../../base/warning.ts';
 import { messageOf } from '../../errors.ts';
@@ -19,6 +19,7 @@ import type { Term } from './term.ts';
 export { passBarrier, whileHeld } from './acquire.ts';
 export { runFenced } from '../fence/fenced-transaction.ts';
 export { leadRepeatedly } from './repeated-election.ts';
+export { updateKey } from '../updates/key-place.ts';
 export { keyLeasesOf } from './key-leases.ts';
 export { openLease } from './lease.ts';
 

@@ -20,8 +20,19 @@ export async function warnOfLoopback(context: ClientContext, service: string, ad
   );
 }
 
+/** Warns of an address that only says where a server listens, such as `0.0.0.0:8080`. */
+export function warnOfWildcard(space: string, address: string): void {
+  // An IPv6 wildcard often lacks its brackets.
+  if (!isWildcardHost(hostOf(address)) && !address.startsWith(':::')) return;
+  warn(`shard space ${space}: ${address} leads each machine to itself: join with an address that callers reach`);
+}
+
 /** True for an address (HOST:PORT or a URL) that leads each machine to itself. */
 function isLocalOnly(address: string): boolean {
-  const host = /^(?:[a-z][a-z\d+.-]*:\/\/)?(\[[^\]]*\]|[^:/]*)/iu.exec(address)?.[1] ?? '';
+  const host = hostOf(address);
   return isLoopbackHost(host) || isWildcardHost(host);
+}
+
+function hostOf(address: string): string {
+  return /^(?:[a-z][a-z\d+.-]*:\/\/)?(\[[^\]]*\]|[^:/]*)/iu.exec(address)?.[1] ?? '';
 }

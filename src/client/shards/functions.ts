@@ -15,10 +15,10 @@ export function functionsOf(
   environment: ClientEnvironment,
   health: InstanceHealth,
 ): ShardFunctions {
-  const { onAcquire, worker } = options;
+  const { onAcquire = () => undefined, worker } = options;
   const onError = reporting(options.onError, environment);
-  if ((onAcquire === undefined) === (worker === undefined)) {
-    throw invalid('onAcquire', 'given if and only if worker is absent');
+  if (options.onAcquire !== undefined && worker !== undefined) {
+    throw invalid('onAcquire', 'absent if worker is given');
   }
   if (worker !== undefined) {
     checkFunction('worker', worker);

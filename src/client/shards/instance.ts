@@ -2,7 +2,7 @@
 import { DEFAULT_INSTANCE_TTL_MS, MAX_INSTANCE_BYTES } from '../../api/limits.ts';
 import { TRIAL_VERSION } from '../../api/shard-failures.ts';
 import { Backoff } from '../../base/backoff.ts';
-import { pause, within } from '../../base/environment.ts';
+import { pause, sleep, within } from '../../base/environment.ts';
 import { shardOfKey } from '../../base/key-hash.ts';
 import { isTransient } from '../../base/retry.ts';
 import { utf8 } from '../../base/utf8.ts';
@@ -12,17 +12,23 @@ import type { Attempt, ClientTransport } from '../transport/api.ts';
 import type { RunOptions } from '../calls/caller.ts';
 import type { ClientContext } from '../client-context.ts';
 import { releaseOrExpire, undoUnanswered } from '../locks/lease.ts';
+import type { Entities, EntityOptions } from '../updates/entity-types.ts';
+import { InstanceEntities } from '../updates/instance-entities.ts';
 import { AcquireGate } from './acquire-gate.ts';
+import { admittingShards, asCallOf } from './enclosing-call.ts';
+import { Forwarder } from './forward/forwarder.ts';
 import type { InstanceHealth } from './instance-health.ts';
 import { InstanceLease } from './instance-lease.ts';
+import { KeyTurns } from './key-turns.ts';
 import { MapFeed } from './map-feed.ts';
 import type { ClockReading, ShardsJoinAnswer, ShardsJoinRequest } from './messages.ts';
 import { NotOwnerError } from './not-owner.ts';
 import type { ShardCheck } from './options.ts';
 import { OwnedShards } from './owned-shards.ts';
-import type { OwnershipOptions } from './ownership.ts';
+import type { Ownership, OwnershipOptions } from './ownership.ts';
 import { checkFunction, checkKey } from './runtime-options.ts';
 import type { Shard, ShardFunctions } from './shard.ts';
+import { SpaceClash } from './space-clash.ts';
 import { TrialShards } from './trial-shards.ts';
 import { Withdrawal } from './withdrawal.ts';
 
@@ -57,7 +63,8 @@ export interface ShardInstance extends AsyncDisposable {
   /**
    * Runs `call` if this instance owns the shard of the key, and waits while it is acquiring the
    * shard. Resolves with the result of `call`. Rejects with ERR_NOT_OWNER if this instance does not
-   * own the shard. A handoff waits for running calls. Calls for the same key may overlap.
+   * own the shard. A handoff waits for running calls. Calls for the same key may overlap, unless
+   * the instance has joined with `oneAtATime`.
    *
    * fastify and express answer ERR_NOT_OWNER with status 409 and the header `Kvorum-Owner`, and
    * `ShardSpace.route` then repeats the call at the owner. So use `run` before anything that has an
@@ -70,10 +77,46 @@ export interface ShardInstance extends AsyncDisposable {
    */
   run<T>(key: string, call: (shard: Shard) => T | Promise<T>): Promise<T>;
   /**
+   * Returns the values of the keys that this instance owns. They are stored in Kvorum or in your
+   * database, behind the fence of their shard. Sends nothing.
+   *
+   * @example
+   * const carts = instance.entities<string[]>({ prefix: 'carts/' });
+   * await carts.update('42', (cart) => [...(cart ?? []), 'cup']);
+   */
+  entities<T = unknown>(options: EntityOptions<T>): Entities<T>;
+  /**
+   * Passes a request of `node:http` to the owner of `key`, before its body is read. Resolves with
+   * true if it has answered. False means that this instance owns the key until the response ends:
+   * a handoff waits for that, and entities and `run` still work. Only the loss of the lease, the
+   * drain timeout or a commit without an answer ends the ownership earlier.
+   *
+   * A request makes one hop, and is repeated only if it had no effect. The owner authenticates it
+   * again, and finds the caller's address in `X-Forwarded-For`. Trailers and upgrades are dropped.
+   *
+   * Its own errors are JSON with `code` and `outcome`. These had no effect: 400 for a missing key,
+   * 413 for a body of more than 8 MiB, and 503 if no owner is reached within the `timeout` of the
+   * client, or 128 MiB are buffered. These may have had one: 502 if the connection breaks, and 504
+   * if the owner loses its lease, or is silent for a minute before its answer.
+   *
+   * @example
+   * app.addHook('onRequest', async (request, reply) => {
+   *   if (await instance.forward(request.params.id, request.raw, reply.raw)) reply.hijack();
+   * });
+   */
+  forward(
+    key: string | undefined,
+    request: { readonly rawHeaders: readonly string[] },
+    response: { readonly headersSent: boolean },
+  ): Promise<boolean>;
+  /**
    * Leaves the space. Hands over each shard as soon as its running calls have ended, and does not
    * wait for the next owners. Takes at most the drain timeout, or the TTL of the lease if the
    * cluster cannot be reached. May be repeated. Locks on the lease drain first, as in
    * `Lease.close`.
+   *
+   * Close your server afterwards. An instance that uses `forward` waits a further second, in which
+   * the others learn that it has left.
    */
   close(): Promise<void>;
   /**
@@ -87,6 +130,7 @@ export interface InstanceOptions extends ShardFunctions {
   readonly request: ShardsJoinRequest;
   readonly health: InstanceHealth;
   readonly check?: ShardCheck | undefined;
+  readonly isOneAtATime?: boolean;
   readonly onClock?: ((reading: ClockReading) => void) | undefined;
 }
 
@@ -97,6 +141,8 @@ export interface InstanceOptions extends ShardFunctions {
 const MAX_WAITING = 10_000;
 /** Time limit of `close` for a pending join, and for the removal of a failure record. */
 const JOIN_GRACE_MS = 1000;
+/** Time in which others may still forward by an old map. A closing server would cut that off. */
+const LINGER_MS = 1000;
 
 export class InstanceHandle implements ShardInstance {
   readonly #context: ClientContext;
@@ -109,6 +155,10 @@ export class InstanceHandle implements ShardInstance {
   readonly #unsubscribe: () => void;
   readonly #withdrawal: Withdrawal;
   readonly #trials: TrialShards;
+  readonly #clash: SpaceClash;
+  readonly #turns: KeyTurns | null;
+  #entities: InstanceEntities | null = null;
+  #forwarder: Forwarder | null = null;
   #lease: InstanceLease | null = null;
   /** True while the withdrawal decides when the instance joins. */
   #isWithdrawn = false;
@@ -147,6 +197,10 @@ export class InstanceHandle implements ShardInstance {
         if (trialLease !== this.lease) this.#shards.get(shard)?.release();
       },
     });
+    // Only the kit asks for the clock.
+    this.#clash = new SpaceClash(context, this, options.onClock !== undefined);
+    const { environment, options: client } = context.caller;
+    this.#turns = options.isOneAtATime === true ? new KeyTurns(environment, client.timeoutMs) : null;
     this.#unsubscribe = this.#feed.subscribe(() => this.#follow());
     context.trackWorker(this);
   }
@@ -191,9 +245,24 @@ export class InstanceHandle implements ShardInstance {
 
   async run<T>(key: string, call: (shard: Shard) => T | Promise<T>): Promise<T> {
     checkFunction('call', call);
-    const shard = shardOfKey(checkKey(key), this.#shardCount);
-    const ownership = this.#shards.get(shard);
-    return ownership?.isOpen === true ? ownership.run(call) : this.#runLater(shard, call);
+    checkKey(key);
+    const serve = (): Promise<T> => this.#serve(key, (shard) => asCallOf(shard, call));
+    return this.#turns === null ? serve() : this.#turns.run(key, serve);
+  }
+
+  entities<T>(options: EntityOptions<T>): Entities<T> {
+    this.#entities ??= new InstanceEntities(this.#context, (id, call, limits) => this.#serve(id, call, limits));
+    return this.#entities.open(options);
+  }
+
+  forward(key: unknown, request: object, response: object): Promise<boolean> {
+    this.#forwarder ??= new Forwarder(this.#context, {
+      space: this.#feed.space,
+      lease: () => this.lease,
+      admit: (own, ended) => this.#admit(own, ended),
+      refusalOf: (other) => this.#notOwner(shardOfKey(other, this.#shardCount)),
+    });
+    return this.#forwarder.forward(key, request, response);
   }
 
   /**
@@ -294,6 +363,7 @@ export class InstanceHandle implements ShardInstance {
     if (holding !== null) this.#lease?.update(holding);
     if (this.#lost.length > 0) this.#revokeKept();
     this.#trials.follow();
+    this.#clash.follow(this.#feed.map);
   }
 
   /** A cluster that was down has missed the revocations, and has given each lease a whole TTL. */
@@ -306,18 +376,36 @@ export class InstanceHandle implements ShardInstance {
     }
   }
 
-  /** The shard may be on its way to this instance. */
-  async #runLater<T>(shard: number, call: (shard: Shard) => T | Promise<T>): Promise<T> {
+  /** Runs `call` for a key of this instance. Rejects with ERR_NOT_OWNER. */
+  async #serve<T>(key: string, call: (shard: Ownership) => T | Promise<T>, limits: RunOptions = {}): Promise<T> {
+    const shard = shardOfKey(key, this.#shardCount);
+    if (this.#isAcquiring(shard)) await this.#awaitShard(shard, limits);
+    const ownership = this.#shards.get(shard);
+    if (ownership?.isServing !== true) throw this.#notOwner(shard);
+    return ownership.run(call);
+  }
+
+  async #admit(key: string, ended: AbortSignal): Promise<boolean> {
+    const shard = shardOfKey(key, this.#shardCount);
+    if (this.#isAcquiring(shard)) await this.#awaitShard(shard, {});
+    const ownership = this.#shards.get(shard);
+    if (ownership?.isOpen !== true) return false;
+    ownership.admit(ended, admittingShards(this.#context.root));
+    return true;
+  }
+
+  /** The shard is on its way to this instance. */
+  #isAcquiring(shard: number): boolean {
+    const ownership = this.#shards.get(shard);
+    return ownership !== undefined && !ownership.isOpen && !ownership.draining.aborted;
+  }
+
+  async #awaitShard(shard: number, { timeoutMs }: RunOptions): Promise<void> {
     const { environment, options } = this.#context.caller;
-    const deadline = environment.now() + options.timeoutMs;
-    for (;;) {
-      const ownership = this.#shards.get(shard);
-      if (ownership?.isOpen === true) return ownership.run(call);
-      const leftMs = deadline - environment.now();
-      const isExpected = ownership !== undefined && !ownership.draining.aborted;
-      if (!isExpected || leftMs <= 0 || this.#waiting >= MAX_WAITING) throw this.#notOwner(shard);
+    const deadline = environment.now() + (timeoutMs ?? options.timeoutMs);
+    while (this.#isAcquiring(shard) && environment.now() < deadline && this.#waiting < MAX_WAITING) {
       this.#waiting++;
-      await within(environment, leftMs, ownership.acquired);
+      await within(environment, deadline - environment.now(), this.#shards.get(shard)!.acquired);
       this.#waiting--;
     }
   }
@@ -401,6 +489,7 @@ export class InstanceHandle implements ShardInstance {
   #end(reason: string): void {
     this.#closed.abort(new KvorumError('ERR_CLOSED', reason));
     this.#options.health.stop();
+    this.#clash.stop();
   }
 
   /** Nothing new starts. */
@@ -421,6 +510,8 @@ export class InstanceHandle implements ShardInstance {
       if (isLeaving && lease?.isAlive === true) await lease.revoke('the instance was closed');
       const { running } = this.#withdrawal;
       if (running !== null) await within(environment, JOIN_GRACE_MS, running);
+      const hasOthers = this.#feed.map?.instances.some((other) => other.lease !== this.lease) === true;
+      if (this.#forwarder !== null && hasOthers) await sleep(environment, LINGER_MS);
     } finally {
       this.#forget();
     }

@@ -7,6 +7,8 @@ import { KvorumError } from '../../errors.ts';
 import { sharedState } from '../shared-state.ts';
 
 export const OWNER_HEADER = 'Kvorum-Owner';
+/** Marks the response of a handler that `forward` has let in. It is never a refusal. */
+export const ADMITTED_HEADER = 'kvorum-admitted';
 
 /** Content of the header. */
 export interface OwnerHint {
@@ -66,7 +68,7 @@ function numberOf(digits: string | null): number | null {
 export function hintIn(carrier: unknown): OwnerHint | null {
   if (typeof carrier !== 'object' || carrier === null || !('headers' in carrier)) return null;
   const header = headerOf(carrier.headers, OWNER_HEADER.toLowerCase());
-  return header === null ? null : parseOwnerHeader(header);
+  return header === null || headerOf(carrier.headers, ADMITTED_HEADER) !== null ? null : parseOwnerHeader(header);
 }
 
 /** `headers` is a Headers object, or a plain object as node:http, undici and got have it. */

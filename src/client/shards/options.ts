@@ -41,7 +41,7 @@ export type ShardCheck = (
   Omit<CheckTiming, 'failures'>;
 
 interface JoinSettings extends Omit<CallOptions, 'once'> {
-  /** Address under which `route` reaches the instance, for example `10.0.0.7:8080`. */
+  /** Address for `route` and `forward`, such as `10.0.0.7:8080` or `https://shop-1:8443`. */
   readonly address?: string | undefined;
   /**
    * Name of the instance. A process that returns under its name gets most of its shards again.
@@ -76,6 +76,12 @@ interface JoinSettings extends Omit<CallOptions, 'once'> {
    * repeats or that many shards have.
    */
   readonly onError?: ReportError | undefined;
+  /**
+   * Makes the calls of `instance.run` for the same key take turns, for work that awaits while it
+   * needs its key alone. Up to 1,000 calls wait for a key, each for the `timeout` of the client. So
+   * do not nest them. Entities need no such turns, and take none. Default false.
+   */
+  readonly oneAtATime?: boolean | undefined;
   /** @internal Gets the times of the cluster: before the first shard, and at each renewal. */
   readonly onClock?: ((reading: ClockReading) => void) | undefined;
 }
@@ -103,8 +109,14 @@ interface WorkOnShards {
   readonly onAcquire?: undefined;
 }
 
+/** An instance with entities needs no function for its shards. */
+interface ServeKeys {
+  readonly onAcquire?: undefined;
+  readonly worker?: undefined;
+}
+
 /** Options of `space.join`: the settings of the instance, and the code that works on its shards. */
-export type ShardJoinOptions = JoinSettings & (AcquireShards | WorkOnShards);
+export type ShardJoinOptions = JoinSettings & (AcquireShards | WorkOnShards | ServeKeys);
 
 /** Settings of a space. An absent setting has its default, or stays as it is. */
 export interface ShardSpaceOptions {

@@ -60,6 +60,9 @@ export class Ownership implements Shard {
   #error: KvorumError | null = null;
   #deadline = Infinity;
   #cancelDeadline: () => void = () => undefined;
+  #isDistrusted = false;
+  /** Functions that end the requests which `forward` has admitted. */
+  readonly #admitted = new Set<() => void>();
   #calls = 0;
   #onIdle: (() => void) | null = null;
 
@@ -101,6 +104,41 @@ export class Ownership implements Shard {
     return this.#isOpen;
   }
 
+  /** Like `isOpen`, but also during a drain that waits for an admitted request. */
+  get isServing(): boolean {
+    return this.isOpen || (this.#admitted.size > 0 && !this.#isDistrusted);
+  }
+
+  /** The memory of this owner may differ from its database. */
+  get isDistrusted(): boolean {
+    return this.#isDistrusted;
+  }
+
+  /** Called by `withFence`, which then releases the shard. */
+  distrust(): void {
+    this.#isDistrusted = true;
+  }
+
+  /** Part of the drain timeout that has passed. 0 unless the shard drains. */
+  get drainedPart(): number {
+    const { environment, drainTimeoutMs } = this.#options;
+    return this.isHeld ? Math.max(0, 1 - (this.#deadline - leaseNow(environment)) / drainTimeoutMs) : 0;
+  }
+
+  /** Makes a drain wait until `ended` aborts. Only while `isOpen`. */
+  admit(ended: AbortSignal, admitting: Set<object>): void {
+    ended.throwIfAborted();
+    const end = (): void => {
+      if (!this.#admitted.delete(end)) return;
+      if (this.#admitted.size === 0) admitting.delete(this);
+      if (--this.#calls === 0) this.#onIdle?.();
+    };
+    this.#calls++;
+    this.#admitted.add(end);
+    admitting.add(this);
+    ended.addEventListener('abort', end);
+  }
+
   /** Resolves when calls are accepted, or never will be. */
   get acquired(): Promise<void> {
     return this.#acquired.promise;
@@ -111,8 +149,8 @@ export class Ownership implements Shard {
     return this.#error === null;
   }
 
-  /** Runs `call`, which a drain waits for. Only while `isOpen`. */
-  async run<T>(call: (shard: Shard) => T | Promise<T>): Promise<T> {
+  /** Runs `call`, which a drain waits for. Only while `isServing`. */
+  async run<T>(call: (shard: Ownership) => T | Promise<T>): Promise<T> {
     this.#calls++;
     this.#options.meter.count(this.number, 1);
     try {
@@ -139,6 +177,7 @@ export class Ownership implements Shard {
     this.#error = new KvorumError('ERR_SHARD_LOST', `shard ${this.number} of ${JSON.stringify(this.space)} ${reason}`);
     this.#cancelDeadline();
     this.#isOpen = false;
+    for (const end of this.#admitted) end();
     // First, so that a listener of `draining` can tell a handoff from a loss.
     this.#lost.abort(this.#error);
     this.#stopWork();

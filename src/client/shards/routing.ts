@@ -6,6 +6,7 @@ import { KvorumError } from '../../errors.ts';
 import type { ClientContext } from '../client-context.ts';
 import { runOptions } from '../calls/run-options.ts';
 import type { CallOptions } from '../options.ts';
+import { blocksDrain } from './enclosing-call.ts';
 import { MapFeed } from './map-feed.ts';
 import type { ShardMap } from './messages.ts';
 import { isNotConnected, refusalInError, refusalInResult } from './no-effect.ts';
@@ -35,15 +36,18 @@ export interface RouteTarget extends Omit<ShardOwner, 'lease'> {
 }
 
 /** Delays between calls to the same owner, after a refusal or a failed connection. */
-const BACKOFF = { baseMs: 50, maxMs: 1000 };
+export const ROUTE_BACKOFF = { baseMs: 50, maxMs: 1000 };
 /** Time in which the map stream should deliver a known version. Otherwise its node lags. */
 const LAG_MS = 500;
+
+/** Interval at which a waiting call looks whether it blocks the drain of its caller. */
+const DRAIN_LOOK_MS = 250;
 
 /** Remaining time below which the owner is not called again. */
 const MIN_CALL_MS = 10;
 
 /** One look-up or call, with its time limit. */
-class Lookup {
+export class Lookup {
   readonly feed: MapFeed;
   readonly key: string;
   readonly timeoutMs: number;
@@ -75,6 +79,26 @@ class Lookup {
     const owner = await this.until((map) => this.#ownerIn(map, isReady));
     if (owner !== null) return owner;
     throw this.noOwner(cause);
+  }
+
+  /** Like `owner(true)`, but gives up if the wait may be a deadlock: see enclosing-call.ts. */
+  async ownerForCall(cause: unknown): Promise<ShardOwner> {
+    while (this.leftMs > DRAIN_LOOK_MS) {
+      const { map, space } = this.feed;
+      const shard = shardOfKey(this.key, map?.shards ?? 1);
+      // The map does not show the drain that `shard.release()` has begun.
+      const isDraining = map?.owners[shard]?.draining === true || KvorumError.is(cause, 'ERR_NOT_OWNER');
+      if (isDraining && blocksDrain(this.#context.root, { space, number: shard }, this.timeoutMs - this.leftMs)) {
+        const message = `shard ${shard} of ${JSON.stringify(space)} is being handed over, and a handoff waits for this caller`;
+        throw new KvorumError('ERR_NO_OWNER', `${message}: end the call, and try again`, {
+          cause,
+          details: { space, shard },
+        });
+      }
+      const owner = await this.until((each) => this.#ownerIn(each, true), DRAIN_LOOK_MS);
+      if (owner !== null) return owner;
+    }
+    return this.owner(true, cause);
   }
 
   async shard(): Promise<number> {
@@ -149,11 +173,11 @@ export async function routeCall<T>(
     abort(new KvorumError('ERR_TIMEOUT', `the call took longer than ${timeoutMs} ms`, { outcome: 'unknown' }));
   });
   const attempt = async (target: RouteTarget): Promise<T> => call(target);
-  const backoff = new Backoff(environment, BACKOFF);
+  const backoff = new Backoff(environment, ROUTE_BACKOFF);
   let cause: unknown;
   try {
     for (;;) {
-      const { lease: _, address, ...owner } = await lookup.owner(true, cause);
+      const { lease: _, address, ...owner } = await lookup.ownerForCall(cause);
       if (address === null) throw withoutAddress(space, owner.instance);
       const to = { space, shard: owner.shard, address };
       let version = 0;
@@ -183,7 +207,7 @@ export async function routeCall<T>(
  * Waits for the version that the refusal named, and then for another ownership or the end of the
  * backoff.
  */
-async function nextOwner(
+export async function nextOwner(
   lookup: Lookup,
   { shard, token }: { readonly shard: number; readonly token: number },
   version: number,
@@ -197,7 +221,7 @@ async function nextOwner(
   await lookup.until((map) => (map.owners[shard]?.token === token ? null : true), delayMs);
 }
 
-function withoutAddress(space: string, instance: string): KvorumError {
+export function withoutAddress(space: string, instance: string): KvorumError {
   const what = `instance ${JSON.stringify(instance)} of shard space ${JSON.stringify(space)}`;
   return new KvorumError('ERR_NO_OWNER', `${what} has joined without an address, so calls cannot be routed to it`);
 }

@@ -2,6 +2,7 @@
 import { KvorumError } from '../../errors.ts';
 import type { ClientContext } from '../client-context.ts';
 import { runOptions } from '../calls/run-options.ts';
+import { warnOfWildcard } from '../services/loopback-warning.ts';
 import { functionsOf } from './functions.ts';
 import { InstanceHealth } from './instance-health.ts';
 import { InstanceHandle } from './instance.ts';
@@ -24,6 +25,8 @@ export async function joinSpace(
   const health = new InstanceHealth(environment);
   const functions = functionsOf(options, environment, health);
   const request = joinRequest(space, options, environment);
+  // A service of the kit warns when it registers its address.
+  if (options.onClock === undefined) warnOfWildcard(space, request.address ?? '');
   const { timeout, signal } = options;
   const run = runOptions({ ...(timeout !== undefined && { timeout }), ...(signal !== undefined && { signal }) });
   const instance = new InstanceHandle(context, {
@@ -31,6 +34,7 @@ export async function joinSpace(
     ...functions,
     health,
     check: options.check,
+    isOneAtATime: Boolean(options.oneAtATime),
     onClock: options.onClock,
   });
   await instance.join(run);

@@ -24,23 +24,18 @@ export interface ShardWatchOptions {
  * and each shard has exactly one owner, with a fencing token.
  *
  * @example
- * const orders = client.shards('orders');
+ * const space = client.shards('carts');
  *
  * // In each instance of the service:
- * const instance = await orders.join({
- *   address: '10.0.0.7:8080',
- *   onAcquire: async (shard) => {
- *     const book = await Book.load(shard.number);
- *     return () => book.flush();
- *   },
- * });
- * app.post('/orders/:id/pay', ({ params: { id } }) =>
- *   instance.run(id, ({ token }) => pay(id, token)),
+ * const instance = await space.join({ address: '10.0.0.7:8080' });
+ * const carts = instance.entities<string[]>({ prefix: 'carts/' });
+ * app.post('/carts/:id/:item', ({ params: { id, item } }) =>
+ *   carts.update(id, (cart) => [...(cart ?? []), item]),
  * );
  *
  * // In a caller of the service:
- * await orders.route('42', ({ address, signal }) =>
- *   fetch(`http://${address}/orders/42/pay`, { method: 'POST', signal }),
+ * await space.route('42', ({ address, signal }) =>
+ *   fetch(`http://${address}/carts/42/cup`, { method: 'POST', signal }),
  * );
  */
 export class ShardSpace {
@@ -66,7 +61,7 @@ export class ShardSpace {
    * });
    * process.once('SIGTERM', () => instance.close());
    */
-  async join(options: ShardJoinOptions): Promise<ShardInstance> {
+  async join(options: ShardJoinOptions = {}): Promise<ShardInstance> {
     const { joinSpace } = await shardRuntime();
     return joinSpace(this.#context, this.name, options);
   }
@@ -80,6 +75,10 @@ export class ShardSpace {
    * Rejects with the error of `call`. When the time is over, rejects with ERR_NO_OWNER, with
    * ERR_NOT_FOUND if the space does not exist, or with ERR_TIMEOUT (outcome `unknown`) if the call
    * was still running.
+   *
+   * Inside of `instance.run`, a route may wait for a handoff that waits for its own caller. It then
+   * rejects with ERR_NO_OWNER while the caller still has its shard: after a second if both keys are
+   * in one shard, and otherwise, or in a request of `forward`, after half of the drain timeout.
    *
    * @example
    * const response = await client.shards('orders').route(id, ({ address, signal }) =>
@@ -205,6 +204,7 @@ checkCalls(ShardSpace.prototype, {
       onAcquire: 1,
       worker: 1,
       onError: 1,
+      oneAtATime: 1,
       onClock: 1,
     },
   ],

@@ -222,6 +222,8 @@ export class HttpClient {
         const isFinal = !KvorumError.is(error) || !error.retryable || FINAL.has(error.code);
         const pauseMs = Math.max(backoff.next(), retryAfterMs(error, environment.wallNow()));
         const isOver = signal.aborted || environment.now() + pauseMs >= endsAt;
+        // A refusal has had no effect, and a handoff may take seconds. It costs no attempt.
+        if (KvorumError.is(error, 'ERR_NOT_OWNER')) left++;
         if (left <= 1 || isFinal || isOver) throw last;
         await sleep(environment, pauseMs, signal);
         // The error of the last attempt says more than that of the breaker.
@@ -295,14 +297,19 @@ export class HttpClient {
   }
 
   #sendToInstance(picker: Picker, path: string, request: HttpRequest): Promise<HttpAnswer> {
-    return picker.use(
-      ({ address }) => {
-        request.signal.throwIfAborted();
-        const base = /^https?:\/\//u.test(address) ? address : `http://${address}`;
-        return exchange(urlOf(base, path), request);
-      },
-      { isFailure: (error) => resultOf(error) === 'failed' },
-    );
+    const sendTo = (address: string): Promise<HttpAnswer> => {
+      request.signal.throwIfAborted();
+      return exchange(urlOf(baseOf(address), path), request);
+    };
+    const picked = picker.use(({ address }) => sendTo(address), { isFailure: (error) => resultOf(error) === 'failed' });
+    return picked.catch((error: unknown) => {
+      const named = KvorumError.is(error, 'ERR_NOT_OWNER') ? error.details['address'] : null;
+      // An answer must not lead the request and its credentials to any other host.
+      const isKnown =
+        typeof named === 'string' && picker.instances.some(({ address }) => baseOf(address) === baseOf(named));
+      if (isKnown) return sendTo(named);
+      throw error;
+    });
   }
 
   /** Rejects with `late` after `ms`, and with the reason of the first signal that aborts. */
@@ -392,6 +399,10 @@ function encodedBody(body: unknown, headers: Headers): HttpRequest['body'] {
   if (json === undefined) throw invalidOption('body', 'cannot be written as JSON');
   if (!headers.has('content-type')) headers.set('content-type', 'application/json');
   return json;
+}
+
+function baseOf(address: string): string {
+  return /^https?:\/\//u.test(address) ? address : `http://${address}`;
 }
 
 function positive(option: string, value: number): number {

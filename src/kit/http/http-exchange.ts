@@ -1,4 +1,5 @@
 /** One HTTP request of an `HttpClient` and its answer. */
+import { hintIn } from '../../client/shards/not-owner.ts';
 import { KvorumError } from '../../errors.ts';
 import { NonRetryableError } from '../calls/non-retryable-error.ts';
 
@@ -102,6 +103,13 @@ function timeOf(date: unknown): number | null {
 }
 
 function statusError(what: string, { status, headers, body }: HttpAnswer): Error {
+  const hint = hintIn({ headers });
+  // The receiver is sharded, and promises that the request had no effect.
+  if (hint !== null) {
+    return new KvorumError('ERR_NOT_OWNER', `${what} was refused: another instance owns shard ${hint.shard}`, {
+      details: { ...hint, status, body },
+    });
+  }
   const { location, date, 'retry-after': retryAfter } = headers;
   const isDate = retryAfter !== undefined && !SECONDS.test(retryAfter) && date !== undefined;
   const problem = status < 300 ? 'is not the JSON that it claims to be' : `has status ${status}`;

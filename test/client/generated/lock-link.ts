@@ -9,14 +9,20 @@ import { SimTransport } from '../../../src/testing/sim-transport.ts';
 
 export interface LinkedClient {
   readonly client: Client;
-  /** While `isCut`, requests and answers are lost. */
-  readonly link: { isCut: boolean };
+  readonly link: {
+    /** Requests and answers are lost. */
+    isCut: boolean;
+    losesAnswers: boolean;
+    /** Until this time, the client's timers and messages stand still. */
+    pausedUntil: number;
+    readonly after: (ms: number, task: () => void) => () => void;
+  };
 }
 
 class LinkTransport extends SimTransport {
-  readonly #cross: () => Promise<void>;
+  readonly #cross: (isAnswer?: boolean) => Promise<void>;
 
-  constructor(node: SimNode, cross: () => Promise<void>) {
+  constructor(node: SimNode, cross: (isAnswer?: boolean) => Promise<void>) {
     super(node);
     this.#cross = cross;
   }
@@ -26,7 +32,7 @@ class LinkTransport extends SimTransport {
     try {
       return await super.on(attempt, action);
     } finally {
-      await this.#cross();
+      await this.#cross(true);
     }
   }
 }
@@ -35,17 +41,24 @@ class LinkTransport extends SimTransport {
 export function linkedClient(cluster: SimCluster, options: SimClientOptions = {}, delayMs = 1): LinkedClient {
   const { time } = cluster;
   const random = cluster.random.fork();
-  const link = { isCut: false };
-  const cross = (): Promise<void> =>
+  const after = (ms: number, task: () => void): (() => void) => {
+    let cancel = time.schedule(ms, () => {
+      if (time.now >= link.pausedUntil) task();
+      else if (link.pausedUntil < Infinity) cancel = time.schedule(link.pausedUntil - time.now, task);
+    });
+    return () => cancel();
+  };
+  const link = { isCut: false, losesAnswers: false, pausedUntil: 0, after };
+  const cross = (isAnswer = false): Promise<void> =>
     new Promise((resolve) => {
-      if (!link.isCut) time.schedule(random.float() * delayMs, resolve);
+      if (!link.isCut && !(isAnswer && link.losesAnswers)) after(random.float() * delayMs, resolve);
     });
   const client = createClient(
     cluster.nodes.map((node) => new LinkTransport(node, cross)),
     text,
     {
       ...options,
-      environment: { now: () => time.now, random: () => random.float(), after: (ms, task) => time.schedule(ms, task) },
+      environment: { now: () => time.now, random: () => random.float(), after },
     },
   );
   return { client, link };

@@ -75,6 +75,7 @@ export class FakeCluster {
     node.always('shardsJoin', ({ request }) => this.#join(request as ShardsJoinRequest));
     node.always('shardsSync', ({ request }) => this.#sync(request as ShardsSyncRequest));
     node.always('shardsLeave', ({ request }) => this.leave(request as ShardsLeaveRequest));
+    node.always('get', () => ({ entry: null }));
     node.always('shardsGet', () => this.map);
     node.always('leaseRevoke', ({ request }) => {
       const { lease } = request as { lease: string };

@@ -124,7 +124,6 @@ test('a map with a gap is read anew', async () => {
 });
 
 const BAD: readonly (readonly [string, unknown])[] = [
-  ['onAcquire', {}],
   ['onAcquire', { onAcquire, worker: onAcquire }],
   ['onAcquire', { onAcquire: 'load' }],
   ['worker', { worker: 7 }],

@@ -165,7 +165,13 @@ const membersTests = vitest('members tests', [
   'test/transport/admission',
   'test/transport/join-token',
 ]);
-const shardTests = vitest('shard tests', ['test/shard/', 'test/client/shards/', 'test/node/shards', 'test/machine/']);
+const shardTests = vitest('shard tests', [
+  'test/shard/',
+  'test/client/shards/',
+  'test/client/updates/',
+  'test/node/shards',
+  'test/machine/',
+]);
 const kitTests = vitest('kit tests', [
   'test/kit/tx/',
   'test/kit/flow/',

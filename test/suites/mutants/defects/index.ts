@@ -23,6 +23,7 @@ import { shards } from './shards.ts';
 import { starts } from './starts.ts';
 import { storage } from './storage.ts';
 import { transport } from './transport.ts';
+import { updates } from './updates.ts';
 import { waits } from './waits.ts';
 
 export const DEFECTS: readonly Defect[] = [
@@ -41,6 +42,7 @@ export const DEFECTS: readonly Defect[] = [
   ...members,
   ...starts,
   ...shards,
+  ...updates,
   ...kit,
   ...flows,
   ...copies,

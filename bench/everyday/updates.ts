@@ -1,0 +1,83 @@
+/** The case `updates` reads a value, changes it and stores it, safely beside other callers. */
+import { join } from 'node:path';
+import { NODES } from '../cluster.ts';
+import { EtcdCluster } from '../etcd-cluster.ts';
+import { CHECKOUT, KvorumCluster } from '../kvorum-cluster.ts';
+import { installPackages } from '../peer-packages.ts';
+import { IOREDIS, startRedis } from '../peers.ts';
+import type { Program } from '../program.ts';
+import type { Figures } from '../result.ts';
+import type { EverydayCase, EverydayRun } from './everyday-case.ts';
+import type { Sample } from './everyday-report.ts';
+import type { UpdateRun, UpdaterOptions } from './updates-load.ts';
+
+const LOAD = join(import.meta.dirname, 'updates-load.ts');
+const INSTANCES = 3;
+const SHAPES: Readonly<Record<string, Omit<UpdateRun, 'seconds'>>> = {
+  busy: { callers: 32, keys: 32 },
+  alone: { callers: 1, keys: 1 },
+  hot: { callers: 32, keys: 1 },
+};
+
+export const UPDATES: EverydayCase = {
+  description: 'Measure entities, update and withLock, which each add 1 to a stored number.',
+  help: `
+Shapes:
+  busy   32 callers, each with its own key
+  alone  one caller
+  hot    32 callers of one key
+
+All callers are in one process, which owns all entities. Only with "forwarded" do they send HTTP
+requests, in turn to three instances. Each system has three servers that sync their writes. etcd3
+uses its STM. Redlock needs redis-server in the PATH, and keeps the value on only one server.`,
+  otherSystems: ['etcd', 'redlock'],
+  own: ['entities'],
+  seconds: 2,
+  warmupSeconds: 2,
+  figures: [
+    { key: 'perSecond', title: 'updates/s', digits: 0, better: 'more' },
+    { key: 'p50Ms', title: 'p50 ms', digits: 1, better: 'less' },
+    { key: 'longestMs', title: 'longest ms', digits: 0, better: 'less' },
+  ],
+  measure,
+};
+
+async function* measure(run: EverydayRun): AsyncGenerator<Sample> {
+  const services = await startServices(run);
+  for (const [shape, callers] of Object.entries(SHAPES)) {
+    for (let round = run.warmupSeconds > 0 ? 0 : 1; round <= run.rounds; round++) {
+      for (const [system, service] of services) {
+        service.writeLine(JSON.stringify({ ...callers, seconds: round === 0 ? run.warmupSeconds : run.seconds }));
+        const figures = JSON.parse(await service.readLine()) as Figures;
+        if (round > 0) yield { shape, round, system, figures };
+      }
+    }
+  }
+}
+
+async function startServices({ sandbox, etcd, hasRedlock, checkouts }: EverydayRun): Promise<Map<string, Program>> {
+  const services = new Map<string, Program>();
+  const start = (options: UpdaterOptions): Program =>
+    sandbox.converse(process.execPath, [LOAD, JSON.stringify(options)]);
+  for (const [at, checkout] of [CHECKOUT, ...checkouts].entries()) {
+    const cluster = await KvorumCluster.createOf(checkout, sandbox, `kvorum-${at}`);
+    await cluster.start();
+    const client = { checkout, endpoints: cluster.endpoints('http'), instances: INSTANCES };
+    for (let left = INSTANCES; left > 0; left--) start({ kind: 'instance', ...client });
+    for (const kind of ['entities', 'forwarded', 'update', 'withLock'] as const) {
+      services.set(at === 0 ? kind : `${kind} of ${checkout}`, start({ kind, ...client }));
+    }
+  }
+  if (etcd !== null) {
+    const cluster = await EtcdCluster.create(sandbox, 'etcd', { server: etcd, programs: '' });
+    await cluster.start();
+    services.set('etcd3', start({ kind: 'etcd3', hosts: cluster.clientAddresses() }));
+  }
+  if (hasRedlock) {
+    const packages = await installPackages(sandbox, ['redlock@5.0.0-beta.2', IOREDIS]);
+    const servers = await Promise.all(Array.from({ length: NODES }, () => startRedis(sandbox)));
+    services.set('redlock', start({ kind: 'redlock', packages, ports: servers.map(({ port }) => port) }));
+  }
+  for (const service of services.values()) await service.readLine();
+  return services;
+}

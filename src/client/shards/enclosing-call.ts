@@ -1,0 +1,50 @@
+/**
+ * Ends a `route` that a drain waits for, while the route waits for a drain.
+ *
+ * A transfer runs at the owner of one account, and routes the credit to the other. If both are in
+ * one draining shard, the handoff waits for the transfer, and the transfer for the next owner. Only
+ * the drain timeout would end that, and take the shard from a transfer that is half done. So the
+ * route fails, while its caller can still take the debit back.
+ */
+import { builtin } from '../transport/builtin.ts';
+import type { Shard } from './shard.ts';
+
+/** Shortest wait. A caller that does not await its route has mostly ended by then. */
+const MIN_WAIT_MS = 1000;
+
+/** The drain of a shard in this process. */
+interface DrainingShard extends Pick<Shard, 'space' | 'number'> {
+  /** Part of the drain timeout that has passed. 0 unless the shard drains. */
+  readonly drainedPart: number;
+}
+
+const hooks = builtin('node:async_hooks');
+const enclosing = hooks && new hooks.AsyncLocalStorage<{ shard: DrainingShard | null }>();
+
+/** Shards with requests that `forward` has admitted. Their handlers run outside of any context. */
+const admitting = new WeakMap<object, Set<DrainingShard>>();
+
+export function admittingShards(client: object): Set<DrainingShard> {
+  if (!admitting.has(client)) admitting.set(client, new Set());
+  return admitting.get(client)!;
+}
+
+/** Runs a call of `ShardInstance.run`. */
+export async function asCallOf<S extends DrainingShard, T>(shard: S, call: (shard: S) => T | Promise<T>): Promise<T> {
+  const store: { shard: S | null } = { shard };
+  try {
+    return await (enclosing === undefined ? call(shard) : enclosing.run(store, call, shard));
+  } finally {
+    store.shard = null;
+  }
+}
+
+/** Whether a route of `client` that has waited `waitedMs` for a draining shard should give up. */
+export function blocksDrain(client: object, target: Pick<Shard, 'space' | 'number'>, waitedMs: number): boolean {
+  if (waitedMs < MIN_WAIT_MS) return false;
+  const own = enclosing?.getStore()?.shard ?? null;
+  if (own === null) return [...admittingShards(client)].some(({ drainedPart }) => drainedPart >= 0.5);
+  const isSame = own.space === target.space && own.number === target.number;
+  // Another drain may be only slow, or may wait for a call that waits for this shard.
+  return own.drainedPart >= 0.5 || (isSame && own.drainedPart > 0);
+}

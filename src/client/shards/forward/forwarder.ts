@@ -1,0 +1,130 @@
+/**
+ * Forwarder implements `ShardInstance.forward`: a request is admitted here, or answered elsewhere.
+ *
+ * The decision is made before the handler, and holds until the response ends. If the handler itself
+ * met a handoff, its refusal would pass the program's error handler, which may turn it into any
+ * answer. The sender could then not tell that the request had no effect.
+ */
+import type { IncomingMessage, ServerResponse } from 'node:http';
+
+import { Backoff } from '../../../base/backoff.ts';
+import { invalidOption, KvorumError, messageOf } from '../../../errors.ts';
+import type { ClientContext } from '../../client-context.ts';
+import { checkId } from '../../updates/instance-entities.ts';
+import { ADMITTED_HEADER, hintIn, OWNER_HEADER, ownerHeader, type NotOwnerError } from '../not-owner.ts';
+import { Lookup, nextOwner, ROUTE_BACKOFF, withoutAddress } from '../routing.ts';
+import { sendToOwner, type Exchange, type Refusal } from './owner-hop.ts';
+import { FORWARDED_HEADER } from './proxy-headers.ts';
+import { checkBodySize, refuseReadBody, RequestBodies } from './request-bodies.ts';
+
+/** Reason of the signal of an exchange. One for all, since an error costs a stack trace. */
+const ENDED = new KvorumError('ERR_CLOSED', 'the response has ended');
+
+export interface ForwardingInstance {
+  readonly space: string;
+  lease(): string;
+  /** Keeps the key's shard until `ended` aborts. Resolves with false if it is not owned. */
+  admit(key: string, ended: AbortSignal): Promise<boolean>;
+  refusalOf(key: string): NotOwnerError;
+}
+
+export class Forwarder {
+  readonly #context: ClientContext;
+  readonly #instance: ForwardingInstance;
+  readonly #bodies = new RequestBodies();
+
+  constructor(context: ClientContext, instance: ForwardingInstance) {
+    this.#context = context;
+    this.#instance = instance;
+  }
+
+  async forward(given: unknown, incoming: object, outgoing: object): Promise<boolean> {
+    const [request, response] = [incoming as IncomingMessage, outgoing as ServerResponse];
+    if (typeof request?.pipe !== 'function' || typeof response?.writeHead !== 'function') {
+      throw invalidOption('request', 'and response must be those of node:http, such as request.raw and reply.raw');
+    }
+    refuseReadBody(request);
+    if (response.destroyed || response.writableEnded) return true;
+    const exchange = { request, response, ended: endOf(request, response) };
+    try {
+      const key = checkId(given);
+      checkBodySize(Number(request.headers['content-length']));
+      if (await this.#admit(key, exchange)) return false;
+      if (request.headers[FORWARDED_HEADER] !== undefined) throw this.#instance.refusalOf(key);
+      return await this.#route(key, exchange);
+    } catch (error) {
+      if (!exchange.ended.aborted) answerWith(error, exchange);
+      return true;
+    }
+  }
+
+  async #admit(key: string, { response, ended }: Exchange): Promise<boolean> {
+    if (!(await this.#instance.admit(key, ended))) return false;
+    response.setHeader(ADMITTED_HEADER, '1');
+    return true;
+  }
+
+  /** Resolves with false if the shard has come to this instance meanwhile. */
+  async #route(key: string, exchange: Exchange): Promise<boolean> {
+    const { space } = this.#instance;
+    const backoff = new Backoff(this.#context.caller.environment, ROUTE_BACKOFF);
+    const newLookup = (): Lookup => new Lookup(this.#context, space, key, { signal: exchange.ended });
+    let lookup = newLookup();
+    let body: Uint8Array | null = null;
+    let refusal: Refusal | null = null;
+    for (;;) {
+      const owner = await lookup.owner(true, refusal?.cause);
+      const { address } = owner;
+      if (body === null && owner.lease === this.#instance.lease()) {
+        if (await this.#admit(key, exchange)) return false;
+      } else if (address === null) throw withoutAddress(space, owner.instance);
+      else if (body === null) {
+        // From now on, even this instance gets the request by HTTP.
+        body = await this.#bodies.read(exchange.request, exchange.ended);
+        // The owner may have changed during a slow upload, whose time does not count.
+        lookup = newLookup();
+        continue;
+      } else {
+        refusal = await sendToOwner(exchange, body, { ...owner, address }, lookup.feed);
+        if (refusal === null) return true;
+      }
+      await nextOwner(lookup, owner, refusal?.version ?? 0, backoff.next());
+      if (lookup.leftMs === 0) throw lookup.noOwner(refusal?.cause);
+    }
+  }
+}
+
+/** Returns a signal that aborts when the response has ended, or the caller has hung up. */
+function endOf({ socket }: IncomingMessage, response: ServerResponse): AbortSignal {
+  const ended = new AbortController();
+  // A pipelined response has no socket yet, and gets no event if the caller hangs up.
+  const watched = response.socket === null ? socket : null;
+  const end = (): void => {
+    watched?.off('close', end);
+    ended.abort(ENDED);
+  };
+  watched?.once('close', end);
+  response.once('finish', end).once('close', end);
+  if (socket.destroyed) end();
+  return ended.signal;
+}
+
+/** Answers in the format of Kvorum's own HTTP API (RFC 9457). */
+function answerWith(thrown: unknown, { request, response }: Exchange): void {
+  // The caller must not take half an answer for a whole one.
+  if (response.headersSent) return void response.destroy();
+  const error = KvorumError.is(thrown)
+    ? thrown
+    : new KvorumError('ERR_HTTP_RESPONSE', `cannot forward: ${messageOf(thrown)}`);
+  const { code, title, outcome, message, cause } = error;
+  const hint = hintIn(error);
+  // The cluster's refusal of this instance, such as a 401, is no fault of the caller.
+  const status =
+    hint !== null || code === 'ERR_BAD_KEY' || code === 'ERR_TOO_LARGE' || error.status >= 502 ? error.status : 503;
+  // Anybody can ask for a refusal, so it names no address.
+  if (hint !== null) response.setHeader(OWNER_HEADER, ownerHeader({ ...hint, address: null }));
+  const detail = KvorumError.is(cause) ? `${message}: ${cause.message}` : message;
+  response.writeHead(status, { 'content-type': 'application/problem+json' });
+  response.end(JSON.stringify({ status, code, title, detail, outcome }));
+  request.resume();
+}

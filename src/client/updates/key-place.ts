@@ -1,0 +1,102 @@
+/** A key of the cluster as the place of a value, and `client.update`. */
+import { txnUploadMs } from '../../api/call-timing.ts';
+import { invalidOption, KvorumError } from '../../errors.ts';
+import { byteKeyOf, byteKeyOfText, bytesOfByteKey, textOfByteKey } from '../bytes.ts';
+import { runOptions } from '../calls/run-options.ts';
+import type { ClientContext } from '../client-context.ts';
+import type { CallOptions } from '../options.ts';
+import type { Shard } from '../shards/shard.ts';
+import type { Key, RawEntry, TxnRequest, TxnRequestStep } from '../transport/api.ts';
+import { modRevision, owned } from '../txn.ts';
+import type { NextValue, StoredValue, ValuePlace, WriteResult } from './change.ts';
+import { ChangeQueues, type ChangeRequest } from './change-queues.ts';
+
+/** Queues of each client. Its scopes and codecs share them. */
+const clientQueues = new WeakMap<ClientContext, ChangeQueues>();
+
+/** Implements `Client.update`. */
+export function updateKey(
+  { root, scope }: ClientContext,
+  given: Key,
+  { codec, change }: Pick<ChangeRequest, 'codec' | 'change'>,
+  options: CallOptions,
+): Promise<unknown> {
+  const limits = updateLimits(root, change, options);
+  const queues = clientQueues.get(root) ?? new ChangeQueues(root.caller.environment);
+  clientQueues.set(root, queues);
+  const name = byteKeyOfText(scope) + (typeof given === 'string' ? byteKeyOfText(given) : byteKeyOf(given));
+  const key = textOfByteKey(name);
+  const place = new KeyPlace(root, key ?? bytesOfByteKey(name), null);
+  return queues.run(name, { key: key ?? name, place, codec, change, ...limits });
+}
+
+/** Checks the arguments of an update. Throws ERR_INVALID_ARGUMENT. */
+export function updateLimits(
+  context: ClientContext,
+  change: unknown,
+  options: CallOptions,
+): Pick<ChangeRequest, 'timeoutMs' | 'signal'> {
+  if (typeof change !== 'function') throw invalidOption('change', 'must be a function');
+  const { timeoutMs = context.caller.options.timeoutMs, signal, once } = runOptions(options);
+  // Ignoring the key would let a repeated request take effect twice.
+  if (once) throw invalidOption('once', 'cannot be given to update(): keep the idempotency key in the value');
+  return { timeoutMs, signal };
+}
+
+export class KeyPlace implements ValuePlace {
+  readonly store: ClientContext;
+  readonly #key: Key;
+  readonly #shard: Shard | null;
+
+  /** With a `shard`, only its owner can write. */
+  constructor(context: ClientContext, key: Key, shard: Shard | null) {
+    this.store = context;
+    this.#key = key;
+    this.#shard = shard;
+  }
+
+  async read(timeoutMs: number): Promise<StoredValue> {
+    const { entry } = await this.store.caller.run('read', { timeoutMs }, (transport, attempt) =>
+      transport.get({ key: this.#key }, attempt),
+    );
+    return storedOf(entry);
+  }
+
+  async write(before: StoredValue, next: NextValue | null, timeoutMs: number): Promise<WriteResult> {
+    const [key, shard] = [this.#key, this.#shard];
+    const guards = [modRevision(key).is(before.revision!), ...(shard === null ? [] : [owned(shard)])];
+    const request: TxnRequest = {
+      if: guards,
+      then: next === null ? [] : [stepOf(key, next)],
+      else: [{ get: { key } }],
+    };
+    try {
+      const { succeeded, revision, responses } = await this.store.caller.run(
+        'write',
+        { timeoutMs, extraMs: txnUploadMs(request) },
+        (transport, attempt) => transport.txn(request, attempt),
+      );
+      if (succeeded)
+        return { written: next === null ? before : { ...next, revision: next.bytes === null ? 0 : revision } };
+      const conflict = storedOf((responses[0] as { readonly get: RawEntry | null }).get);
+      if (shard === null || conflict.revision !== before.revision) return { conflict };
+    } catch (error) {
+      if (KvorumError.is(error, 'ERR_TOO_LARGE') && error.outcome === 'none') return { refusal: error };
+      throw error;
+    }
+    throw new KvorumError(
+      'ERR_SHARD_LOST',
+      `shard ${shard.number} of ${JSON.stringify(shard.space)} was taken by the cluster`,
+    );
+  }
+}
+
+function stepOf(key: Key, { bytes, contentType, lease }: NextValue): TxnRequestStep {
+  return bytes === null ? { delete: { key } } : { put: { key, value: bytes, contentType, lease: lease ?? undefined } };
+}
+
+function storedOf(entry: RawEntry | null): StoredValue {
+  if (entry === null) return { bytes: null, revision: 0 };
+  // A view would keep the whole answer in memory.
+  return { bytes: new Uint8Array(entry.value), revision: entry.modRevision, lease: entry.lease };
+}

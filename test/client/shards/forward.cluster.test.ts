@@ -1,0 +1,182 @@
+/** `instance.forward` between two real servers. */
+import { once } from 'node:events';
+import http, { type IncomingMessage, type ServerResponse } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { buffer, text } from 'node:stream/consumers';
+import { gzipSync } from 'node:zlib';
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+
+import { MAX_BODY_BYTES } from '../../../src/client/shards/forward/request-bodies.ts';
+import { OWNER_HEADER, ownerHeader } from '../../../src/client/shards/not-owner.ts';
+import { startNode, type EmbeddedNode } from '../../../src/index.ts';
+import { suiteDirectory } from '../../support/temporary-directory.ts';
+
+type Handler = (request: IncomingMessage, response: ServerResponse) => unknown;
+
+const dataDir = suiteDirectory();
+let node: EmbeddedNode;
+let spaces = 0;
+beforeAll(async () => {
+  node = await startNode({ dataDir });
+});
+afterAll(() => node.close());
+
+/** Starts the owner of all shards, and an instance without any. The key is the header `key`. */
+async function start(handle: Handler, scheme = '') {
+  const client = node.client({ timeout: scheme === '' ? '20s' : '3s' });
+  const space = client.shards(`space-${++spaces}`);
+  await space.create({ shards: 16, stabilizationTime: 1 });
+  await space.pause();
+  const handled: string[] = [];
+  const join = async (name: string) => {
+    const server = http.createServer().listen(0, '127.0.0.1');
+    await once(server, 'listening');
+    const { port } = server.address() as AddressInfo;
+    const instance = await space.join({ address: `${scheme}127.0.0.1:${port}`, ttl: '1m' });
+    const serve = async (request: IncomingMessage, response: ServerResponse): Promise<void> => {
+      if (request.url === '/read-first') await text(request);
+      if (await instance.forward(request.headers['key'] as string, request, response)) return;
+      handled.push(name);
+      await handle(request, response);
+    };
+    server.on(
+      'request',
+      (request, response) => void serve(request, response).catch((error) => response.writeHead(500).end(String(error))),
+    );
+    onTestFinished(async () => {
+      server.close().closeAllConnections();
+      await instance.abandon();
+    });
+    const open = (headers: object = {}, path = '/'): http.ClientRequest =>
+      http.request({ host: '127.0.0.1', port, path, method: 'POST', headers: { key: '42', ...headers } });
+    return { server, instance, open };
+  };
+  onTestFinished(() => client.close());
+  const owner = await join('owner');
+  await expect.poll(() => owner.instance.owned).toHaveLength(16);
+  return { owner, other: await join('other'), handled, space };
+}
+
+const headOf = async (request: http.ClientRequest): Promise<IncomingMessage> =>
+  (await once(request, 'response'))[0] as IncomingMessage;
+async function answerOf(request: http.ClientRequest): Promise<string> {
+  const head = await headOf(request);
+  return `${head.statusCode} ${await text(head)}`;
+}
+
+test('request and answer pass unchanged, except for the headers of their connections', async () => {
+  const zipped = gzipSync('done');
+  let got: unknown[] = [];
+  const { other } = await start(async (request, response) => {
+    got = [request.url, await text(request), request.headers, 'x-hop' in request.headers];
+    const headers = { 'set-cookie': ['a=1', 'b=2'], 'content-encoding': 'gzip', connection: 'x-own', 'x-own': 1 };
+    response.writeHead(201, headers).end(zipped);
+  });
+  const sent = { host: 'shop.example', authorization: 'Bearer x', cookie: 'a=1; b=2' };
+  const request = other.open(
+    { ...sent, connection: 'X-Hop', 'x-hop': 1, 'x-forwarded-for': 'first' },
+    '//a/../%2F?b=c',
+  );
+  request.write('chun');
+  const head = await headOf(request.end('ked'));
+  expect(got).toMatchObject(['//a/../%2F?b=c', 'chunked', { ...sent, 'x-forwarded-for': 'first, 127.0.0.1' }, false]);
+  expect([head.statusCode, head.headers['set-cookie'], head.headers['x-own']]).toEqual([
+    201,
+    ['a=1', 'b=2'],
+    undefined,
+  ]);
+  expect(await buffer(head)).toEqual(zipped);
+});
+
+test('an answer is streamed, and the end of either side reaches the other', async () => {
+  const responses: ServerResponse[] = [];
+  const { other } = await start((_, response) => (responses.push(response), response.write('first')));
+  const head = await headOf(other.open().end());
+  expect(String(await once(head, 'data'))).toBe('first');
+  head.destroy();
+  await expect.poll(() => responses[0]!.closed).toBe(true);
+  const half = await headOf(other.open().end());
+  responses[1]!.destroy();
+  await expect(text(half)).rejects.toThrow('aborted');
+});
+
+test('a handoff waits for an admitted request, whose calls still work, and later requests go to the next owner', async () => {
+  const goOn = Promise.withResolvers<void>();
+  const { owner, other, handled } = await start(async (request, response) => {
+    const { instance } = handled.at(-1) === 'owner' ? owner : other;
+    const [item] = await Promise.all([text(request), goOn.promise]);
+    const carts = instance.entities<string>({ prefix: 'carts/' });
+    response.end(await instance.run('42', () => carts.update('42', (cart) => (cart ?? '') + item)));
+  });
+  const first = answerOf(other.open().end('a'));
+  await expect.poll(() => handled).toEqual(['owner']);
+  const closed = owner.instance.close();
+  const later = [owner, other].map(({ open }) => answerOf(open().end('b')));
+  await expect.poll(() => other.instance.owned).toHaveLength(15);
+  goOn.resolve();
+  expect([await first, ...(await Promise.all(later)).toSorted()]).toEqual(['200 a', '200 ab', '200 abb']);
+  expect(handled).toEqual(['owner', 'other', 'other']);
+  await closed;
+});
+
+test('a request that has reached its handler is never repeated', async () => {
+  const { owner, other, handled, space } = await start(async ({ url }, response) => {
+    const hint = ownerHeader({ space: space.name, shard: await space.shardOf('42'), version: 0, address: null });
+    if (url === '/refuse') response.writeHead(409, { [OWNER_HEADER]: hint }).end('nested');
+    else if (url === '/break') response.destroy();
+    else await owner.instance.abandon();
+  });
+  expect(await answerOf(other.open({}, '/refuse').end())).toBe('409 nested');
+  expect(await answerOf(other.open({}, '/break').end())).toMatch(/^502 .*"outcome":"unknown"/u);
+  expect(await answerOf(other.open({}, '/freeze').end())).toMatch(/^504 .*lost its lease.*"outcome":"unknown"/u);
+  expect(handled).toEqual(['owner', 'owner', 'owner']);
+});
+
+test('a request for a dead owner reaches the next one with its body', async () => {
+  const { owner, other, handled } = await start((request, response) => request.pipe(response));
+  owner.server.close();
+  const answer = answerOf(other.open().end('body'));
+  const [request] = (await once(other.server, 'request')) as [IncomingMessage];
+  await expect.poll(() => request.readableEnded).toBe(true);
+  await owner.instance.abandon();
+  expect([await answer, handled]).toEqual(['200 body', ['other']]);
+});
+
+test('an address with https is never called without TLS', async () => {
+  const { other, handled } = await start((_, response) => response.end(), 'https://');
+  expect([await answerOf(other.open().end()), handled]).toEqual([
+    expect.stringMatching(/^503 .*"outcome":"none"/u),
+    [],
+  ]);
+});
+
+test('a missing key, a huge or consumed body and a second hop are refused before the handler', async () => {
+  const { owner, other, handled } = await start(async (request, response) =>
+    response.end(String((await buffer(request)).length)),
+  );
+  const chunked = { 'transfer-encoding': 'chunked' };
+  for (const { open } of [owner, other]) {
+    expect(await answerOf(open({ key: '' }).end())).toMatch(/^400 .*ERR_BAD_KEY/u);
+    expect(await answerOf(open({ 'content-length': 2 ** 40, connection: 'close' }).end())).toMatch(/^413 /u);
+    expect(await answerOf(open({}, '/read-first').end('a'))).toMatch(/^500 .*before its body is read/u);
+  }
+  expect(await answerOf(other.open(chunked).end(Buffer.alloc(MAX_BODY_BYTES + 1)))).toMatch(/^413 /u);
+  expect(await answerOf(other.open({ 'kvorum-forwarded': '1' }).end())).toMatch(/^409 /u);
+  expect(handled).toEqual([]);
+  expect(await answerOf(other.open(chunked).end(Buffer.alloc(MAX_BODY_BYTES)))).toBe(`200 ${MAX_BODY_BYTES}`);
+});
+
+test('buffered bodies have a common limit, which leaves room for small ones and ends with them', async () => {
+  const goOn = Promise.withResolvers<void>();
+  const { other } = await start(async (request, response) => {
+    await Promise.all([once(request.resume(), 'end'), request.url === '/small' || goOn.promise]);
+    response.end();
+  });
+  const body = Buffer.alloc(MAX_BODY_BYTES);
+  const answers = Array.from({ length: 16 }, () => answerOf(other.open().end(body)));
+  expect(await Promise.race(answers)).toMatch(/^503 .*ERR_OVERLOADED/u);
+  expect(await answerOf(other.open({}, '/small').end('a'))).toBe('200 ');
+  goOn.resolve();
+  await Promise.all(answers);
+  expect(await answerOf(other.open().end(body))).toBe('200 ');
+});

@@ -1,0 +1,107 @@
+/** Shards beside their callers: routes inside of calls, and services of the kit. */
+import { beforeEach, expect, test, vi } from 'vitest';
+
+import type { KvorumError } from '../../../src/client/index.ts';
+import type { NotOwnerError } from '../../../src/client/shards/not-owner.ts';
+import { service } from '../../../src/kit/index.ts';
+import { simCluster, type SimCluster } from '../../../src/testing/index.ts';
+
+let cluster: SimCluster;
+beforeEach(async () => {
+  cluster = await simCluster({ seed: 1, nodes: 1 });
+  return () => cluster.close();
+});
+
+const sleep = (ms: number): Promise<void> => new Promise((resolve) => void cluster.time.schedule(ms, resolve));
+
+function collectWarnings(): string[] {
+  const warnings: string[] = [];
+  vi.spyOn(process, 'emitWarning').mockImplementation((text) => void warnings.push(String(text)));
+  return warnings;
+}
+
+test.for([
+  { keys: ['a', 'a'], withinMs: 2000 },
+  { keys: ['a', 'b'], withinMs: 7000 },
+])(
+  'transfers between $keys that wait for each other in a drain end, and keep their shards',
+  async ({ keys, withinMs }) => {
+    const space = cluster.client().shards('accounts');
+    const instance = await cluster.run(space.join({ address: 'a', shards: 16 }));
+    await cluster.advance('2s');
+    const credit = (to: string): Promise<string> => space.route(to, () => instance.run(to, () => 'credited'));
+    const transfers = keys.map((from, at) =>
+      instance.run(from, async (shard) => {
+        await sleep(50);
+        const result = await credit(keys[1 - at]!).catch(({ code }: KvorumError) => code);
+        shard.guard();
+        return result;
+      }),
+    );
+    for (const shard of instance.owned) shard.release();
+    const outside = credit('a');
+    expect(await cluster.run(Promise.all(transfers), withinMs)).toContain('ERR_NO_OWNER');
+    expect(await cluster.run(outside)).toBe('credited');
+  },
+);
+
+test.for([
+  { space: 'orders', reports: 3 },
+  { space: 'carts', reports: 0 },
+])(
+  'a plain instance in the space $space beside the service orders causes $reports warnings',
+  async ({ space, reports }) => {
+    const warnings = collectWarnings();
+    await cluster.run(cluster.client().shards(space).join());
+    for (const _ of [1, 2])
+      await cluster.startProcess((options) => {
+        const orders = service('orders', options);
+        orders.flow('checkout', () => null);
+        return orders.start();
+      });
+    await cluster.advance('4s');
+    expect(warnings.filter((text) => text.includes('use the same shard space'))).toHaveLength(reports);
+  },
+);
+
+test('only a wildcard as address causes a warning', async () => {
+  const warnings = collectWarnings();
+  for (const address of ['127.0.0.1:80', '[::1]:80', '0.0.0.0:80', 'http://[::]:80', ':::80']) {
+    await cluster.run(cluster.client().shards('carts').join({ address }));
+  }
+  expect(warnings.map((text) => text.split(' ')[3])).toEqual(['0.0.0.0:80', 'http://[::]:80', ':::80']);
+});
+
+test('httpClient follows a refusal to the owner, but only if that is registered', async () => {
+  const client = cluster.client();
+  const space = client.shards('carts');
+  const called: string[] = [];
+  const addresses = ['a.example', 'b.example', 'c.example', 'd.example'];
+  for (const address of addresses) {
+    const instance = await cluster.run(space.join({ address, shards: 16 }));
+    cluster.serve(address, () => {
+      called.push(address);
+      const refuse = ({ statusCode: status, headers }: NotOwnerError): Response =>
+        new Response(null, { status, headers });
+      return instance.run('42', () => Response.json('paid')).catch(refuse);
+    });
+  }
+  await cluster.advance('10s');
+  const owner = (await cluster.run(space.owner('42'))).address!;
+  for (const address of addresses)
+    if (address !== owner) await cluster.run(client.services.register('carts', { address }));
+  const app = await cluster.startProcess(async (options) => {
+    const payments = service('payments', options);
+    await payments.start();
+    return payments.httpClient('carts');
+  });
+  await expect(app.run((carts) => carts.post('/42'))).rejects.toMatchObject({ code: 'ERR_NOT_OWNER', outcome: 'none' });
+  expect(called.length).toBeGreaterThan(3);
+  expect(called.splice(0)).not.toContain(owner);
+  await cluster.run(client.services.register('carts', { address: owner }));
+  await cluster.advance('1s');
+  for (let left = 8; left > 0; left--) {
+    expect(await app.run((carts) => carts.post('/42'))).toMatchObject({ body: 'paid' });
+    expect(called.splice(0).length).toBeLessThanOrEqual(2);
+  }
+});

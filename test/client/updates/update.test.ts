@@ -1,0 +1,208 @@
+/** The rules of `update` and of entities, one by one. histories.slow.test.ts has the faults. */
+import { DatabaseSync } from 'node:sqlite';
+import { beforeEach, describe, expect, onTestFinished, test } from 'vitest';
+import { z } from 'zod';
+
+import {
+  bytes,
+  FENCE_SQL,
+  json,
+  type Client,
+  type KvorumError,
+  type ShardInstance,
+} from '../../../src/client/index.ts';
+import { MAX_CALLS_OF_KEY } from '../../../src/client/updates/change-queues.ts';
+import { simCluster, type SimCluster } from '../../../src/testing/index.ts';
+import { linkedClient, type LinkedClient } from '../generated/lock-link.ts';
+
+const INVALID = 'ERR_INVALID_ARGUMENT';
+let cluster: SimCluster;
+let client: Client;
+let link: LinkedClient['link'];
+
+beforeEach(async () => {
+  cluster = await simCluster({ seed: 1, nodes: 1 });
+  ({ client, link } = linkedClient(cluster));
+  return () => cluster.close();
+});
+
+/** Resolves with the value or the error code of each call. */
+const all = (...calls: Promise<unknown>[]): Promise<unknown[]> =>
+  cluster.run(Promise.all(calls.map((call) => call.catch((error: KvorumError) => error.code ?? error.message))));
+const append = (text: string) => (old: string | null) => (old ?? '') + text;
+const plusOne = (count: number | null): number => (count ?? 0) + 1;
+
+describe('update', () => {
+  test('waiting changes share a commit in their order, even across scopes', async () => {
+    const calls = [
+      client.update('s/k', append('a')),
+      client.scoped('s/').update('k', append('b')),
+      client.update('s/k', append('c')),
+    ];
+    expect(await all(...calls)).toEqual(['a', 'ab', 'abc']);
+    expect(await all(client.get('s/k'))).toMatchObject([{ value: 'abc', version: 1 }]);
+  });
+
+  test('a key keeps its lease until a change deletes it', async () => {
+    const lease = await cluster.run(client.lease());
+    await all(client.put('k', 'a', { lease }));
+    await all(client.update('k', append('b')));
+    expect(await all(client.get('k'))).toMatchObject([{ value: 'ab', lease: lease.id }]);
+    expect(
+      await all(
+        client.update('k', () => null),
+        client.update('k', append('c')),
+      ),
+    ).toEqual([null, 'c']);
+    expect(await all(client.get('k'))).toMatchObject([{ lease: null }]);
+    await all(client.update('k', () => null));
+    expect(await all(client.get('k'))).toEqual([null]);
+  });
+
+  test('a promise, undefined, NaN and an idempotency key are refused', async () => {
+    const values = client.with(json());
+    const results = await all(
+      // @ts-expect-error -- a promise
+      values.update('k', async () => 1),
+      // @ts-expect-error -- no result
+      values.update('k', () => undefined),
+      values.update('k', () => Number.NaN),
+      // @ts-expect-error -- no such option
+      values.update('k', () => 1, { once: { key: 'a' } }),
+    );
+    expect([...results, ...(await all(client.get('k')))]).toEqual([INVALID, INVALID, INVALID, INVALID, null]);
+  });
+
+  test('a change that throws or is too large leaves no trace, and fails no other', async () => {
+    const spoil = (stored: Uint8Array | null): never => {
+      stored!.fill(0);
+      throw new Error('mine');
+    };
+    const results = await all(
+      client.update('k', append('a')),
+      client.with(bytes).update('k', spoil),
+      client.update('k', append('x'.repeat(1_600_000))).then(() => 'stored'),
+      client.update('k', (old) => `${old!.slice(0, 2)}b`),
+    );
+    expect(results).toEqual(['a', 'mine', 'ERR_TOO_LARGE', 'ab']);
+  });
+
+  test('clients that change one key at once lose no update', async () => {
+    const clients = Array.from({ length: 8 }, () => cluster.client().with(json<number>()));
+    expect(new Set(await all(...clients.map((each) => each.update('k', plusOne))))).toEqual(
+      new Set([1, 2, 3, 4, 5, 6, 7, 8]),
+    );
+  });
+
+  test('updates whose answer is lost with their session are unknown, and not tried again', async () => {
+    await all(client.put('k', ''));
+    const lose = (old: string | null): string => ((link.losesAnswers = old === ''), `${old}a`);
+    const calls = [lose, append('b')].map((change) =>
+      client.update('k', change).catch(({ outcome }: KvorumError) => outcome),
+    );
+    await cluster.advance(100);
+    const other = cluster.client();
+    for (const { id } of await cluster.run(other.leases())) await cluster.run(other.revoke(id));
+    link.losesAnswers = false;
+    expect(await all(...calls)).toEqual(['unknown', 'unknown']);
+    expect(await all(other.get('k'))).toMatchObject([{ value: 'ab' }]);
+  });
+
+  test('a waiting change that is aborted is never called', async () => {
+    const abort = new AbortController();
+    const calls = [client.update('k', append('a'), { signal: abort.signal }), client.update('k', append('b'))];
+    abort.abort(new Error('mine'));
+    expect(await all(...calls)).toEqual(['mine', 'b']);
+  });
+
+  test('a flood on one key is refused at once, loses nothing, and stalls no other key', async () => {
+    const counts = client.with(json<number>());
+    const flood = Array.from({ length: MAX_CALLS_OF_KEY }, () => counts.update('hot', plusOne));
+    expect(await all(counts.update('hot', plusOne), counts.update('other', plusOne))).toEqual(['ERR_OVERLOADED', 1]);
+    expect((await cluster.run(counts.get('hot')))?.value ?? 0).toBeLessThan(MAX_CALLS_OF_KEY / 2);
+    expect((await cluster.run(Promise.all(flood))).at(-1)).toBe(MAX_CALLS_OF_KEY);
+  });
+});
+
+describe('entities', () => {
+  let instance: ShardInstance;
+  beforeEach(async () => {
+    instance = await cluster.run(client.shards('counts').join({ shards: 16, oneAtATime: true }));
+    await cluster.until(() => instance.owned.length === 16, 'the instance has its shards');
+  });
+
+  test('a read costs no request until the lease ends, and an edit by hand is not overwritten', async () => {
+    const counts = instance.entities<number>({ prefix: 'n/' });
+    await all(counts.update('a', plusOne));
+    await all(client.put('n/a', '7'));
+    expect(await all(counts.update('a', plusOne))).toEqual([8]);
+    link.isCut = true;
+    expect(await counts.get('a')).toBe(8);
+    await cluster.advance('5s');
+    expect(await all(counts.get('a'))).toEqual(['ERR_NOT_OWNER']);
+  });
+
+  test('an owner that is paused in its calls neither writes nor reads after its lease', async () => {
+    const counts = instance.entities<number>({ prefix: 'n/' });
+    await all(counts.update('a', plusOne));
+    const calls = [counts.update('a', plusOne, { timeout: '1m' }), counts.get('b', { timeout: '1m' })];
+    link.pausedUntil = cluster.now + 8000;
+    expect(await all(...calls)).toEqual(['ERR_SHARD_LOST', 'ERR_SHARD_LOST']);
+    expect(await all(client.get('n/a'))).toMatchObject([{ value: '1' }]);
+  });
+
+  test('a write whose answer is lost drops the value from memory', async () => {
+    const counts = instance.entities<number>({ prefix: 'n/' });
+    await all(counts.update('a', plusOne));
+    link.losesAnswers = true;
+    await expect(cluster.run(counts.update('a', plusOne, { timeout: 200 }))).rejects.toMatchObject({
+      outcome: 'unknown',
+    });
+    await cluster.advance(100);
+    link.losesAnswers = false;
+    expect(await all(counts.get('a'))).toEqual([2]);
+  });
+
+  test('an unreadable value and a missing id fail alone, and a repair is seen', async () => {
+    const counts = instance.entities({ prefix: 'n/', schema: z.number().max(1) });
+    await all(client.put('n/a', '{'));
+    const calls = ['a', 'b', 'b', '', undefined as never].map((id) => counts.update(id, plusOne));
+    expect(await all(...calls)).toEqual([INVALID, 1, INVALID, 'ERR_BAD_KEY', 'ERR_BAD_KEY']);
+    await expect(cluster.run(counts.get('a'))).rejects.toThrow(/not JSON.*"n\/a"/u);
+    expect(await all(client.put('n/a', '0', { prev: true }))).toMatchObject([{ prev: { value: '{' } }]);
+    expect(await all(counts.get('a'))).toEqual([0]);
+    for (const options of [undefined, {}, { db: {} }, { prefix: 'n/', db: {} }, { prefix: 'n/', shema: z.number() }]) {
+      expect(() => instance.entities(options as never)).toThrow(expect.objectContaining({ code: INVALID }));
+    }
+  });
+
+  test('a value that the database refuses fails only its own change', async () => {
+    const db = new DatabaseSync(':memory:');
+    onTestFinished(() => db.close());
+    db.exec(`${FENCE_SQL.table}; create table counts (id text primary key, n int check (n < 100))`);
+    const counts = instance.entities<number>({
+      db,
+      load: (own: DatabaseSync, id) => own.prepare('select n from counts where id = ?').get(id)?.['n'] as number,
+      save: (own: DatabaseSync, id, n) => own.prepare('replace into counts values (?, ?)').run(id, n),
+    });
+    expect(await all(...[plusOne, () => 100, plusOne].map((change) => counts.update('a', change)))).toEqual([
+      1,
+      'ERR_SQLITE_ERROR',
+      2,
+    ]);
+    expect(db.prepare('select n from counts').all()).toEqual([{ n: 2 }]);
+  });
+
+  test('oneAtATime makes run take turns for each key, and a nested call times out', async () => {
+    const events: string[] = [];
+    const work = (key: string, ms: number): Promise<unknown> =>
+      instance.run(key, async () => {
+        await new Promise<void>((resolve) => void cluster.time.schedule(ms, resolve));
+        events.push(`${key}${ms}`);
+        return await instance.entities<number>({ prefix: 'n/' }).update(key, plusOne);
+      });
+    expect(await all(work('a', 30), work('a', 10), work('b', 20))).toEqual([1, 2, 1]);
+    expect(events).toEqual(['b20', 'a30', 'a10']);
+    expect(await all(instance.run('a', () => work('a', 0)))).toEqual(['ERR_TIMEOUT']);
+  });
+});
