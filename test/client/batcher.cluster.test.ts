@@ -63,6 +63,16 @@ test.each<[string, ConnectOptions, number[]]>([
   expect(sizes).toEqual(expected);
 });
 
+test.each([
+  [undefined, [8, 8]],
+  [false, []],
+])('batches of eight updates with batch: %s', async (batch, expected) => {
+  const { client, sizes } = await open({ batch });
+  await client.update('first', () => 'x');
+  await many(8, (key) => client.update(key, () => 'x'));
+  expect(sizes).toEqual(expected);
+});
+
 test('calls that could hold each other back, or have different tokens, share no batch', async () => {
   let token = (): string => 'a';
   const { client, sizes } = await open({ token: () => token() });

@@ -88,7 +88,11 @@ export async function acquireLock(
   announceLockRequest(calls.what);
   checkType('awaitRelease', awaitRelease ?? true, 'boolean');
   const released = context.holds.releases.get(context.scope + name);
-  if (released !== undefined) await context.caller.waitFor(released, runOptions(options));
+  if (released !== undefined) {
+    const { timeoutMs = context.caller.options.timeoutMs, signal } = runOptions(options);
+    const waitMs = durationMs('wait', options.wait ?? 0, { endless: true });
+    await context.caller.waitFor(released, { timeoutMs: timeoutMs + waitMs, signal });
+  }
   const isAwaited = awaitRelease !== false || (options.lease !== undefined && calls.delayMs > 0);
   return acquire(context, options, calls, isAwaited ? LockHandle : UnawaitedLockHandle);
 }

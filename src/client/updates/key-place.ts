@@ -56,7 +56,7 @@ export class KeyPlace implements ValuePlace {
   }
 
   async read(timeoutMs: number): Promise<StoredValue> {
-    const { entry } = await this.store.caller.run('read', { timeoutMs }, (transport, attempt) =>
+    const { entry } = await this.store.caller.run('read', { timeoutMs, prefersBatch: true }, (transport, attempt) =>
       transport.get({ key: this.#key }, attempt),
     );
     return storedOf(entry);
@@ -73,7 +73,7 @@ export class KeyPlace implements ValuePlace {
     try {
       const { succeeded, revision, responses } = await this.store.caller.run(
         'write',
-        { timeoutMs, extraMs: txnUploadMs(request) },
+        { timeoutMs, extraMs: txnUploadMs(request), prefersBatch: true },
         (transport, attempt) => transport.txn(request, attempt),
       );
       if (succeeded)
