@@ -22,7 +22,7 @@ import { storeBackup, type Progress } from './store-backup.ts';
 
 /** Wait for a spare before writes stop. A spare that has the data takes over in this time. */
 const HANDOVER_MS = 2000;
-/** Time before the end at which the wait for a spare ends, so that the mark can be stored. */
+/** Time that is left for the mark. The wait for a spare ends then, and so does the verification. */
 const MARK_MS = 4000;
 /** A scheduled backup in progress has taken the next number, and must not count as the newer. */
 const NUMBER_STEP = 2;
@@ -82,7 +82,7 @@ export class FinalBackup implements MemberPart {
     const { attempts, guard, hasSpare, now, replica } = this.#options;
     const [closing, term] = [this.#closing, replica.leaderTerm];
     if (closing === null || this.isOver || term === null || guard.reason !== null || !isSoleVoter(replica)) return;
-    const awaitsSpare = replica.holdsBack !== 'all' && now() < closing.endMs - MARK_MS && hasSpare();
+    const awaitsSpare = replica.holdsBack !== 'all' && !this.#isLate() && hasSpare();
     if (awaitsSpare && (attempts === null || now() < closing.startMs + HANDOVER_MS)) return;
     // Another leader may have taken writes between two terms of this node.
     if (this.#writeStop?.term !== term)
@@ -103,12 +103,14 @@ export class FinalBackup implements MemberPart {
     this.#options.attempts?.stop();
   }
 
+  readonly #isLate = (): boolean => this.#closing === null || this.#options.now() >= this.#closing.endMs - MARK_MS;
+
   async #store(stop: WriteStop, repository: Repository, progress: Progress): Promise<void> {
     const { clusterId, replica, snapshot } = this.#options;
     const backups = await listBackups(repository);
     const { name } = nextBackup(backups, { clusterId, timeMs: replica.clock.wallTime(), isManual: false }, NUMBER_STEP);
     const taken = await snapshot();
-    const bytes = await storeBackup(repository, name, taken.file, progress).finally(() => taken.close());
+    const bytes = await storeBackup(repository, name, taken.file, progress, this.#isLate).finally(() => taken.close());
     stop.backup = { name, revision: taken.revision, bytes };
   }
 

@@ -7,7 +7,7 @@
  */
 import { createHash } from 'node:crypto';
 import { CHECKSUM, CONTINUED_BY, FINAL, parseName, type Backup, type ListedBackup } from './repository/catalog.ts';
-import { failure, type Repository } from './repository/repository.ts';
+import { failure, reasonOf, type Repository } from './repository/repository.ts';
 
 export interface Progress {
   /** Called after each step that has moved bytes or deleted a file. Throws to end the work. */
@@ -16,17 +16,24 @@ export interface Progress {
   readonly warn: (error: unknown) => void;
 }
 
-/** Resolves with its size when the file is stored and read back, and has its checksum file. */
+/**
+ * Resolves with its size when the file is stored and read back, and has its checksum file.
+ *
+ * `isLate`: for a backup that no later one can replace. Its file stays unless it is known to be
+ * damaged, and is left unverified once this returns true.
+ */
 export async function storeBackup(
   repository: Repository,
   name: string,
   file: AsyncIterable<Uint8Array>,
   progress: Progress,
+  isLate?: () => boolean,
 ): Promise<number> {
-  const { size, sha256 } = await write(repository, name, file, progress);
+  const { size, sha256 } = await write(repository, name, file, progress, isLate !== undefined);
   try {
     const stored = createHash('sha256');
     for await (const bytes of repository.read(name)) {
+      if (isLate?.() === true) return size;
       stored.update(bytes);
       progress.step();
     }
@@ -34,6 +41,7 @@ export async function storeBackup(
       throw failure('damaged', `${repository.addressOf(name)} differs from the snapshot that was written to it`);
     }
   } catch (error) {
+    if (isLate !== undefined && reasonOf(error) !== 'damaged') throw error;
     // The file would be the newest backup, and each further attempt would add one.
     await repository.delete(name).catch(progress.warn);
     throw error;
@@ -52,10 +60,11 @@ async function write(
   name: string,
   file: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
   { step, warn }: Progress,
+  isUrgent = false,
 ): Promise<{ readonly size: number; readonly sha256: string }> {
   const hash = createHash('sha256');
   let size = 0;
-  const target = await repository.create(name);
+  const target = await repository.create(name, isUrgent);
   try {
     for await (const bytes of file) {
       hash.update(bytes);

@@ -18,6 +18,8 @@ export interface AdmissionContext {
   readonly members: readonly MemberRecord[];
   /** The members that have formed the cluster. Their options form another after a lost disk. */
   readonly firstMembers?: readonly MemberRecord[];
+  /** This node is that of `kvorum found`. */
+  readonly isFounder?: boolean | undefined;
   readonly removed: readonly RemovedMember[];
   /** Members whose removal is not complete: their votes still count. */
   readonly leaving: readonly RemovedMember[];
@@ -105,7 +107,13 @@ function checkIdentity(context: AdmissionContext, hello: Hello): AdmissionResult
  * Refuses a node of another cluster. If that cluster began empty with this node alone, under the
  * name and at the address of a member, the node is a wiped member: see startup.ts.
  */
-function otherCluster({ clusterId, members, firstMembers = [] }: AdmissionContext, hello: Hello): AdmissionResult {
+function otherCluster(
+  { clusterId, members, firstMembers = [], isFounder }: AdmissionContext,
+  hello: Hello,
+): AdmissionResult {
+  // With --if-needed, this happens in each deploy.
+  if (isFounder === true || hello.extra['isFounder'] === true)
+    return refusal('ERR_WRONG_CLUSTER', '`kvorum found` has met a cluster, and leaves it as it is');
   const map = fieldsOf(hello).map;
   const hasFormedAlone = map?.lineage === undefined && map?.members.every(({ id }) => id === hello.id) === true;
   const isNamesake = ({ name, address }: MemberRecord): boolean => name === hello.name && address === hello.address;

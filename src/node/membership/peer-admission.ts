@@ -17,7 +17,7 @@ import type { ProcessConflicts } from '../peers/process-conflicts.ts';
 import { startsOf } from '../identity/starts.ts';
 
 export interface PeerAdmissionOptions {
-  readonly runtime: Pick<PeerRuntime, 'hello' | 'identity'>;
+  readonly runtime: Pick<PeerRuntime, 'hello' | 'identity' | 'platform'>;
   /** Group number → store. */
   readonly groups: ReadonlyMap<number, GroupStore>;
   readonly bootstrap: Bootstrap;
@@ -107,6 +107,7 @@ export class PeerAdmission {
         clusterId: map.clusterId,
         members,
         firstMembers: map.members,
+        isFounder: this.#options.runtime.platform.isFounder,
         removed: known?.removed ?? [],
         leaving: known?.leaving ?? [],
         featureLevel: this.#options.featureLevel(),

@@ -27,7 +27,8 @@ export interface Repository {
   /** Names of the files, without those in folders below. */
   list(): AsyncIterable<string>;
   read(name: string): AsyncIterable<Uint8Array>;
-  create(name: string): Promise<SnapshotTarget>;
+  /** `isUrgent`: the upload may take more memory, to end sooner. */
+  create(name: string, isUrgent?: boolean): Promise<SnapshotTarget>;
   delete(name: string): Promise<void>;
   leftovers(): AsyncIterable<Leftover>;
   /** Whether the files are on the file system of the member's data. Only a folder can be. */

@@ -65,6 +65,22 @@ describe('a bucket', () => {
     expect([bucket.objects.size, bucket.uploads.size]).toEqual([0, 0]);
   });
 
+  test.each([
+    ['repeated', 503, true],
+    ['refused', 403, false],
+  ])('an urgent upload whose first part is %s is whole or absent', async (_, status, isStored) => {
+    const parts = Array.from({ length: 5 }, (__, at) => Buffer.alloc(PART_BYTES, at));
+    let attempts = 0;
+    bucket.intercept = ({ url }, response) => {
+      if (url.searchParams.get('partNumber') !== '1' || attempts++ > 0) return false;
+      refuse(response, status, 'Refused');
+      return true;
+    };
+    const [result] = await Promise.allSettled([storeBackup(open(), 'a', fileOf(...parts), QUIET, () => true)]);
+    const isWhole = bucket.objects.get('p/a')?.equals(Buffer.concat(parts));
+    expect([result.status === 'fulfilled', isWhole, bucket.uploads.size]).toEqual([isStored, isStored || undefined, 0]);
+  });
+
   test('a server that answers the list of uploads with 404 has none', async () => {
     bucket.intercept = (_, response) => (refuse(response, 404, 'NoSuchUpload'), true);
     expect(await open().leftovers().next()).toMatchObject({ done: true });

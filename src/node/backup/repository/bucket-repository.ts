@@ -1,4 +1,4 @@
-/** Backups under a prefix in a bucket of S3. Memory holds one part of an upload. */
+/** Backups under a prefix in a bucket of S3. Memory holds the parts that are being uploaded. */
 import { createHash } from 'node:crypto';
 import { KvorumError, messageOf } from '../../../errors.ts';
 import type { BucketAddress } from '../../options/backup-options.ts';
@@ -9,6 +9,8 @@ import { failure, type Leftover, type Repository, type SnapshotTarget } from './
 
 /** S3 takes 10,000 parts of at least 5 MiB, and some servers only parts of one size. */
 export const PART_BYTES = 8 * 1024 * 1024;
+/** Parts in memory for an urgent upload. With one, writer and server wait for each other. */
+const URGENT_PARTS = 4;
 /** Limit on the continuations of one download. */
 const MAX_RESUMES = 20;
 
@@ -95,9 +97,9 @@ export class BucketRepository implements Repository {
     }
   }
 
-  create(name: string): Promise<SnapshotTarget> {
+  create(name: string, isUrgent = false): Promise<SnapshotTarget> {
     const abort = (uploadId: string): Promise<void> => this.#delete(name, { uploadId });
-    return Promise.resolve(new Upload(this.#client, this.#prefix + name, abort));
+    return Promise.resolve(new Upload(this.#client, this.#prefix + name, abort, isUrgent ? URGENT_PARTS : 1));
   }
 
   delete(name: string): Promise<void> {
@@ -120,13 +122,17 @@ class Upload implements SnapshotTarget {
   readonly #client: BucketClient;
   readonly #key: string;
   readonly #abort: (uploadId: string) => Promise<void>;
-  readonly #part = Buffer.allocUnsafeSlow(PART_BYTES);
+  readonly #maxParts: number;
+  /** Parts on their way, oldest first. Each resolves with its buffer. */
+  readonly #sending: Promise<Buffer<ArrayBuffer>>[] = [];
+  #part = Buffer.allocUnsafeSlow(PART_BYTES);
   #length = 0;
   #hashes = [createHash('sha256'), createHash('md5')] as const;
   #uploadId: string | null = null;
   readonly #tags: string[] = [];
 
-  constructor(client: BucketClient, key: string, abort: (uploadId: string) => Promise<void>) {
+  constructor(client: BucketClient, key: string, abort: (uploadId: string) => Promise<void>, maxParts: number) {
+    this.#maxParts = maxParts;
     this.#client = client;
     this.#key = key;
     this.#abort = abort;
@@ -147,12 +153,14 @@ class Upload implements SnapshotTarget {
     const key = this.#key;
     if (this.#uploadId === null) return void (await this.#client.call({ method: 'PUT', key, payload: this.#take() }));
     await this.#sendPart();
+    await Promise.all(this.#sending);
     const parts = this.#tags.map((tag, at) => `<Part><PartNumber>${at + 1}</PartNumber><ETag>${tag}</ETag></Part>`);
     const payload = payloadOf(`<CompleteMultipartUpload>${parts.join('')}</CompleteMultipartUpload>`);
     await this.#client.call({ method: 'POST', key, query: { uploadId: this.#uploadId }, payload });
   }
 
   async discard(): Promise<void> {
+    await Promise.allSettled(this.#sending);
     if (this.#uploadId !== null) await this.#abort(this.#uploadId);
   }
 
@@ -162,12 +170,19 @@ class Upload implements SnapshotTarget {
       (await this.#client.call({ method: 'POST', key, query: { uploads: '' } })).text,
       'UploadId',
     );
-    const query = { partNumber: String(this.#tags.length + 1), uploadId: this.#uploadId };
-    const { response } = await this.#client.call({ method: 'PUT', key, query, payload: this.#take() });
-    this.#tags.push(response.headers.etag ?? '');
+    const [number, part] = [this.#tags.push(''), this.#part];
+    const query = { partNumber: String(number), uploadId: this.#uploadId };
+    const sent = this.#client.call({ method: 'PUT', key, query, payload: this.#take() }).then(({ response }) => {
+      this.#tags[number - 1] = response.headers.etag ?? '';
+      return part;
+    });
+    // A later `write`, or `finish`, reports the failure.
+    void Promise.allSettled([sent]);
+    const isFull = this.#sending.push(sent) === this.#maxParts;
+    this.#part = isFull ? await this.#sending.shift()! : Buffer.allocUnsafeSlow(PART_BYTES);
   }
 
-  /** Returns the buffered bytes, which stay valid until the next `write` continues. */
+  /** Returns the buffered bytes, which stay valid until their buffer is used again. */
   #take(): Payload {
     const [sha256, md5] = this.#hashes;
     const bytes = this.#part.subarray(0, this.#length);
