@@ -53,6 +53,8 @@ export class Deployment {
   /** The oldest first. */
   readonly pods: Pod[] = [];
   readonly env: NodeJS.ProcessEnv;
+  /** The release of new instances, and of commands. */
+  program: string;
   readonly #options: DeploymentOptions;
   #join = '';
   #version = 1;
@@ -60,6 +62,7 @@ export class Deployment {
 
   constructor(options: DeploymentOptions) {
     this.#options = options;
+    this.program = options.program;
     // The user's own settings must not lead this cluster to another one, or to its backups.
     const inherited = Object.entries(process.env).filter(([name]) => !/^KVORUM_|^BACKUP_TO$/.test(name));
     const secrets = { KVORUM_SECRET: randomUUID(), KVORUM_HTTP_TOKEN: randomUUID() };
@@ -135,7 +138,7 @@ export class Deployment {
 
   /** Runs a command, and resolves with its output. */
   async kvorum(...args: readonly string[]): Promise<string> {
-    const { program } = this.#options;
+    const { program } = this;
     const command = path.join(program, `../../../cmd/kvorum${path.extname(program)}`);
     const child = this.#spawn([command, ...args], { env: this.env, stdio: ['ignore', 'pipe', 'pipe'] });
     const [errors, output] = await Promise.all([text(child.stderr!), text(child.stdout!), once(child, 'exit')]);
@@ -155,7 +158,7 @@ export class Deployment {
       ZONE: 'abc'[this.#started % 3],
     };
     const log = openSync(`${dataDir}.log`, 'a');
-    const child = this.#spawn([this.#options.program], { env, stdio: ['ignore', log, log] });
+    const child = this.#spawn([this.program], { env, stdio: ['ignore', log, log] });
     closeSync(log);
     const token = this.env['KVORUM_HTTP_TOKEN'];
     const client = connect(apiOf(place), { token, discover: false, timeout: '60s', closeTimeout: '100ms' });

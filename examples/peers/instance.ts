@@ -89,6 +89,8 @@ await client.withElection('report', { repeat: true, value: node.name, signal, on
 
 try {
   await instance.close(); // hands over the shards
+  // A connection that a caller leaves open must not use up the time of the node.
+  setTimeout(() => app.server.closeAllConnections(), 5000).unref();
   await app.close();
   await client.close();
 } finally {

@@ -56,8 +56,8 @@ spec:
     metadata:
       labels: { app: orders }
     spec:
-      # 5 s for preStop, up to 10 s for the shards, and up to 20 s for the vote or the final backup.
-      terminationGracePeriodSeconds: 45
+      # 5 s for preStop, 10 s for the shards, 5 s for requests, and 20 s for the vote or a final backup.
+      terminationGracePeriodSeconds: 60
       automountServiceAccountToken: false
       # A Service named api would set API_PORT to a URL.
       enableServiceLinks: false
