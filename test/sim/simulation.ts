@@ -9,7 +9,8 @@ import type { Configuration, NodeId } from '../../src/raft/types.ts';
 import type { WorldEvent } from '../support/invariants/world.ts';
 import { formatMessage, formatPacket, formatReady } from '../raft/format.ts';
 import { EventQueue } from '../../src/testing/event-queue.ts';
-import { QuietPhase } from './quiet-phase.ts';
+import { checkLoneQuorum } from './lone-quorum.ts';
+import { QuietPhase, type QuietPhaseEnvironment } from './quiet-phase.ts';
 import { Cluster } from './cluster.ts';
 import type { DiskImage } from './disk.ts';
 import type { Host, Packet } from './host.ts';
@@ -78,6 +79,8 @@ export class Simulation {
   readonly #hash = new TraceHash();
   readonly #write: ((line: string) => void) | null;
   #hasFaults = true;
+  /** The quorum that must recover alone. */
+  #isolated: ReadonlySet<NodeId> = new Set();
   #events = 0;
   #proposals = 0;
   #counts = { acknowledged: 0, reads: 0, elections: 0, snapshots: 0 };
@@ -193,7 +196,7 @@ export class Simulation {
       if (!this.cluster.node(id).up && !around.restarting) this.#input(id, (host) => host.start());
       this.#pump(id);
     }
-    return new QuietPhase({
+    const environment: QuietPhaseEnvironment = {
       cluster: this.cluster,
       membership: this.#membership,
       random: this.#random,
@@ -202,7 +205,11 @@ export class Simulation {
       after: (delayMs, action) => this.#queue.after(delayMs, action),
       input: (id, action) => this.#input(id, action),
       grid: () => this.#grid(),
-    }).run();
+    };
+    if (this.seed % 2 === 1 && checkLoneQuorum(environment, (ids) => (this.#isolated = ids)))
+      this.#count('lone quorum');
+    this.#isolated = new Set();
+    return new QuietPhase(environment).run();
   }
 
   // Running a host.
@@ -321,6 +328,7 @@ export class Simulation {
   #carry(packet: Packet, delay: number): void {
     this.#queue.after(delay, () => {
       if (this.#hasFaults && this.#blocked.has(`${packet.from}>${packet.to}`)) this.#lose(packet);
+      else if (this.#isolated.has(packet.from) !== this.#isolated.has(packet.to)) this.#lose(packet);
       else if (!this.cluster.node(packet.to).up) this.#lose(packet);
       else if (packet.kind === 'message') {
         this.#input(packet.to, (host) => host.up && host.step(packet.message));

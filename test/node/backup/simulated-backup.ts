@@ -56,7 +56,12 @@ export async function originOf(file: Buffer): Promise<Origin & Pick<SnapshotRead
 }
 
 /** Returns a disk with a new cluster, as a restore writes it. */
-export async function restoreDisk(
+export function restoreDisk(...args: Parameters<typeof restoring>): ReturnType<typeof restoring> {
+  return args[0].run(restoring(...args));
+}
+
+/** As `restoreDisk`, but the caller lets the time pass. */
+export async function restoring(
   cluster: SimCluster,
   name: string,
   origin: Origin,
@@ -80,7 +85,7 @@ export async function restoreDisk(
     await store.close();
     return founded;
   });
-  return { disk, founded: await cluster.run(creating) };
+  return { disk, founded: await creating };
 }
 
 /** Makes a new cluster in the simulated world of the old one, and starts its only node. */

@@ -1,12 +1,15 @@
 /** Events that a fleet must survive, as docs/embedding.md promises. Each begins in a calm fleet. */
 import assert from 'node:assert/strict';
 import type { SimNode } from '../../../src/testing/sim-node.ts';
+import { deployBadRelease } from './bad-releases.ts';
 import { zoneOf, ZONES, type FleetWorld } from './fleet-world.ts';
 import { isReady } from './life-world.ts';
 
 export interface FleetEvent {
   /** No process is killed or cut off, so no running instance may lose its lock. */
   readonly isOrderly?: true;
+  /** It also works with one or two instances. */
+  readonly isForAnySize?: true;
   isPossible?(world: FleetWorld): boolean;
   play(world: FleetWorld): Promise<void>;
 }
@@ -18,7 +21,7 @@ export async function deploy(
   unavailable: number,
   how: 'close' | 'kill' = 'close',
 ): Promise<void> {
-  const old = some(world, world.instances, Infinity);
+  const old = world.some(world.instances);
   const [size, fresh] = [old.length, [] as SimNode[]];
   const step = (): boolean => {
     while (old.length > 0 && old.length + fresh.filter(isReady).length > size - unavailable)
@@ -37,28 +40,126 @@ function deployByQuarters(world: FleetWorld): Promise<void> {
   return deploy(world, Math.ceil(world.instances.length / 4), Math.floor(world.instances.length / 4));
 }
 
-/** Returns up to `count` of the nodes, in random order. */
-function some({ random }: FleetWorld, nodes: readonly SimNode[], count: number): SimNode[] {
-  const drawn = nodes.map((node) => ({ node, rank: random.float() })).sort((a, b) => a.rank - b.rank);
-  return drawn.slice(0, count).map(({ node }) => node);
-}
-
 function minority(world: FleetWorld): SimNode[] {
-  return some(world, world.voters, Math.floor((world.voters.length - 1) / 2));
+  return world.some(world.voters, Math.floor((world.voters.length - 1) / 2));
 }
 
 /** Long events stay with small fleets: a simulated second of 20 instances is costly. */
 const isSmall = ({ instances }: FleetWorld): boolean => instances.length <= 8;
 
+const isEphemeral = ({ options }: FleetWorld): boolean => options.ephemeral === true;
+
+/** Runs the Job of a deploy. It must not refuse once the former instances have ended. */
+async function runJob(world: FleetWorld): Promise<void> {
+  if (world.random.chance(0.3))
+    await world.cluster.run(Promise.allSettled([world.foundIfNeeded(), world.foundIfNeeded()]));
+  await world.ended();
+  await world.cluster.run(world.foundIfNeeded());
+}
+
+function closeAll(world: FleetWorld): void {
+  const spreadMs = world.random.pick([0, 300, 1500, 5000]);
+  for (const instance of world.instances)
+    world.cluster.time.schedule(spreadMs * world.random.float(), () => void world.close(instance));
+}
+
+/** The release crashes within the 30 s of a newcomer. */
+function badRelease(getsReady: boolean): FleetEvent {
+  return {
+    isForAnySize: true,
+    isPossible: isSmall,
+    play(world) {
+      const { instances, random } = world;
+      const unavailable = random.between(0, instances.length - 1);
+      return deployBadRelease(world, {
+        surge: random.between(unavailable === 0 ? 1 : 0, instances.length),
+        unavailable,
+        kept: isEphemeral(world) ? 1 : 2,
+        getsReady,
+        lifeMs: () => random.pick(getsReady ? [3000, 10_000, 28_000] : [-random.between(1, 600), 0, 3000, 28_000]),
+        rollbackAfterMs: random.pick([10_000, 45_000, 80_000]),
+      });
+    },
+  };
+}
+
 export const FLEET_EVENTS = {
+  crashBeforeReady: badRelease(false),
+  crashAfterReady: badRelease(true),
+  /** One new instance gets a vote, and crashes within `minReadySeconds: 45`. */
+  crashWithVote: {
+    isPossible: isSmall,
+    play: (world) =>
+      deployBadRelease(world, {
+        surge: 1,
+        unavailable: 0,
+        kept: 3,
+        getsReady: false,
+        lifeMs: () => 40_000,
+        rollbackAfterMs: 60_000,
+      }),
+  },
+  scaleToZero: {
+    isForAnySize: true,
+    isPossible: isEphemeral,
+    async play(world) {
+      closeAll(world);
+      await world.until(() => world.instances.length === 0, 'all instances close');
+      await world.ended();
+      assert(world.bucket.isFinal, 'the last voter has stored no final backup');
+      world.start(world.random.pick([1, 1, 2, 3, 5, world.random.between(6, 20)]));
+      await runJob(world);
+    },
+  },
+  /** `maxUnavailable: 100%`. The new instances come in time for the vote, or too late. */
+  deployAllAtOnce: {
+    isForAnySize: true,
+    isPossible: isEphemeral,
+    async play(world) {
+      const old = [...world.instances];
+      closeAll(world);
+      await world.cluster.advance(world.random.between(0, 4000));
+      world.start(old.length);
+      await world.until(() => !old.some((one) => world.instances.includes(one)), 'all old instances close');
+      await runJob(world);
+    },
+  },
+  /** Instances start and close, and nothing waits for their readiness. */
+  scaleWildly: {
+    isForAnySize: true,
+    isPossible: (world) => isEphemeral(world) && isSmall(world),
+    async play(world) {
+      const { cluster, random } = world;
+      for (let step = 0; step < 12; step++) {
+        if (random.chance(0.45)) world.start(random.between(1, 2));
+        else for (const instance of world.some(world.instances, random.between(1, 3))) void world.close(instance);
+        await cluster.advance(random.between(1, random.pick([30, 500, 3000])));
+      }
+      await world.ended();
+      world.start();
+      await runJob(world);
+    },
+  },
+  deployAnyhow: {
+    isOrderly: true,
+    isForAnySize: true,
+    isPossible: isSmall,
+    play(world) {
+      const { instances, random } = world;
+      const unavailable = random.between(0, instances.length - (isEphemeral(world) ? 1 : 2));
+      return deploy(world, random.between(unavailable === 0 ? 1 : 0, instances.length), unavailable);
+    },
+  },
   scale: {
+    isForAnySize: true,
     isOrderly: true,
     async play(world) {
       const { instances, random } = world;
-      const size = isSmall(world) && random.chance(0.5) ? random.between(9, 20) : random.pick([3, 3, 4, 5, 7]);
+      const sizes = isEphemeral(world) ? [1, 1, 2, 3, 4, 5, 7] : [3, 3, 4, 5, 7];
+      const size = isSmall(world) && random.chance(0.5) ? random.between(9, 20) : random.pick(sizes);
       if (size > instances.length) return await world.ready(world.start(size - instances.length));
       const pauseMs = random.pick([0, 0, 150, 1000]);
-      for (const instance of some(world, instances, instances.length - size)) {
+      for (const instance of world.some(instances, instances.length - size)) {
         void world.close(instance);
         await world.cluster.advance(pauseMs);
       }
@@ -68,6 +169,7 @@ export const FLEET_EVENTS = {
   deployOldFirst: { isOrderly: true, isPossible: isSmall, play: (world) => deploy(world, 0, 1) },
   deployByQuarters: { isOrderly: true, play: deployByQuarters },
   deployBlueGreen: {
+    isForAnySize: true,
     isOrderly: true,
     isPossible: ({ instances }) => instances.length <= 10,
     async play(world) {
@@ -89,10 +191,11 @@ export const FLEET_EVENTS = {
     },
   },
   restartInTurn: {
+    isForAnySize: true,
     isOrderly: true,
     isPossible: isSmall,
     async play(world) {
-      for (const instance of some(world, world.instances, Infinity)) {
+      for (const instance of world.some(world.instances)) {
         await world.cluster.run(world.close(instance));
         world.restart(instance);
         await world.ready();
@@ -100,8 +203,9 @@ export const FLEET_EVENTS = {
     },
   },
   restartAll: {
+    isForAnySize: true,
     async play(world) {
-      const all = some(world, world.instances, Infinity);
+      const all = world.some(world.instances);
       await world.cluster.run(Promise.all(all.map((instance) => world.close(instance))));
       for (const instance of all) world.restart(instance);
     },
@@ -172,7 +276,9 @@ export const FLEET_EVENTS = {
     async play(world) {
       // The disk of a running instance is a copy; that of a stopped one may have been removed.
       const source = world.random.pick(
-        world.cluster.nodes.filter(({ name, starts }) => name.startsWith('pod') && starts > 0),
+        world.cluster.nodes.filter(
+          (one) => one.name.startsWith('pod') && one.starts > 0 && !world.predecessors.includes(one),
+        ),
       );
       const instance = world.add();
       instance.copyFrom(source);

@@ -1,6 +1,7 @@
 /**
  * Histories of a fleet that scales, deploys and loses instances under load. All calls must be
- * linearizable, and after each event the wanted votes must be with running instances.
+ * linearizable, and after each event the wanted votes must be with running instances. Two of
+ * three seeds have `ephemeral` and backups, and also scale to one and to zero.
  */
 import assert from 'node:assert/strict';
 import { check, type Operation } from '../../../src/checker/index.ts';
@@ -10,6 +11,7 @@ import type { Lock } from '../../../src/client/index.ts';
 import { KvorumError, messageOf } from '../../../src/errors.ts';
 import type { SimNode } from '../../../src/testing/sim-node.ts';
 import { SimTransport } from '../../../src/testing/sim-transport.ts';
+import { BUCKET } from '../../node/backup/simulated-bucket.ts';
 import { FLEET_EVENTS, type FleetEvent, type FleetEventName } from './fleet-events.ts';
 import { FleetWorld } from './fleet-world.ts';
 
@@ -28,11 +30,15 @@ export async function playFleet(
 ): Promise<readonly string[]> {
   // With a short log, new instances get a snapshot.
   const limits = seed % 4 < 2 ? { logKeepBytes: 16_384 } : {};
-  const world = new FleetWorld(seed, { voters: seed % 2 === 0 ? 3 : 5, limits }, log);
+  const backup = { to: BUCKET, every: seed % 5 === 0 ? '5s' : '1h', keep: 2 } as const;
+  const ephemeral = seed % 3 === 1 ? {} : { ephemeral: true, backup };
+  const world = new FleetWorld(seed, { voters: seed % 2 === 0 ? 3 : 5, limits, ...ephemeral }, log);
+  world.bucket.delayMs = () => world.random.pick([5, 20, 100, 600]);
   const played: FleetEventName[] = [];
   try {
     await world.begin(world.random.between(3, 7));
-    const history = startCalls(world);
+    const faults = new Set<string>();
+    const history = startCalls(world, faults);
     while (played.length < (events?.length ?? EVENTS_OF_A_HISTORY)) {
       const name = events?.[played.length] ?? drawEvent(world);
       played.push(name);
@@ -40,7 +46,7 @@ export async function playFleet(
       await playEvent(world, FLEET_EVENTS[name]);
     }
     await checkHistory(world, history);
-    return [];
+    return [...faults];
   } catch (error) {
     return [`${messageOf(error)} (after ${played.join(', ')})`];
   } finally {
@@ -51,11 +57,11 @@ export async function playFleet(
 function drawEvent(world: FleetWorld): FleetEventName {
   if (world.random.chance(world.instances.length > 8 ? 0.5 : 0.1)) return 'scale';
   const all = Object.entries(FLEET_EVENTS) as [FleetEventName, FleetEvent][];
-  return world.random.pick(all.filter(([, event]) => event.isPossible?.(world) ?? true))[0];
+  const fitting = all.filter(([, event]) => world.instances.length >= 3 || event.isForAnySize === true);
+  return world.random.pick(fitting.filter(([, event]) => event.isPossible?.(world) ?? true))[0];
 }
 
 async function playEvent(world: FleetWorld, event: FleetEvent): Promise<void> {
-  const { cluster } = world;
   const lost: string[] = [];
   for (const instance of event.isOrderly === true ? world.instances : []) {
     const { starts } = instance;
@@ -65,11 +71,7 @@ async function playEvent(world: FleetWorld, event: FleetEvent): Promise<void> {
     });
   }
   await event.play(world);
-  await world.until(
-    () => cluster.nodes.every((node) => !node.alive || world.instances.includes(node)),
-    'the stopped instances have ended',
-    25_000,
-  );
+  await world.ended();
   await world.ready();
   await world.settle(SETTLE_MS);
   assert.deepEqual(lost, [], 'running instances have lost their locks');
@@ -84,7 +86,7 @@ function lockAt({ cluster, random }: FleetWorld, instance: SimNode): Promise<Loc
 }
 
 /** Calls random instances from now on. An open call counts as one without an answer. */
-function startCalls(world: FleetWorld): Operation[] {
+function startCalls(world: FleetWorld, faults: Set<string>): Operation[] {
   const { time } = world.cluster;
   const random = world.random.fork();
   const history: Operation[] = [];
@@ -101,7 +103,10 @@ function startCalls(world: FleetWorld): Operation[] {
         input === null ? textOf((await node.get(key)).entry) : node.put(key, input).then(() => null),
       )
       .then(
-        (output) => (history[client] = { ...open, output, return: time.now }),
+        (output) => {
+          history[client] = { ...open, output, return: time.now };
+          if (input !== null && world.bucket.isFinal) faults.add('a write was acknowledged after the final backup');
+        },
         (error: unknown) => {
           if (KvorumError.is(error) && error.outcome === 'none')
             history[client] = { ...open, fail: true, return: time.now };

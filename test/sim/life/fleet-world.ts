@@ -4,12 +4,15 @@
  */
 import type { MemberInfo, NodeOptions } from '../../../src/api/kvorum-node.ts';
 import type { NodePlatform } from '../../../src/node/joined-node.ts';
+import { foundIfNeeded } from '../../../src/node/membership/founding/resumption.ts';
+import type { Resumption } from '../../../src/node/platform/platform.ts';
 import { withdraw } from '../../../src/node/membership/founding/withdrawal.ts';
 import type { Random } from '../../../src/testing/random.ts';
 import { SimCluster } from '../../../src/testing/sim-cluster.ts';
 import type { SimNode } from '../../../src/testing/sim-node.ts';
 import type { Transport } from '../../../src/transport/types.ts';
-import { addNode, originOf, restoreDisk } from '../../node/backup/simulated-backup.ts';
+import { addNode, originOf, restoring } from '../../node/backup/simulated-backup.ts';
+import { SimulatedBucket } from '../../node/backup/simulated-bucket.ts';
 import { isReady } from './life-world.ts';
 
 export const SERVICE = 'orders.internal:1';
@@ -20,9 +23,13 @@ export const zoneOf = ({ options }: SimNode): string | undefined => options.meta
 export class FleetWorld {
   readonly cluster: SimCluster;
   readonly random: Random;
+  /** Stands for any place in the option `backup`. */
+  readonly bucket: SimulatedBucket;
   readonly log: (line: string) => void;
   /** Instances that the platform has started and not stopped, oldest first. */
   instances: SimNode[] = [];
+  /** Nodes from before the last resumption. A node on their disks stops for the new cluster. */
+  predecessors: readonly SimNode[] = [];
   /** Options of new instances. */
   options: NodeOptions;
   /** Log lines of all nodes. */
@@ -32,6 +39,12 @@ export class FleetWorld {
   writeMs: (name: string) => number = () => 0.3;
   platform: (node: SimNode) => Partial<NodePlatform> = () => ({});
   #started = 0;
+  readonly #closing = new Set<SimNode>();
+  readonly #resumptions = new WeakMap<SimNode, Resumption>();
+  readonly #env = {
+    now: () => this.cluster.now,
+    after: (delayMs: number, task: () => void) => this.cluster.time.schedule(delayMs, task),
+  };
 
   constructor(seed: number, options: NodeOptions, log?: (line: string) => void) {
     const cluster = (this.cluster = new SimCluster({
@@ -41,10 +54,13 @@ export class FleetWorld {
       platform: (node, given) => ({
         ...this.#withNames(given),
         isFounder: node.name.startsWith('founder'),
+        resumption: this.#resumptions.get(node),
+        openRepository: () => Promise.resolve(this.bucket.open(given.env)),
         ...this.platform(node),
       }),
     }));
     this.random = cluster.random.fork();
+    this.bucket = new SimulatedBucket(cluster.time);
     this.options = options;
     this.log = (line) => log?.(`${(cluster.now / 1000).toFixed(3).padStart(9)} ${line}`);
   }
@@ -75,7 +91,8 @@ export class FleetWorld {
   /** Sends SIGTERM. As a platform, the caller need not wait for the end. */
   close(instance: SimNode): Promise<void> {
     this.#leave(instance, 'closes');
-    return instance.close();
+    this.#closing.add(instance);
+    return instance.close().finally(() => this.#closing.delete(instance));
   }
 
   kill(instance: SimNode): void {
@@ -90,10 +107,27 @@ export class FleetWorld {
   }
 
   /** Returns the node of a `kvorum found` that has not started yet. */
-  async founder(backup?: Buffer): Promise<SimNode> {
+  founder(backup?: Buffer): Promise<SimNode> {
+    return backup === undefined ? this.#founder() : this.cluster.run(this.#founder(backup));
+  }
+
+  /** Does what `kvorum found --if-needed` does. Resolves with true if it has founded a cluster. */
+  async foundIfNeeded(): Promise<boolean> {
+    const run = async (backup: string | null): Promise<readonly string[]> => {
+      const founder = await this.#founder(this.bucket.files.get(backup ?? ''));
+      this.#resumptions.set(founder, { backup });
+      const voters = await this.found(founder);
+      this.predecessors = this.cluster.nodes.filter((node) => !this.instances.includes(node));
+      return voters;
+    };
+    const open = () => Promise.resolve(this.bucket.open(this.#env));
+    return typeof (await foundIfNeeded({ ask: () => run(null), open, found: (_, backup) => run(backup) })) !== 'string';
+  }
+
+  async #founder(backup?: Buffer): Promise<SimNode> {
     const founder = this.#addNode('founder', { name: 'founder' });
     if (backup !== undefined)
-      founder.copyFrom(await restoreDisk(this.cluster, 'founder', await originOf(backup), null, founder.address));
+      founder.copyFrom(await restoring(this.cluster, 'founder', await originOf(backup), null, founder.address));
     return founder;
   }
 
@@ -105,9 +139,8 @@ export class FleetWorld {
     founder.options = { ...founder.options, signal: late.signal };
     await founder.start();
     if (founder.failure !== null) throw founder.failure;
-    const env = { now: () => time.now, after: (ms: number, task: () => void) => time.schedule(ms, task) };
     try {
-      return await withdraw(founder.node, env, new AbortController().signal);
+      return await withdraw(founder.node, this.#env, new AbortController().signal, this.#resumptions.has(founder));
     } finally {
       await founder.close();
     }
@@ -139,13 +172,21 @@ export class FleetWorld {
     await this.until(() => instances.every(isReady), `${instances.map(({ name }) => name).join(', ')} are ready`);
   }
 
+  /** Waits until the instances that got SIGTERM have ended. */
+  async ended(): Promise<void> {
+    const hasEnded = (node: SimNode): boolean => !node.alive || this.instances.includes(node);
+    await this.until(() => this.cluster.nodes.every(hasEnded), 'the stopped instances have ended', 25_000);
+  }
+
   /** Waits until all instances are ready, and exactly the wanted votes are with them. */
   async settle(limitMs?: number): Promise<void> {
     const able = this.instances.filter(({ options }) => options.role !== 'learner');
     const wanted = Math.min(this.options.voters ?? Infinity, able.length);
     const isSettled = (): boolean => {
       const { members, voters } = this;
-      if (voters.length !== wanted || members.filter(({ role }) => role === 'voter').length !== wanted) return false;
+      const votes = members.filter(({ role }) => role === 'voter').length;
+      // A voter that has crashed keeps its vote as one of the last three.
+      if (voters.length !== wanted || votes > (wanted === 2 ? 3 : wanted)) return false;
       const votesAt = (one: SimNode): number => voters.filter((voter) => zoneOf(voter) === zoneOf(one)).length;
       const most = Math.max(...voters.map(votesAt));
       return this.instances.every(isReady) && able.every((one) => voters.includes(one) || votesAt(one) + 1 >= most);
@@ -165,10 +206,21 @@ export class FleetWorld {
     }
   }
 
+  /** Returns up to `count` of the nodes, in random order. */
+  some(nodes: readonly SimNode[], count = Infinity): SimNode[] {
+    const drawn = nodes.map((node) => ({ node, rank: this.random.float() })).sort((a, b) => a.rank - b.rank);
+    return drawn.slice(0, count).map(({ node }) => node);
+  }
+
   /** Cuts these nodes off from all other running ones. */
   isolate(side: readonly SimNode[]): void {
     const others = this.cluster.nodes.filter((node) => node.alive && !side.includes(node));
     this.cluster.partition(...[side, others].map((nodes) => nodes.map(({ name }) => name)));
+  }
+
+  /** Kubernetes keeps a pod in the DNS name until its process has ended. */
+  get #published(): SimNode[] {
+    return [...this.instances, ...this.#closing];
   }
 
   #leave(instance: SimNode, how: string): void {
@@ -190,7 +242,7 @@ export class FleetWorld {
 
   #withNames(given: NodePlatform): NodePlatform {
     const lookUp: Transport['lookUp'] = (address, done) => {
-      if (address === SERVICE) given.env.after(1, () => done(this.instances.map((one) => one.address)));
+      if (address === SERVICE) given.env.after(1, () => done(this.#published.map((one) => one.address)));
       else done([address]);
     };
     return {

@@ -148,7 +148,7 @@ function cpuMsOf({ child }: Pod): number {
 }
 
 /** Starts `count` further instances. Returns the seconds from the command until all serve. */
-async function found(deployment: Deployment, count: number, ...backup: readonly string[]): Promise<number> {
+export async function found(deployment: Deployment, count: number, ...backup: readonly string[]): Promise<number> {
   await deployment.start(count);
   const startMs = performance.now();
   await deployment.found(...backup);
@@ -158,7 +158,7 @@ async function found(deployment: Deployment, count: number, ...backup: readonly 
 
 const valuesIn = (megabytes: number): number => (megabytes * 1e6) / VALUE_BYTES;
 
-async function fill({ deployment: { client }, megabytes }: Stage): Promise<void> {
+export async function fill({ deployment: { client }, megabytes }: Stage): Promise<void> {
   let next = 0;
   const writer = async (): Promise<void> => {
     while (next < valuesIn(megabytes))
@@ -167,7 +167,7 @@ async function fill({ deployment: { client }, megabytes }: Stage): Promise<void>
   await Promise.all(Array.from({ length: 16 }, writer));
 }
 
-async function checkData({ deployment, customers, megabytes }: Stage): Promise<void> {
+export async function checkData({ deployment, customers, megabytes }: Stage): Promise<void> {
   await customers.checkBooks();
   for (const { client } of deployment.pods) assert.equal(await client.count({ prefix: 'data/' }), valuesIn(megabytes));
 }
@@ -185,15 +185,15 @@ async function checkHolds({ client, pods }: Deployment, holds: Map<string, strin
   }
 }
 
-async function checkVoters({ client, pods }: Deployment): Promise<void> {
-  const voters = (await client.cluster()).members.filter(({ role }) => role === 'voter');
-  for (const { name } of voters)
+export async function checkVoters({ client, pods }: Deployment): Promise<void> {
+  const voters = async () => (await client.cluster()).members.filter(({ role }) => role === 'voter');
+  for (const { name } of await voters())
     assert.ok(
       pods.some((pod) => pod.name === name),
       `${name} is gone, and votes`,
     );
   // While a vote moves to another zone, both members have one.
-  assert.ok(voters.length >= Math.min(5, pods.length), `only ${voters.length} instances vote`);
+  await until('the votes of the newcomers', async () => (await voters()).length >= Math.min(5, pods.length));
 }
 
 async function leaderOf({ client, pods }: Deployment): Promise<Pod> {

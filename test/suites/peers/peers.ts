@@ -2,7 +2,7 @@
  * `npm run test:peers`: drills of the option `voters`, with real processes of the built package
  * behind one DNS name. Needs Linux with user namespaces. After a failure, the logs stay.
  *
- *     npm run test:peers -- [life] [losses] [rates] [upgrade] [--megabytes 200]
+ *     npm run test:peers -- [life] [losses] [rates] [zero] [upgrade] [redeploy] [--megabytes 200]
  */
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import os from 'node:os';
@@ -15,9 +15,12 @@ import { spawnBound } from '../../support/processes/bound-child.ts';
 import { builtProgram } from '../load/built-program.ts';
 import { life, losses, rates, type Stage } from './fleet-drills.ts';
 import { namedNetwork } from './named-network.ts';
-import { upgrade } from './upgrade-drill.ts';
+import { redeploy, upgrade } from './upgrade-drill.ts';
+import { zero } from './zero-drill.ts';
 
-const DRILLS = new Map<string, (stage: Stage) => Promise<void>>(Object.entries({ life, losses, rates, upgrade }));
+const DRILLS = new Map<string, (stage: Stage) => Promise<void>>(
+  Object.entries({ life, losses, rates, zero, upgrade, redeploy }),
+);
 
 const { values, positionals } = parseArgs({
   allowPositionals: true,

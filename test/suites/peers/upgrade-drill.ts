@@ -1,4 +1,4 @@
-/** A cluster of an earlier release turns `voters` on by rolling restarts, under load. */
+/** Clusters of earlier releases turn `voters` or `ephemeral` on, under load. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import path from 'node:path';
@@ -9,10 +9,13 @@ import { Cluster } from '../../integration/cluster.ts';
 import { until } from '../../integration/until.ts';
 import { releasedVersion } from '../../support/processes/released-version.ts';
 import { builtProgram } from '../load/built-program.ts';
+import { checkVoters, found, type Stage } from './fleet-drills.ts';
 import { longestPause } from './write-probe.ts';
 
 /** Last release without the option. */
 const RELEASE = '7570615';
+/** Last release without `ephemeral`. */
+const RELEASE_WITH_VOTERS = 'b5c3880';
 /** Longer than the silence after which a vote moves. */
 const SILENCE_MS = 40_000;
 
@@ -73,4 +76,26 @@ export async function upgrade(): Promise<void> {
     const downFirst = nodes.toSorted((a, b) => Number(a.alive) - Number(b.alive));
     for (const { name } of downFirst) await restart(name, releasedEntry);
   });
+}
+
+/** The example of a release is replaced by today's in a rolling deploy, and the other way round. */
+export async function redeploy({ deployment, directory }: Stage): Promise<void> {
+  using ends = new DisposableStack();
+  const { root } = ends.adopt(releasedVersion(RELEASE_WITH_VOTERS, 'examples/peers'), (version) => version.remove());
+  const [current, released] = [deployment.program, path.join(root, 'examples/peers/instance.ts')];
+  deployment.env['BACKUP_TO'] = path.join(directory, 'backups');
+  let writes = 0;
+  const write = async (): Promise<void> => assert.equal(await deployment.client.counter('writes').add(1), ++writes);
+  const deploy = async (title: string, program: string): Promise<void> => {
+    deployment.program = program;
+    console.log(`  ${title}: longest pause ${await longestPause(write, () => deployment.deploy())} ms`);
+    await checkVoters(deployment);
+  };
+
+  deployment.program = released;
+  await found(deployment, 5);
+  await deploy('from the release', current);
+  await deployment.scale(0);
+  await found(deployment, 3, '--if-needed');
+  await deploy('through zero, and back to the release', released);
 }

@@ -43,12 +43,12 @@ export function history(commit: string): Probed {
   return { name: 'history', obstacle };
 }
 
-/** Throws if the history does not have the commit. */
-export function releasedVersion(commit: string): ReleasedVersion {
+/** Throws if the history does not have the commit. `folders`: further ones to take. */
+export function releasedVersion(commit: string, ...folders: readonly string[]): ReleasedVersion {
   if (!hasCommit(commit)) throw new Error(`the history has no commit ${JSON.stringify(commit)}`);
   const directory = mkdtempSync(path.join(os.tmpdir(), `kvorum-${commit}-`));
   const archive = path.join(directory, 'sources.tar');
-  git('archive', `--output=${archive}`, commit, 'cmd', 'scripts', 'src', 'package.json');
+  git('archive', `--output=${archive}`, commit, 'cmd', 'scripts', 'src', 'package.json', ...folders);
   execFileSync('tar', ['-xf', archive, '-C', directory]);
   symlinkSync(path.join(ROOT, 'node_modules'), path.join(directory, 'node_modules'));
   return {

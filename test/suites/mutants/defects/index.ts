@@ -9,6 +9,7 @@ import { clocks } from './clocks.ts';
 import { copies } from './copies.ts';
 import { elections } from './elections.ts';
 import { events } from './events.ts';
+import { changingVoters, fleets } from './fleets.ts';
 import { flows } from './flows.ts';
 import { gossip } from './gossip.ts';
 import { kit } from './kit.ts';
@@ -41,6 +42,8 @@ export const DEFECTS: readonly Defect[] = [
   ...gossip,
   ...members,
   ...starts,
+  ...changingVoters,
+  ...fleets,
   ...shards,
   ...updates,
   ...kit,
