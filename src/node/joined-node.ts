@@ -325,6 +325,8 @@ function scheduleBackups(plan: BackupPlan, options: JoinedNodeOptions, joined: (
     turn: () => {
       const { leader } = replica.softState;
       if (!replica.caughtUp || replica.trust.mark !== null) return null;
+      // Another cluster may have gone on from the final backup, and its backups are the newer ones.
+      if (joined().markGuard.reason !== null) return null;
       if (leader === identity.id) return 0;
       const followers = replica.machine.members.filter(
         ({ id, removeAtMs }) => id !== leader && removeAtMs === undefined,
