@@ -122,7 +122,7 @@ test(
         timeout: 30_000,
         interval: 1000,
       })
-      .toContain('a predecessor of this cluster serves too');
+      .toContain('a predecessor of this cluster runs too');
   },
 );
 

@@ -1,7 +1,15 @@
 /** The process warning of a start that may need a person. On virtual time. */
 import { expect, onTestFinished, test } from 'vitest';
 import type { NodeOptions } from '../../../src/api/kvorum-node.ts';
+import type { Repository } from '../../../src/node/backup/repository/repository.ts';
 import { SimCluster } from '../../../src/testing/index.ts';
+
+const BACKUPS: Pick<Repository, 'addressOf' | 'list'> = {
+  addressOf: () => '/backups',
+  async *list() {
+    yield '000042-20261220T113905Z-8439032774132724849.kvorum';
+  },
+};
 
 /** Returns the warnings of the first 10 s, and checks that no more follow. */
 async function warningsOf(options: NodeOptions): Promise<string[]> {
@@ -11,6 +19,7 @@ async function warningsOf(options: NodeOptions): Promise<string[]> {
     platform: (_, platform) => ({
       ...platform,
       warn: (text) => void warnings.push(text),
+      openRepository: () => Promise.resolve(BACKUPS as Repository),
       createTransport: (given) => (given.listen === 'typo:1' ? new Promise(() => {}) : platform.createTransport(given)),
     }),
   });
@@ -26,6 +35,7 @@ async function warningsOf(options: NodeOptions): Promise<string[]> {
 }
 
 test.each<[NodeOptions, RegExp]>([
+  [{ backup: { to: '/backups' } }, /has backups.*kvorum snapshot restore \/backups/],
   [{ listen: 'typo:1' }, /typo:1 resolves.*correct listen/],
   [{ join: ['n2:1'] }, /n2:1: connection refused.*Start a member/],
   [{ join: ['n2:1'], role: 'agent' }, /n2:1: connection refused.*Start a member/],
