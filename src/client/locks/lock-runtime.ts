@@ -87,7 +87,8 @@ export async function acquireLock(
   };
   announceLockRequest(calls.what);
   checkType('awaitRelease', awaitRelease ?? true, 'boolean');
-  const released = context.holds.releases.get(context.scope + name);
+  // The transport refuses a name that is no text.
+  const released = typeof name !== 'string' ? undefined : context.holds.releases.get(context.scope + name);
   if (released !== undefined) {
     const { timeoutMs = context.caller.options.timeoutMs, signal } = runOptions(options);
     const waitMs = durationMs('wait', options.wait ?? 0, { endless: true });
