@@ -110,7 +110,7 @@ function OneSpace({ name }: { readonly name: string }): JSX.Element {
             <header>
               <h2>{count(data.shards)} shards</h2>
               <input
-                class="gap"
+                class="gap find-owner"
                 type="search"
                 aria-label="Find the owner of a key"
                 placeholder="Find the owner of a key"
