@@ -58,8 +58,71 @@ function ownWatch(shared: Watch): Watch {
   return watch;
 }
 
-/** Paths of the calls that take or give bytes. All others have only text and numbers. */
-const HAS_BYTES = /^node\.(?:put|get|delete|deleteRange|list|txn|watch|dht\.\w+|inspect\.(?:versions|usage))$/u;
+/** Whether each call takes or gives bytes, and not only text and numbers. */
+const HAS_BYTES: { readonly node: Record<keyof typeof DIRECT_CALLS, boolean> } & {
+  readonly [G in keyof typeof GROUP_CALLS as `node.${G}`]: Record<keyof (typeof GROUP_CALLS)[G], boolean>;
+} = {
+  node: {
+    put: true,
+    get: true,
+    delete: true,
+    deleteRange: true,
+    list: true,
+    txn: true,
+    compact: false,
+    watch: true,
+    transferLeadership: false,
+  },
+  'node.leases': { grant: false, renew: false, revoke: false, get: false, list: false },
+  'node.locks': {
+    acquire: false,
+    renew: false,
+    release: false,
+    get: false,
+    list: false,
+    break: false,
+    breakHolder: false,
+  },
+  'node.elections': { campaign: false, proclaim: false, resign: false, get: false, observe: false },
+  'node.barriers': { enter: false, get: false },
+  'node.counters': { add: false, get: false, delete: false },
+  'node.members': {
+    add: false,
+    promote: false,
+    demote: false,
+    replace: false,
+    remove: false,
+    createToken: false,
+    list: false,
+    watch: false,
+    upgrade: false,
+  },
+  'node.dht': { get: true, put: true, providers: true, lookup: true },
+  'node.shards': {
+    create: false,
+    configure: false,
+    delete: false,
+    list: false,
+    get: false,
+    watch: false,
+    join: false,
+    sync: false,
+    leave: false,
+    move: false,
+  },
+  'node.inspect': {
+    stats: false,
+    events: false,
+    versions: true,
+    locks: false,
+    leases: false,
+    counters: false,
+    shardLoads: false,
+    shardHistory: false,
+    revisionAt: false,
+    usage: true,
+  },
+};
 
 /** View → its node. */
 const nodes = new WeakMap<KvorumNode, KvorumNode>();
@@ -86,7 +149,8 @@ function viewOf<T extends object>(target: T, path: string, calls: Calls, groups:
     if (name === String(Symbol.asyncDispose)) return () => method();
     if (!Object.hasOwn(calls, name)) return method;
     const [call, row] = [`${path}.${name}`, calls[name]!];
-    return withCheck(call, HAS_BYTES.test(call) ? withCopies(name, method, row[0]) : method, row);
+    const hasBytes = (HAS_BYTES as Record<string, Record<string, boolean>>)[path]![name];
+    return withCheck(call, hasBytes === true ? withCopies(name, method, row[0]) : method, row);
   };
   return new Proxy(target, {
     get: (_, key) => {

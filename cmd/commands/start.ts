@@ -427,6 +427,11 @@ export function explainTiming(error: unknown, given: ReadonlyMap<string, string>
   return new KvorumError('ERR_CONFIG', `${sources.join(', ')} cannot be used: ${rule}`, { cause: error });
 }
 
+/** Options of a node that have no flag. */
+type WithoutFlag = 'logger' | 'tracer' | 'registry' | 'signal' | 'gossip';
+/** A new option of a node must be set in `nodeOptions`, or be named above. */
+type Complete<Given> = keyof NodeOptions extends keyof Given | WithoutFlag ? Given : never;
+
 /** @throws KvorumError ERR_CONFIG */
 export function nodeOptions(values: StartValues, environment = process.env): NodeOptions {
   const { initialCluster, name = values.voters === undefined || values.join === undefined ? 'n1' : undefined } = values;
@@ -445,7 +450,7 @@ export function nodeOptions(values: StartValues, environment = process.env): Nod
   if (values.http === 'off' && tls === undefined && values.httpAdvertise !== undefined) {
     throw new UsageError('--http-advertise needs the HTTP API, which is off');
   }
-  return {
+  const options = {
     name,
     ...defined({
       dataDir: values.dataDir,
@@ -482,7 +487,8 @@ export function nodeOptions(values: StartValues, environment = process.env): Nod
       electionTimeoutMs: values.electionTimeout,
       crashHintMs: values.crashHint,
     }),
-  };
+  } satisfies NodeOptions;
+  return options satisfies Complete<typeof options>;
 }
 
 /**

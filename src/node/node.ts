@@ -90,7 +90,7 @@ import type {
   Written,
 } from '../api/kvorum-node.ts';
 
-/** The only Raft group today. Its number is in every key and message, so that there can be more. */
+/** Number of the cluster's one Raft group. Every stored key and every message contains it. */
 const GROUP = 1;
 /** Interval of `MemberPart.tick`. A multiple of `KEEPER_EVERY_MS`, so that both share wake-ups. */
 const TICK_EVERY_MS = 200;

@@ -27,7 +27,7 @@ export interface PeerAdmissionOptions {
   readonly history: PeerHistory;
   readonly conflicts: ProcessConflicts;
   readonly copies: CopyReports;
-  /** Called when `memory` has a new record that must be on disk soon. */
+  /** Called when `history` has a new record that must be on disk soon. */
   readonly remembered: () => void;
   /** Members of the state machine; null before this node has joined. */
   readonly members: () => AppliedMemberMap | null;

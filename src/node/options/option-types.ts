@@ -1,10 +1,10 @@
-/** Checks the types of the options of a node. Programs in JavaScript can pass anything. */
+/** Checks the names and types of the options of a node. Programs in JavaScript can pass anything. */
 import type { HttpOptions, NodeOptions } from '../../api/kvorum-node.ts';
 import { KvorumError } from '../../errors.ts';
 
-type Types<T> = { readonly [K in keyof T]?: 'a boolean' | 'a string' | 'an object' };
+/** All options of `T`. Null: the code that reads the option checks it. */
+type Types<T> = Readonly<Record<keyof T, 'a boolean' | 'a string' | 'an object' | null>>;
 
-/** Options without a check of their own that finds a wrong type. */
 const NODE_TYPES: Types<NodeOptions> = {
   dataDir: 'a string',
   listen: 'a string',
@@ -18,6 +18,21 @@ const NODE_TYPES: Types<NodeOptions> = {
   keepLead: 'a boolean',
   metadata: 'an object',
   gossip: 'an object',
+  name: null,
+  join: null,
+  role: null,
+  voters: null,
+  replaces: null,
+  secret: null,
+  initialPolicy: null,
+  http: null,
+  auditLog: null,
+  audit: null,
+  logger: null,
+  tracer: null,
+  registry: null,
+  backup: null,
+  signal: null,
 };
 
 const HTTP_TYPES: Types<HttpOptions> = {
@@ -27,10 +42,18 @@ const HTTP_TYPES: Types<HttpOptions> = {
   console: 'a boolean',
   plain: 'a boolean',
   tls: 'an object',
+  port: null,
+  maxInflightRequests: null,
+  token: null,
+  hostNames: null,
+  cells: null,
+  watchProgressMs: null,
 };
 
 /** Throws ERR_CONFIG, which names the option. Its value is not shown: it may be a secret. */
 export function checkTypes(options: NodeOptions): void {
+  const unknown = Object.keys(options).find((name) => !Object.hasOwn(NODE_TYPES, name));
+  if (unknown !== undefined) throw new KvorumError('ERR_CONFIG', `${unknown} is not an option of startNode()`);
   check('', options, NODE_TYPES);
   const { http } = options;
   // `true` serves the API with the defaults.
@@ -43,10 +66,10 @@ export function checkTypes(options: NodeOptions): void {
 }
 
 function check<T extends object>(prefix: string, options: T, types: Types<T>): void {
-  for (const [name, expected] of Object.entries(types)) {
+  for (const [name, expected] of Object.entries<string | null>(types)) {
     const value: unknown = options[name as keyof T];
-    if (value === undefined || value === null || typeOf(value) === expected) continue;
-    throw new KvorumError('ERR_CONFIG', `${prefix}${name} must be ${String(expected)}, not ${typeOf(value)}`);
+    if (expected === null || value === undefined || value === null || typeOf(value) === expected) continue;
+    throw new KvorumError('ERR_CONFIG', `${prefix}${name} must be ${expected}, not ${typeOf(value)}`);
   }
 }
 

@@ -162,41 +162,8 @@ function numbers<T extends { readonly [K in keyof T]?: number }>(
   return result as T;
 }
 
-const KNOWN: readonly (keyof NodeOptions)[] = [
-  'name',
-  'dataDir',
-  'listen',
-  'initialCluster',
-  'join',
-  'role',
-  'voters',
-  'ephemeral',
-  'replaces',
-  'joinToken',
-  'advertise',
-  'secret',
-  'initialPolicy',
-  'http',
-  'auditLog',
-  'audit',
-  'logger',
-  'tracer',
-  'registry',
-  'limits',
-  'store',
-  'timing',
-  'keepLead',
-  'backup',
-  'signal',
-  'metadata',
-  'gossip',
-];
-
 /** Throws ERR_CONFIG with a message that names the option. */
 export function resolveOptions(options: NodeOptions): ResolvedOptions {
-  for (const key of Object.keys(options)) {
-    if (!(KNOWN as readonly string[]).includes(key)) throw bad(`${key} is not an option of startNode()`);
-  }
   checkTypes(options);
   const voters = resolveVoters(options);
   const derivesName = voters !== null && options.join !== undefined && options.name === undefined;

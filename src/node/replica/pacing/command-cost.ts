@@ -19,20 +19,50 @@ export function isLight({ work, answerBytes }: Cost): boolean {
 
 /** Returns the cost that the stored keys add to that of the command's own bytes. */
 export function costOfCommand(operation: Operation, kv: KvStore): Cost {
-  const { type } = operation;
-  if (type === 'put' || type === 'delete') {
-    // A condition that fails returns the entry too.
-    return operation.prev || operation.condition !== null ? kv.estimate().get(operation.key) : NO_COST;
+  switch (operation.type) {
+    case 'put':
+    case 'delete':
+      // A condition that fails returns the entry too.
+      return operation.prev || operation.condition !== null ? kv.estimate().get(operation.key) : NO_COST;
+    case 'txn':
+    case 'shardsTxn':
+      return kv.estimate().txn(operation);
+    case 'nestedTxn':
+      return kv.estimate().nestedTxn(operation);
+    case 'deleteRange':
+      return kv.estimate().deleteRange(operation);
+    case 'leaseRevoke':
+      return kv.estimate().keys(kv.keyCountOf(operation.lease));
+    case 'leaseExpire':
+      return kv.estimate().keys(operation.leases.reduce((sum, { lease }) => sum + kv.keyCountOf(lease), 0));
+    case 'compact':
+      return kv.estimate().keys(Math.min(kv.supersededVersions, COMPACTED_VERSIONS));
+    case 'leaseGrant':
+    case 'leaseGrantAs':
+    case 'leaseRenew':
+    case 'leaseCheckpoint':
+    case 'lockAcquire':
+    case 'lockRelease':
+    case 'lockCancel':
+    case 'lockBreak':
+    case 'lockBreakHolder':
+    case 'lockDelayEnd':
+    case 'electionProclaim':
+    case 'counterAdd':
+    case 'counterDelete':
+    case 'settings':
+    case 'upgrade':
+    case 'shardsCreate':
+    case 'shardsConfigure':
+    case 'shardsDelete':
+    case 'shardsJoin':
+    case 'shardsLeave':
+    case 'shardsSync':
+    case 'shardsRevoke':
+    case 'shardsBalance':
+    case 'shardsMove':
+      return NO_COST;
   }
-  if (type === 'txn' || type === 'shardsTxn') return kv.estimate().txn(operation);
-  if (type === 'nestedTxn') return kv.estimate().nestedTxn(operation);
-  if (type === 'deleteRange') return kv.estimate().deleteRange(operation);
-  if (type === 'leaseRevoke') return kv.estimate().keys(kv.keyCountOf(operation.lease));
-  if (type === 'leaseExpire') {
-    return kv.estimate().keys(operation.leases.reduce((sum, { lease }) => sum + kv.keyCountOf(lease), 0));
-  }
-  if (type === 'compact') return kv.estimate().keys(Math.min(kv.supersededVersions, COMPACTED_VERSIONS));
-  return NO_COST;
 }
 
 type ReadAnswer = GetAnswer | ListAnswer | NestedTxnAnswer;
