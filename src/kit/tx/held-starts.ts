@@ -10,7 +10,7 @@ import { nameInCell } from '../cells/cell-place.ts';
 import type { Database, Sql } from '../database/types.ts';
 import { inParallel } from '../in-parallel.ts';
 import type { KitContext } from '../types.ts';
-import type { OutboxRow } from './outbox.ts';
+import { outboxById, type OutboxRow } from './outbox.ts';
 import type { FlowItem, StartCapacity } from './types.ts';
 
 /** Interval at which the relay looks whether there is room. */
@@ -49,6 +49,8 @@ export class HeldStarts {
   readonly #released = new Set<number>();
   /** Id of the last message whose run `#startedRuns` has looked for. */
   #lastMessage = 0;
+  /** Id of the last start that was released. 0 if an older start may wait. */
+  #lastStart = 0;
   #isReported = false;
 
   constructor(context: KitContext, database: Database, shard: Shard, capacity: StartCapacity) {
@@ -63,6 +65,7 @@ export class HeldStarts {
   restart(): void {
     this.#hasHeld = true;
     this.#nextLook = 0;
+    this.#lastStart = 0;
     this.#released.clear();
   }
 
@@ -116,11 +119,17 @@ export class HeldStarts {
     const room = this.#hasHeld ? (await this.#capacity.room()) - this.#released.size : 0;
     if (room <= 0) this.#nextLook = environment.now() + LOOK_MS;
     if (!this.#hasHeld) return false;
-    const rows = room > 0 ? await this.#oldest(START, Math.min(room, MAX_RELEASED)) : await this.#startedRuns();
+    const rows = room > 0 ? await this.#nextStarts(Math.min(room, MAX_RELEASED)) : await this.#startedRuns();
     if (rows.length === 0) return false;
     const ids = await this.#database.transaction((sql) => this.#release(sql, rows), { shard: this.#shard });
     for (const id of ids) this.#released.add(id);
     return ids.length > 0;
+  }
+
+  async #nextStarts(limit: number): Promise<readonly HeldRow[]> {
+    const starts = await this.#oldest(START, limit, this.#lastStart);
+    this.#lastStart = starts.length < limit ? 0 : Number(starts.at(-1)!.id);
+    return starts;
   }
 
   /**
@@ -135,9 +144,11 @@ export class HeldStarts {
   }
 
   /** Returns waiting rows whose bodies begin with a text. */
-  async #oldest(start: string, limit: number, after = 0): Promise<readonly HeldRow[]> {
+  async #oldest(start: string, limit: number, after: number): Promise<readonly HeldRow[]> {
+    // The first page skips the published rows by the index. Each further page continues by id.
+    const table = after === 0 ? 'kit_outbox' : outboxById(this.#database);
     const { rows } = await this.#database.query<HeldRow>(
-      `select id, shard, body from kit_outbox
+      `select id, shard, body from ${table}
   where ${HELD} and id > $2 and substr(body, 1, ${start.length}) = '${start}' order by id limit $3`,
       [this.#service, after, limit],
     );
@@ -164,6 +175,7 @@ export class HeldStarts {
     const values = [this.#service, dialect === 'sqlite' ? JSON.stringify(ids) : ids];
     await this.#database.transaction((sql) => sql.query(HOLD[dialect], values), { shard: this.#shard });
     this.#hasHeld = true;
+    if (ids.some((id) => id <= this.#lastStart)) this.#lastStart = 0;
     if (this.#isReported) return;
     this.#isReported = true;
     this.#context.report(this.#capacity.refusal(), { part: 'relay' });

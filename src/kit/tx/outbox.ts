@@ -256,3 +256,8 @@ export async function deletePublished(sql: Sql, service: string, before: number,
   );
   return rowCount;
 }
+
+/** The outbox, for a statement by id. SQLite would prefer to read all rows of the service. */
+export function outboxById({ dialect }: Pick<Database, 'dialect'>): string {
+  return dialect === 'sqlite' ? 'kit_outbox not indexed' : 'kit_outbox';
+}

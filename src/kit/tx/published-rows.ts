@@ -14,7 +14,7 @@ import { nameInCell } from '../cells/cell-place.ts';
 import type { Database, Sql } from '../database/types.ts';
 import { sortable } from '../keys.ts';
 import type { KitContext } from '../types.ts';
-import { lastPosition, timeOf } from './outbox.ts';
+import { lastPosition, outboxById, timeOf } from './outbox.ts';
 import type { Outbox, OutboxRow } from './outbox.ts';
 import type { InvalidationItem } from './types.ts';
 
@@ -184,7 +184,7 @@ export class PublishedRows {
       const part = rows.slice(i, i + MAX_IDS);
       // A start that waits has no service: see held-starts.ts.
       const stored = await sql.query<{ readonly id: unknown; readonly body: string }>(
-        `select id, body from kit_outbox where (service = $1 or (service = '' and topic = $1))
+        `select id, body from ${outboxById(this.#database)} where (service = $1 or (service = '' and topic = $1))
   and (position <= 0 or position > $2) and id in (${part.map((_, j) => `$${j + 3}`).join(', ')})`,
         [service, published, ...part.map(({ id }) => id)],
       );
