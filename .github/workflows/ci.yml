@@ -17,6 +17,10 @@ concurrency:
 
 jobs:
   test:
+    strategy:
+      fail-fast: false
+      matrix:
+        part: ${{ fromJSON(github.event_name == 'schedule' && '["nightly"]' || '["quick", "1/4", "2/4", "3/4", "4/4"]') }}
     runs-on: ubuntu-latest
     timeout-minutes: ${{ github.event_name == 'schedule' && 150 || 60 }}
     container:
@@ -34,7 +38,7 @@ jobs:
         run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
 
       - if: github.event_name != 'schedule'
-        run: .ci/run
+        run: .ci/run ${{ matrix.part }}
 
       - if: github.event_name == 'schedule'
         uses: mamba-org/setup-micromamba@v2
@@ -47,6 +51,6 @@ jobs:
       - if: failure()
         uses: actions/upload-artifact@v4
         with:
-          name: lab-results
+          name: lab-results-${{ strategy.job-index }}
           path: lab-results
           if-no-files-found: ignore

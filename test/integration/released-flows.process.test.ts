@@ -9,7 +9,11 @@ import { history } from '../support/processes/released-version.ts';
 
 const SEARCH = path.join(import.meta.dirname, '../kit/flow/generated/search.ts');
 
-for (const commit of ['637b3d1', '1899bae', 'ed32444', '4ff985d', '7570615', 'b5c3880']) {
+const RELEASES = ['637b3d1', '1899bae', 'ed32444', '4ff985d', '7570615', 'b5c3880'];
+/** `.ci/nightly` sets a seed, and plays all releases. */
+const PLAYED = process.env['KVORUM_TEST_SEED'] === undefined ? [RELEASES[0]!, RELEASES.at(-1)!] : RELEASES;
+
+for (const commit of PLAYED) {
   test(
     `unchanged flows of version ${commit} end with the right effects, and are never held`,
     { ...needs(history(commit)), timeout: 180_000 },
