@@ -44,7 +44,20 @@ function licenses(ids: readonly string[]): string {
         existsSync(join(folder, file)),
       );
       const text = texts.map((file) => readFileSync(join(folder, file), 'utf8').trim());
-      return [`${name} ${version} (${license ?? 'see below'})`, ...text].join('\n\n');
+      return [
+        `${name} ${version} (${license ?? 'see below'})`,
+        ...(text.length > 0 ? text : [termsWithoutFile(folder, license)]),
+      ].join('\n\n');
     })
     .join(`\n\n${'-'.repeat(80)}\n\n`);
+}
+
+/** Returns the terms of a package that ships no file with them. */
+function termsWithoutFile(folder: string, license = ''): string {
+  if (license.split(' OR ').includes('Apache-2.0'))
+    return "Used under Apache-2.0, whose text is in Kvorum's file LICENSE.";
+  const [readme] = globSync('{README,Readme,readme}.md', { cwd: folder });
+  const terms = readme && /^#+ Licen[cs]e\s+([^#]+)/mu.exec(readFileSync(join(folder, readme), 'utf8'))?.[1];
+  if (!terms) throw new Error(`${folder} states no terms of its license, and cannot be bundled`);
+  return terms.trim();
 }
