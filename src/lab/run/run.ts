@@ -168,7 +168,7 @@ export class Run {
     const cause = blame?.sentence ?? causeOf(culprits, faults);
     const result = {
       verdict: this.#verdict(),
-      summary: this.#summary(faults.length),
+      summary: this.#summary(faults.length, skipped),
       cause,
       violations: this.violations,
       voids: this.voids,
@@ -205,11 +205,16 @@ export class Run {
     return this.voids.length > 0 ? 'void' : 'ok';
   }
 
-  #summary(faults: number): string {
+  #summary(faults: number, skipped: readonly NemesisResult[]): string {
     if (this.#wrong !== null) return this.#wrong.sentence;
     const [problem] = [...this.violations, ...this.errors, ...this.voids];
     if (problem === undefined) {
-      return `All checks passed: ${this.load.timeline.total('ok')} operations succeeded under ${faults} ${faults === 1 ? 'fault' : 'faults'}.`;
+      const missed = [...this.#nemeses, ...skipped].filter(({ injected }) => injected === 0).map(({ name }) => name);
+      const checked = this.#workloads.every(({ model }) => model === 'none')
+        ? ''
+        : ', and their history is linearizable';
+      const unused = missed.length === 0 ? '' : ` Skipped: ${missed.join(', ')}.`;
+      return `All checks passed: ${this.load.timeline.total('ok')} operations succeeded under ${faults} ${faults === 1 ? 'fault' : 'faults'}${checked}.${unused}`;
     }
     const line = problem.split('\n', 1)[0]!.replace(/[.:]?$/u, '.');
     return this.#verdict() === 'void' ? `The run proves nothing: ${line}` : line;

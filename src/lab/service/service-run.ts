@@ -225,12 +225,10 @@ export class ServiceRun {
     const report = this.#keepReport(verdict);
     const isOfModel = result.workloads.some((workload) => workload.verdict === 'bad');
     const [, ...details] = isOfModel ? [] : (run.violations[0] ?? run.voids[0] ?? '').split('\n');
-    const missed = verdict === 'ok' ? this.#withoutAim().map(({ name }) => name) : [];
-    const headline = result.summary + (missed.length === 0 ? '' : ` Skipped: ${missed.join(', ')}.`);
     const last = `Seed ${seed}.${report === null ? '' : ` Report: ${report}`}`;
     return {
       verdict,
-      summary: [headline, result.cause, ...details, ...notes, last].filter((line) => line !== '').join('\n'),
+      summary: [result.summary, result.cause, ...details, ...notes, last].filter((line) => line !== '').join('\n'),
       report,
       seed,
       operations: this.#clients.operations,

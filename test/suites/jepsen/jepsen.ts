@@ -7,6 +7,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { parseArgs } from 'node:util';
 
+import './bundled-nodes.ts';
 import { exitOnSignals } from '../../support/processes/leftovers.ts';
 import { KvClient } from './kv-client.ts';
 import { allNemeses, chooseNemeses } from './nemeses.ts';
