@@ -85,6 +85,7 @@ describe('update', () => {
       client.update('k', (old) => `${old!.slice(0, 2)}b`),
     );
     expect(results).toEqual(['a', 'mine', 'ERR_TOO_LARGE', 'ab']);
+    expect(await all(client.with(bytes).update('k', spoil), client.update('k', append('c')))).toEqual(['mine', 'abc']);
   });
 
   test('clients that change one key at once lose no update', async () => {
