@@ -9,7 +9,7 @@ import { KvorumError } from '../../errors.ts';
 import type { Hedging } from '../../base/race.ts';
 import type { Endpoint, Endpoints } from '../transport/endpoints.ts';
 
-/** Turns of an endpoint without connections. A tenth of a core dials as many within a second. */
+/** Turns of an endpoint without connections. Dialling 16 takes a second on a tenth of a core. */
 const FIRST_TURNS = 16;
 /** Most turns of an endpoint. At a round trip of 40 ms, they carry more calls than a core makes. */
 const MAX_TURNS = 256;
