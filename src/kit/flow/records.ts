@@ -319,12 +319,21 @@ export const HELD = 'held: ';
 export const INVALID_MESSAGE = 'an invalid message has come';
 
 /** Returns the reason of a run that the error of this step holds: see uncaught-doubts.ts. */
-export function doubtReason(step: string): string {
-  return (
-    `nobody knows whether the step ${step} has taken effect, and the flow has not caught its error. ` +
-    'Repeat it under its key with kvorum kit retry, settle it, or cancel the run'
-  );
+export function doubtReason(step: string, hasLaterSteps = false): string {
+  const remedy = hasLaterSteps
+    ? LATER_STEPS
+    : 'Repeat it under its key with kvorum kit retry, settle it, or cancel the run';
+  return `nobody knows whether the step ${step} has taken effect, and the flow has not caught its error. ${remedy}`;
 }
+
+export function isDoubtOf(step: string, reason: string | null): boolean {
+  return reason === doubtReason(step) || reason === doubtReason(step, true);
+}
+
+/** Ends the reason of a held run that refuses a retry. */
+export const LATER_STEPS =
+  'Later steps may have reversed it, as a refund does. If so, cancel the run. Otherwise settle the step';
+
 /** Version of the rules for a new run. 1: idempotency keys have at most 255 characters. */
 export const RUN_FORMAT = 1;
 /** Largest number of steps and waits in a run. */

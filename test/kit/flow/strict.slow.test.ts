@@ -444,7 +444,7 @@ describe('a payment without an undo whose answers are lost', () => {
       (charge, mail) =>
         charge.catch((cause: unknown) => mail().then(() => Promise.reject(new Error('unpaid', { cause })))),
     ],
-  ])('an error that %s holds the run before any undo, until a retry under the same key', async ([, around]) => {
+  ])('an error that %s holds the run before any undo, and a later step forbids a retry', async ([, around]) => {
     const { world, code } = await pay(around);
     await world.down();
     await world.up(code);
@@ -452,7 +452,13 @@ describe('a payment without an undo whose answers are lost', () => {
       state: 'held',
       reason: expect.stringContaining('step charge') as string,
     });
-    await world.call(({ orders, flow }) => orders.retry(flow, ID));
+    const retry = world.call(({ orders, flow }) => orders.retry(flow, ID).then(() => null, String));
+    const hasMailed = world.effects.includes('mail');
+    expect(await retry).toEqual(hasMailed ? expect.stringContaining('Later steps may have reversed it') : null);
+    if (hasMailed)
+      await world.call(({ orders, flow }) =>
+        orders.settle(flow, ID, { step: 'charge', result: 'receipt', note: 'booked' }),
+      );
     await world.cluster.advance('2s');
     expect(await world.order()).toMatchObject({ state: 'finished' });
     expect(world.effects.filter((effect) => effect !== 'mail')).toEqual(['charge']);

@@ -21,7 +21,7 @@ import { REPLAY_MS } from '../run/replay/replay.ts';
 import type { RunMachine } from '../run/run-machine.ts';
 import type { OwnedRun, RunAttemptOptions, RunOwner } from '../run/run-types.ts';
 import { undoneSteps } from '../run/end/undo.ts';
-import { heldStep, reopenStep } from '../run/uncaught-doubts.ts';
+import { hasLaterSteps, heldStep, reopenStep } from '../run/uncaught-doubts.ts';
 import { dropMessage, heldWait } from '../run/waits/invalid-messages.ts';
 import { AttemptControl } from './attempt-control.ts';
 import type { ControlledRun } from './attempt-control.ts';
@@ -165,7 +165,8 @@ export class RunRepairs {
     const { journal } = this.#run;
     const name = heldStep(journal);
     if (name === null) return false;
-    return action === 'retry' || (action === 'settle' && joined(step) === name && run === journal.record.run);
+    if (action === 'retry') return !hasLaterSteps(journal, name);
+    return action === 'settle' && joined(step) === name && run === journal.record.run;
   }
 
   /** The code lacks an undo, so no attempt follows for which `settle` could wait. */
@@ -263,6 +264,7 @@ export class RunRepairs {
   #retry(request: ReceivedRequest, isAtRest: boolean): void {
     // See `dropInvalidMessage`.
     if (heldWait(this.#run.journal) !== null) return;
+    if (heldStep(this.#run.journal) !== null) return this.#refuse(request, conflict(this.#run.journal.halt!.reason));
     const controls = [...this.#controls.values()];
     const [first] = controls;
     if (first !== undefined && controls.every(({ longAttemptMs }) => longAttemptMs !== null)) {

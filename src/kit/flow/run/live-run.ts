@@ -403,7 +403,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     if (!this.isStrict && heldStep(this.journal) === null) return null;
     const { outcome, handle } = this.#returned;
     const uncaught = this.hasThrown ? outcome : handle.ignored.find(({ failure }) => failure !== null)?.failure;
-    return uncaught && 'error' in uncaught ? doubtedErrors.reasonOf(uncaught.error) : null;
+    return uncaught && 'error' in uncaught ? doubtedErrors.reasonOf(this.journal, uncaught.error) : null;
   }
 
   /** Schedules a check for the next turn of the event loop, when the function has reacted. */

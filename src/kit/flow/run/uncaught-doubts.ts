@@ -6,7 +6,7 @@
  * charged order, and a restart would charge under a new key. So the run is held before any undo.
  * A retry or settle opens the step again, and from then on step-doubt.ts has it.
  */
-import { doubtReason, type JournalEntry } from '../records.ts';
+import { doubtReason, isDoubtOf, type JournalEntry } from '../records.ts';
 import { valueOf } from './call-results.ts';
 import type { Journal } from './journal.ts';
 
@@ -33,19 +33,31 @@ export class DoubtedErrors {
   }
 
   /** Returns the reason to hold a run whose function ends with `error`, or null. */
-  reasonOf(error: unknown, depth = 0): string | null {
+  reasonOf(journal: Journal, error: unknown, depth = 0): string | null {
     const name = this.#steps?.get(error);
-    if (name !== undefined) return doubtReason(decodeURIComponent(name));
+    if (name !== undefined) return doubtReason(decodeURIComponent(name), hasLaterSteps(journal, name));
     if (depth === MAX_DEPTH || !(error instanceof Error)) return null;
     const causes: readonly unknown[] = error instanceof AggregateError ? error.errors : [error.cause];
-    return causes.map((cause) => this.reasonOf(cause, depth + 1)).find((reason) => reason !== null) ?? null;
+    return causes.map((cause) => this.reasonOf(journal, cause, depth + 1)).find((reason) => reason !== null) ?? null;
   }
 }
 
 /** Returns the name of the step whose error holds the run, or null. */
 export function heldStep({ entries, halt }: Journal): string | null {
   if (halt?.state !== 'held') return null;
-  return [...entries.keys()].find((name) => doubtReason(decodeURIComponent(name)) === halt.reason) ?? null;
+  return [...entries.keys()].find((name) => isDoubtOf(decodeURIComponent(name), halt.reason)) ?? null;
+}
+
+/** A `catch` may have refunded the charge. A retry would then ship the order for nothing. */
+export function hasLaterSteps({ entries }: Journal, name: string): boolean {
+  const order = entries.get(name)?.order ?? 0;
+  return [...entries.values()].some(
+    (entry) => entry.type !== 'sleep' && entry.type !== 'message' && isAfter(order, entry),
+  );
+}
+
+function isAfter(order: number, entry: JournalEntry): boolean {
+  return (entry.order ?? 0) > order || (entry.after ?? 0) >= order;
 }
 
 /** Takes the outcome of the step back. Only a new call of the function can continue the run. */
@@ -53,8 +65,7 @@ export function reopenStep(journal: Journal, name: string): void {
   const { order = 0, begun: _begun, end: _end, next: _next, ...open } = journal.entries.get(name)!;
   // Calls that have followed the error, as in a `catch`, need not follow a success.
   for (const [other, entry] of journal.entries) {
-    const isLater = (entry.order ?? 0) > order || (entry.after ?? 0) >= order;
-    if (isLater) journal.set(other, { ...entry, isOptional: true });
+    if (isAfter(order, entry)) journal.set(other, { ...entry, isOptional: true });
   }
   journal.set(name, open);
   journal.resume();
