@@ -233,7 +233,8 @@ describe('SQLite', () => {
       await expect(late).rejects.toMatchObject({ code: 'ERR_CLOSED' });
       statement.run();
     });
-    expect(db.prepare('select * from book').all()).toHaveLength(1);
+    const query = await withFence(db, holder(), (own) => own.prepare('select * from book'));
+    expect(query.all()).toHaveLength(1);
   });
 
   test('a driver with promises or callbacks is refused', async () => {

@@ -45,6 +45,8 @@ function sqliteHandle(db: Sqlite, gateOf: () => StatementGate): never {
     handleOf(statement as object, (name, method, args) => {
       if (!EXECUTING.has(name)) return method(...args);
       const text = prepared ?? (args[0] as readonly string[]).join('?');
+      // A program may keep a query, and read with it outside of any transaction.
+      if (gateOf().hasEnded && /^\s*select\b/iu.test(text)) return method(...args);
       const admitted = gateOf().admit(text);
       const result = admitted === text ? method(...args) : (db.prepare(admitted) as Record<PropertyKey, Call>)[name]!();
       return name === 'iterate' ? rowsHandle(result) : result;

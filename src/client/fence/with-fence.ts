@@ -20,6 +20,7 @@ export type FenceHolder = TokenHolder | { readonly locks: readonly TokenHolder[]
  *
  * - After `work` has thrown, they are refused with ERR_CLOSED, prepared statements too. After it
  *   has returned, the commit waits for running statements, and for those that follow them at once.
+ * - SQLite: prepare statements through the handle. Others are not refused after the end.
  * - An inner transaction becomes a savepoint. Await it before other statements, which its rollback
  *   would undo too. If inner transactions overlap and one rolls back, the whole call fails.
  * - A `commit` or `rollback` without a `begin` must be the last statement. Such a commit takes
