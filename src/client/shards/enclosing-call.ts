@@ -39,6 +39,11 @@ export async function asCallOf<S extends DrainingShard, T>(shard: S, call: (shar
   }
 }
 
+/** Whether the caller is inside a running call of this shard. */
+export function isCallOf(shard: DrainingShard): boolean {
+  return enclosing?.getStore()?.shard === shard;
+}
+
 /** Whether a route of `client` that has waited `waitedMs` for a draining shard should give up. */
 export function blocksDrain(client: object, target: Pick<Shard, 'space' | 'number'>, waitedMs: number): boolean {
   if (waitedMs < MIN_WAIT_MS) return false;

@@ -15,7 +15,7 @@ import { releaseOrExpire, undoUnanswered } from '../locks/lease.ts';
 import type { Entities, EntityOptions } from '../updates/entity-types.ts';
 import { InstanceEntities } from '../updates/instance-entities.ts';
 import { AcquireGate } from './acquire-gate.ts';
-import { admittingShards, asCallOf } from './enclosing-call.ts';
+import { admittingShards, asCallOf, isCallOf } from './enclosing-call.ts';
 import { Forwarder } from './forward/forwarder.ts';
 import type { InstanceHealth } from './instance-health.ts';
 import { InstanceLease } from './instance-lease.ts';
@@ -100,9 +100,10 @@ export interface ShardInstance extends AsyncDisposable {
    * if the owner loses its lease, or is silent for a minute before its answer.
    *
    * @example
-   * app.addHook('onRequest', async (request, reply) => {
+   * async function onRequest(request, reply) {
    *   if (await instance.forward(request.params.id, request.raw, reply.raw)) reply.hijack();
-   * });
+   * }
+   * app.get('/carts/:id', { onRequest }, ({ params }) => carts.get(params.id));
    */
   forward(
     key: string | undefined,
@@ -251,7 +252,7 @@ export class InstanceHandle implements ShardInstance {
   }
 
   entities<T>(options: EntityOptions<T>): Entities<T> {
-    this.#entities ??= new InstanceEntities(this.#context, (id, call, limits) => this.#serve(id, call, limits));
+    this.#entities ??= new InstanceEntities(this.#context, (id, call, limits) => this.#serveEntity(id, call, limits));
     return this.#entities.open(options);
   }
 
@@ -377,12 +378,24 @@ export class InstanceHandle implements ShardInstance {
   }
 
   /** Runs `call` for a key of this instance. Rejects with ERR_NOT_OWNER. */
-  async #serve<T>(key: string, call: (shard: Ownership) => T | Promise<T>, limits: RunOptions = {}): Promise<T> {
+  async #serve<T>(key: string, call: (shard: Ownership) => T | Promise<T>): Promise<T> {
     const shard = shardOfKey(key, this.#shardCount);
-    if (this.#isAcquiring(shard)) await this.#awaitShard(shard, limits);
+    if (this.#isAcquiring(shard)) await this.#awaitShard(shard, {});
     const ownership = this.#shards.get(shard);
     if (ownership?.isServing !== true) throw this.#notOwner(shard);
     return ownership.run(call);
+  }
+
+  /** Like `#serve`, but also inside a `run` for which a drain waits. */
+  async #serveEntity<T>(id: string, call: (shard: Ownership) => Promise<T>, limits: RunOptions): Promise<T> {
+    const shard = shardOfKey(id, this.#shardCount);
+    if (this.#isAcquiring(shard)) await this.#awaitShard(shard, limits);
+    const own = this.#shards.get(shard);
+    if (own !== undefined && (own.isServing || (isCallOf(own) && own.isHeld && !own.isDistrusted)))
+      return own.run(call);
+    // The handler may have stored another update. The header would make its caller repeat that.
+    const { code, message, details } = this.#notOwner(shard);
+    throw new KvorumError(code, `${message}: use entities after forward(), or inside run()`, { details });
   }
 
   async #admit(key: string, ended: AbortSignal): Promise<boolean> {

@@ -114,7 +114,7 @@ export class Ownership implements Shard {
     return this.#isDistrusted;
   }
 
-  /** Called by `withFence`, which then releases the shard. */
+  /** Called after a failure of the database. The caller then releases the shard. */
   distrust(): void {
     this.#isDistrusted = true;
   }

@@ -12,6 +12,7 @@ import { reasonOf, sleep, type ClientEnvironment } from '../../base/environment.
 import { withOutcome } from '../../base/retry.ts';
 import { invalidOption, KvorumError } from '../../errors.ts';
 import { decoded, encoded, type Codec } from '../codec.ts';
+import { builtin } from '../transport/builtin.ts';
 import type { NextValue, StoredValue, ValuePlace } from './change.ts';
 
 /** Limits on the unanswered calls of one key and of all keys. A flooded key leaves others room. */
@@ -66,6 +67,7 @@ export class ChangeQueues {
     const { promise, resolve, reject } = Promise.withResolvers<unknown>();
     const call: Call = {
       ...request,
+      change: inContextOfCaller(request.change),
       deadline: this.#environment.now() + timeoutMs,
       isTaken: false,
       answer: (answer) => {
@@ -133,6 +135,15 @@ export class ChangeQueues {
   #timeOf(calls: readonly Call[]): number {
     return Math.max(1, Math.max(...calls.map(({ deadline }) => deadline)) - this.#environment.now());
   }
+}
+
+const hooks = builtin('node:async_hooks');
+
+/** Otherwise a change would find the user of the first request in an `AsyncLocalStorage`. */
+function inContextOfCaller(change: ChangeRequest['change']): ChangeRequest['change'] {
+  if (change === null || hooks === undefined) return change;
+  const resource = new hooks.AsyncResource('KvorumChange');
+  return (value) => resource.runInAsyncScope(() => change(value));
 }
 
 /** Returns the calls at the head of the queue that can share a request with `first`. */

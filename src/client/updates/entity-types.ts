@@ -38,6 +38,7 @@ export interface EntitiesInDatabase<T, Connection> extends EntitySchema<T> {
   /**
    * Database as for `withFence`, in which `load` and `save` run. No other code may write these
    * rows. Entities in databases share one place in memory for each id, whatever their table.
+   * Requests share a call of `load` or `save`, so neither may rely on `AsyncLocalStorage`.
    */
   readonly db: object;
   /** Returns the value, or null or undefined if there is none. */

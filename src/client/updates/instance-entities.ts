@@ -48,7 +48,9 @@ export class InstanceEntities {
           const isKey = 'prefix' in options;
           const key = isKey ? options.prefix + id : id;
           const name = `${shard.number} ${shard.token} ${isKey ? 'key' : 'row'} ${key}`;
-          const stored: ValuePlace = isKey ? new KeyPlace(context, key, shard) : new RowPlace(options, id, shard);
+          const stored: ValuePlace = isKey
+            ? new KeyPlace(context, key, shard)
+            : new RowPlace(context.caller.environment, options, id, shard);
           return this.#serve(name, shard, {
             key,
             codec,

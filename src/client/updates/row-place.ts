@@ -1,4 +1,5 @@
 /** Rows of the user's database as the place of a value, behind the fence of their shard. */
+import type { ClientEnvironment } from '../../base/environment.ts';
 import { KvorumError, messageOf } from '../../errors.ts';
 import { encoded, json } from '../codec.ts';
 import { withFence } from '../fence/with-fence.ts';
@@ -7,14 +8,23 @@ import type { NextValue, StoredValue, ValuePlace, WriteResult } from './change.t
 import type { EntitiesInDatabase } from './entity-types.ts';
 
 const JSON_CODEC = json();
+/** A connection that a failover has left silent would block its id until TCP gives up. */
+const SILENCE_MS = 30_000;
 
 export class RowPlace implements ValuePlace {
   readonly store: EntitiesInDatabase<unknown, unknown>;
+  readonly #environment: ClientEnvironment;
   readonly #id: string;
   readonly #shard: Ownership;
 
-  constructor(table: EntitiesInDatabase<unknown, unknown>, id: string, shard: Ownership) {
+  constructor(
+    environment: ClientEnvironment,
+    table: EntitiesInDatabase<unknown, unknown>,
+    id: string,
+    shard: Ownership,
+  ) {
     this.store = table;
+    this.#environment = environment;
     this.#id = id;
     this.#shard = shard;
   }
@@ -49,6 +59,13 @@ export class RowPlace implements ValuePlace {
         `shard ${this.#shard.number} is being loaded anew after a failure of the database`,
       );
     }
-    return await withFence(this.store.db as never, this.#shard, work);
+    const silence = Promise.withResolvers<never>();
+    const cancel = this.#environment.after(SILENCE_MS, () => {
+      this.#shard.distrust();
+      this.#shard.release();
+      const message = `the database has not answered for ${JSON.stringify(this.#id)} within ${SILENCE_MS} ms`;
+      silence.reject(new KvorumError('ERR_TIMEOUT', message, { outcome: 'unknown' }));
+    });
+    return await Promise.race([withFence(this.store.db as never, this.#shard, work), silence.promise]).finally(cancel);
   }
 }

@@ -181,7 +181,7 @@ export class HttpClient {
     const context = currentContext();
     const made = headersOf({ ...this.#options.headers, ...headers }, key, context);
     if (context.trace !== undefined) keepSingleTraceparent();
-    const request = { method, headers: made, body: encodedBody(body, made) };
+    const request = { method, headers: made, body: encodedBody(body, made), refusedShards: new Set<string>() };
     const attempts = method === 'GET' || key !== undefined ? this.#attempts : 1;
     const late = new KvorumError('ERR_TIMEOUT', `${method} ${path}: ${this.name} did not answer in time`, {
       outcome: method === 'GET' ? 'none' : 'unknown',
@@ -235,7 +235,7 @@ export class HttpClient {
   async #attempt(
     path: string,
     late: KvorumError,
-    request: Omit<HttpRequest, 'fetch' | 'maxResponseBytes'>,
+    request: Omit<CallRequest, 'fetch' | 'maxResponseBytes'>,
   ): Promise<HttpAnswer> {
     const { breaker } = this.#parts;
     const send = this.#options.fetch ?? this.#context.environment.fetch ?? fetch;
@@ -285,9 +285,9 @@ export class HttpClient {
     }
   }
 
-  #send(path: string, request: HttpRequest): Promise<HttpAnswer> {
+  #send(path: string, request: CallRequest): Promise<HttpAnswer> {
     const { url } = this.#options;
-    if (url !== undefined) return exchange(urlOf(url, path), request);
+    if (url !== undefined) return exchangeForOneShard(urlOf(url, path), request);
     const picker = this.#parts.pick();
     return this.#sendToInstance(picker, path, request).catch(async (error: unknown) => {
       if (!KvorumError.is(error, 'ERR_NO_INSTANCE')) throw error;
@@ -296,10 +296,10 @@ export class HttpClient {
     });
   }
 
-  #sendToInstance(picker: Picker, path: string, request: HttpRequest): Promise<HttpAnswer> {
+  #sendToInstance(picker: Picker, path: string, request: CallRequest): Promise<HttpAnswer> {
     const sendTo = (address: string): Promise<HttpAnswer> => {
       request.signal.throwIfAborted();
-      return exchange(urlOf(baseOf(address), path), request);
+      return exchangeForOneShard(urlOf(baseOf(address), path), request);
     };
     const picked = picker.use(({ address }) => sendTo(address), { isFailure: (error) => resultOf(error) === 'failed' });
     return picked.catch((error: unknown) => {
@@ -333,6 +333,25 @@ export class HttpClient {
       cancel();
       signal.removeEventListener('abort', onAbort);
     }
+  }
+}
+
+interface CallRequest extends HttpRequest {
+  /** Shards that the refusals of this call have named. */
+  readonly refusedShards: Set<string>;
+}
+
+/** A handler that needs two owners succeeds nowhere, and each attempt may repeat its first half. */
+async function exchangeForOneShard(url: URL, request: CallRequest): Promise<HttpAnswer> {
+  try {
+    return await exchange(url, request);
+  } catch (error) {
+    if (!KvorumError.is(error, 'ERR_NOT_OWNER')) throw error;
+    const { details } = error;
+    if (request.refusedShards.add(JSON.stringify([details['space'], details['shard']])).size === 1) throw error;
+    const message = `${request.method} ${url.pathname} was refused for two different shards, and may be half done`;
+    const cause = new KvorumError('ERR_HTTP_RESPONSE', message, { outcome: 'unknown', details });
+    throw new NonRetryableError(message, { cause });
   }
 }
 

@@ -105,3 +105,18 @@ test('httpClient follows a refusal to the owner, but only if that is registered'
     expect(called.splice(0).length).toBeLessThanOrEqual(2);
   }
 });
+
+test('httpClient stops at a handler that needs two owners', async () => {
+  let calls = 0;
+  cluster.serve('a.example', () => {
+    const headers = { 'Kvorum-Owner': `space=accounts&shard=${calls++ % 2}&version=1` };
+    return new Response(null, { status: 409, headers });
+  });
+  const app = await cluster.startProcess(async (options) => {
+    const payments = service('payments', options);
+    await payments.start();
+    return payments.httpClient('accounts', { url: 'http://a.example' });
+  });
+  await expect(app.run((accounts) => accounts.post('/transfers'))).rejects.toThrow('may be half done');
+  expect(calls).toBe(2);
+});

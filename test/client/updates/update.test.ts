@@ -1,4 +1,5 @@
 /** The rules of `update` and of entities, one by one. histories.slow.test.ts has the faults. */
+import { AsyncLocalStorage } from 'node:async_hooks';
 import { DatabaseSync } from 'node:sqlite';
 import { beforeEach, describe, expect, onTestFinished, test } from 'vitest';
 import { z } from 'zod';
@@ -192,6 +193,37 @@ describe('entities', () => {
       2,
     ]);
     expect(db.prepare('select n from counts').all()).toEqual([{ n: 2 }]);
+  });
+
+  test('each change sees the async context of its caller', async () => {
+    const user = new AsyncLocalStorage<string>();
+    const names = instance.entities<string>({ prefix: 'n/' });
+    const sign = (name: string): Promise<unknown> => user.run(name, () => names.update('a', () => user.getStore()!));
+    expect(await all(sign('first'), sign('second'))).toEqual(['first', 'second']);
+  });
+
+  test('in a drain, entities work inside run, and refuse others without inviting a retry', async () => {
+    const counts = instance.entities<number>({ prefix: 'n/' });
+    const inside = instance.run('a', (shard) => {
+      shard.release();
+      return counts.update('a', plusOne);
+    });
+    await cluster.until(() => instance.owned.length < 16, 'the shard drains');
+    const refusal = await counts.get('a').catch((error: unknown) => error);
+    expect(refusal).toMatchObject({ code: 'ERR_NOT_OWNER' });
+    expect(refusal).not.toHaveProperty('headers');
+    expect(await all(inside)).toEqual([1]);
+  });
+
+  test('a silent connection blocks its id only until the shard is loaded anew', async () => {
+    const db = { connect: () => new Promise(() => undefined) };
+    const counts = instance.entities<number>({ db, load: () => 0, save: () => null });
+    const tokenOf = (): Promise<number> => cluster.run(instance.run('a', ({ token }) => token));
+    const before = await tokenOf();
+    expect(await all(counts.update('a', plusOne, { timeout: '1s' }))).toEqual(['ERR_TIMEOUT']);
+    expect(await tokenOf()).toBe(before);
+    await cluster.advance('35s');
+    expect(await tokenOf()).toBeGreaterThan(before);
   });
 
   test('oneAtATime makes run take turns for each key, and a nested call times out', async () => {
