@@ -10,7 +10,7 @@ import { parseMembers } from '../machine/members.ts';
 import type { NodeId } from '../raft/types.ts';
 import { KEEPER_EVERY_MS } from './api/lease-expirer.ts';
 import { AgentGate } from './peers/agent-gate.ts';
-import { flushApplied, handOver, sayGoodbye, until, withDisk } from './shutdown.ts';
+import { flushApplied, handOver, reportEarlyStop, sayGoodbye, until, withDisk } from './shutdown.ts';
 import { registerGossipMetrics } from './gossip/metrics.ts';
 import { PeerRuntime } from './peers/peer-runtime.ts';
 import { checkTimeout } from './api/request-handler.ts';
@@ -95,8 +95,8 @@ const GROUP = 1;
 /** Interval of `MemberPart.tick`. A multiple of `KEEPER_EVERY_MS`, so that both share wake-ups. */
 const TICK_EVERY_MS = 200;
 const DRAIN_TIMEOUT_MS = 2000;
-/** Longest wait of a restricted caller at a new member. A small state arrives within it. */
-const POLICY_WAIT_MS = 1000;
+/** Longest wait of a restricted caller at a new member. A read would wait as long for its data. */
+const POLICY_WAIT_MS = 4000;
 /** Longest time that a start waits for a repair. It is longer than the search for a donor. */
 const REPAIR_WAIT_MS = 10_000;
 /** Longest time that a closing node waits for the others to learn that it leaves. */
@@ -363,6 +363,9 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     }
     if (this.#joined === null || phase !== 'running')
       throw new KvorumError('ERR_NO_LEADER', 'the node has not joined its cluster yet');
+    // Another cluster may have gone on, so even a read could be stale.
+    const { reason } = this.#joined.markGuard;
+    if (reason !== null) throw new KvorumError('ERR_NO_LEADER', reason);
     // An unusable state must not even decide who may call.
     const { trust } = this.#joined.replica;
     if (!trust.isUsable) throw trust.refusal!;
@@ -667,6 +670,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     }
     if (this.#joined?.members.movesVotes === true && this.#failure === null && this.#startup.stage === 'running')
       await sayGoodbye(this.#runtime, this.#joined, () => this.#failure !== null);
+    else if (this.#joined !== null && this.#failure === null) reportEarlyStop(this.#runtime, this.#joined);
     const deadline = this.#runtime.env.now() + drainTimeoutMs;
     const left = (): number => Math.max(0, deadline - this.#runtime.env.now());
     const server = this.#runtime.server;

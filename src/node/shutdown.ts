@@ -48,8 +48,18 @@ export async function sayGoodbye(
       `this stop leaves no majority: writes wait until voters return with their disks. ${advice}`,
     );
   }
-  if (finalBackup.loss === null) return;
-  const message = `the cluster has ended with this voter: ${finalBackup.loss}`;
+  if (finalBackup.loss !== null) reportLoss(options, finalBackup.loss);
+}
+
+/** A node that closes before it serves does not lead, and can store no final backup. */
+export function reportEarlyStop({ options }: PeerRuntime, { markGuard, replica }: JoinedNode): void {
+  const { id, configuration } = replica.core.status();
+  if (!options.ephemeral || markGuard.reason !== null || configuration.voters.join() !== id) return;
+  reportLoss(options, 'it has stopped during its start, so the writes since the last backup end with its disk');
+}
+
+function reportLoss({ logger, name: node }: PeerRuntime['options'], loss: string): void {
+  const message = `the cluster has ended with this voter: ${loss}`;
   if (logger === silent) emitWarning(message);
   else logger.error({ node }, message);
 }

@@ -9,7 +9,7 @@
  * is founded from the backup. Each stores its file and then lists, so at most one finds no other.
  */
 import { KvorumError } from '../../errors.ts';
-import { CONTINUED_BY, FINAL, headerOf, listBackups, newestBackup } from './repository/catalog.ts';
+import { CONTINUED_BY, FINAL, headerOf, listBackups, newestBackup, type Backup } from './repository/catalog.ts';
 import { failure, type Repository } from './repository/repository.ts';
 import { storeLine, type Progress } from './store-backup.ts';
 
@@ -55,13 +55,20 @@ export async function claimMark(
   clusterId: string,
   progress: Progress,
 ): Promise<void> {
+  /** The owner may have deleted the files of former clusters. A later backup still names them. */
+  const successorOf = async (id: string, newest: Backup | undefined): Promise<string | undefined> => {
+    if (newest === undefined || newest.name === name) return undefined;
+    const { lineage } = await headerOf(repository, newest.name);
+    return lineage?.ancestors.includes(id) === true ? newest.clusterId : undefined;
+  };
   const isClaimed = async (): Promise<boolean> => {
-    const backup = (await listBackups(repository)).find((one) => one.name === name);
-    if (backup === undefined) throw failure('refused', `${repository.addressOf(name)} is missing`);
-    const { continuedBy = [] } = backup.final ?? {};
-    const rival = continuedBy.find((id) => id !== clusterId);
+    const backups = await listBackups(repository);
+    const backup = backups.find((one) => one.name === name);
+    const { continuedBy = [] } = backup?.final ?? {};
+    const rival = continuedBy.find((id) => id !== clusterId) ?? (await successorOf(clusterId, backups.at(-1)));
     if (rival !== undefined)
       throw conflict(`cluster ${rival} has gone on after the final backup ${repository.addressOf(name)}`);
+    if (backup === undefined) throw failure('refused', `${repository.addressOf(name)} is missing`);
     return continuedBy.length > 0;
   };
   if (await isClaimed()) return;
@@ -69,10 +76,18 @@ export async function claimMark(
   if (!(await isClaimed())) throw failure('unreachable', `${repository.addressOf('')} does not list a stored file yet`);
 }
 
-/** Ends the mark of the newest backup, if it has one, for a cluster that a person has made. */
-export async function endMark(repository: Repository, clusterId: string, progress: Progress): Promise<void> {
+/**
+ * Ends the mark of the newest backup for a cluster that a person has made. Among ephemeral nodes it
+ * also ends a missing mark: the last disk may have noted one whose upload has failed.
+ */
+export async function endMark(
+  repository: Repository,
+  clusterId: string,
+  progress: Progress,
+  isEphemeral = true,
+): Promise<void> {
   const newest = (await listBackups(repository)).at(-1);
-  if (newest?.final === undefined || newest.final.continuedBy.includes(clusterId)) return;
+  if (newest === undefined || (newest.final?.continuedBy.includes(clusterId) ?? !isEphemeral)) return;
   await storeLine(repository, newest.name + CONTINUED_BY + clusterId, clusterId, progress);
 }
 

@@ -60,7 +60,7 @@ export class MarkGuard implements MemberPart {
     const task = `this node must note in ${this.#mark.place} that it goes on after a final backup`;
     return error === null
       ? task
-      : `${task}: ${messageOf(error)}. If that place is gone for good, change the option backup`;
+      : `${task}: ${messageOf(error)}. If that is for good, and no other cluster has gone on, change the option backup`;
   }
 
   /** Resolves when the next start on this disk is certain to end the mark of this backup. */

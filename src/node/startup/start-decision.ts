@@ -44,7 +44,7 @@ export interface MemberFacts {
   readonly isDoubted: boolean;
   /** A cluster that is not tolerated continues the data of this member. */
   readonly hasSuccessor: boolean;
-  /** `join` leads to a sibling or an unrelated cluster that is not tolerated. */
+  /** `join` leads to an untolerated sibling or unrelated cluster; with `voters`, or successor. */
   readonly hasRivalAtJoin: boolean;
   /** A cluster knows this member under another key, or with newer data. */
   readonly isDisowned: boolean;

@@ -423,7 +423,9 @@ export class Startup implements MemberPart {
 
   get #rivalAtJoin(): Sighting | undefined {
     const atJoin = this.others.at(this.#member!.connections.table.rowsOf(this.#options.join ?? []));
-    return this.others.rivals.find((one) => atJoin.includes(one) && ['sibling', 'unrelated'].includes(one.relation));
+    // Equal instances shrink to one member by routine, and `join` names the cluster that counts.
+    const relations = ['sibling', 'unrelated', ...(this.#options.voters === null ? [] : ['successor'])];
+    return this.others.rivals.find((one) => atJoin.includes(one) && relations.includes(one.relation));
   }
 
   /** Decides again for a running member. Without a rival there is nothing to decide. */

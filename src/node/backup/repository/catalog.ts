@@ -92,7 +92,10 @@ export async function newestBackup(repository: Repository, backups: readonly Bac
   const ancestors = await ancestorsOf(repository, newest, byCluster);
   // An ancestor that still makes backups is alive, and the newer cluster is a copy for a drill.
   const first = backups.find(({ clusterId }) => clusterId === newest.clusterId)!;
-  const isContinued = ({ clusterId, number }: Backup): boolean => ancestors.has(clusterId) && number < first.number;
+  // A founding from an earlier backup leaves a cluster behind that is no ancestor.
+  const isOfLine = (id: string): boolean => id === newest.clusterId || ancestors.has(id);
+  const isContinued = ({ clusterId, number, final }: Backup & Pick<ListedBackup, 'final'>): boolean =>
+    number < first.number && [clusterId, ...(final?.continuedBy ?? [])].some(isOfLine);
   const candidates = [...byCluster.values()].filter((backup) => !isContinued(backup));
   if (candidates.length === 1) return newest;
   const lines = candidates.map(({ name, clusterId }) => `\n  ${repository.addressOf(name)} (cluster ${clusterId})`);

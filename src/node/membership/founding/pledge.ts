@@ -98,7 +98,7 @@ export class Pledge {
     });
     if (ending.isDone) return ending;
     ending.attempts.start(async (repository, progress) => {
-      if (backup === null) await endMark(repository, clusterId, progress);
+      if (backup === null) await endMark(repository, clusterId, progress, this.#options.ephemeral);
       else if (backup === (await findFinalBackup(repository, clusterId)))
         await claimMark(repository, backup, clusterId, progress);
       else throw new KvorumError('ERR_BOOTSTRAP_CONFLICT', `${backup} is not the newest backup in ${formatPlace(to)}`);

@@ -179,6 +179,7 @@ test('a disk that returns takes no write while the bucket is down, even if its m
   world.restart(last);
   await cluster.advance('15s');
   await expect(ship(world, last)).rejects.toMatchObject({ outcome: 'none' });
+  await expect(orderAt(world, last)).rejects.toMatchObject({ code: 'ERR_NO_LEADER' });
   expect(last.state).toBe('starting');
   bucket.isDown = false;
   await cluster.advance('15s');
@@ -208,6 +209,54 @@ test.each([0, 1000, 2000, 3000, 6000])(
     if (last.state !== 'running') expect(last.failure).toMatchObject({ code: 'ERR_BOOTSTRAP_CONFLICT' });
   },
 );
+
+async function foundByHand(world: FleetWorld, backup = backupsOf(world).at(-1)!): Promise<void> {
+  world.start(2);
+  await world.cluster.run(world.found(await world.founder(backup[1])));
+  await world.ready();
+}
+
+test('a killed sole member stops if join leads to its successor', async () => {
+  const [world, last] = await soleInstance();
+  await world.cluster.advance('150s');
+  expect(last.node.cluster().members).toHaveLength(1);
+  world.kill(last);
+  await foundByHand(world);
+  world.restart(last);
+  await world.cluster.advance('15s');
+  expect(String(last.failure)).toContain('join leads to');
+});
+
+test.each(['its mark', 'all its files'])('a disk that returns stops for a successor, even without %s', async (lost) => {
+  const [world, last] = await stoppedFleet();
+  const { bucket, cluster } = world;
+  const former = backupsOf(world).map(([name]) => name);
+  bucket.files.delete(`${former.at(-1)}.final`);
+  if (lost === 'its mark') bucket.delayMs = (name) => (name.endsWith('.kvorum') && !bucket.files.has(name) ? 1e9 : 20);
+  await foundByHand(world);
+  if (lost === 'all its files') {
+    await world.until(() => backupsOf(world).length > former.length, 'the successor has a backup');
+    for (const name of bucket.files.keys()) if (former.some((own) => name.startsWith(own))) bucket.files.delete(name);
+  }
+  last.options = { ...last.options, join: ['nowhere:1'] };
+  void last.start();
+  await cluster.advance('15s');
+  expect(last.failure).toMatchObject({ code: 'ERR_BOOTSTRAP_CONFLICT' });
+});
+
+test('a fleet resumes after a founding from an earlier day', async () => {
+  const [world] = await stoppedFleet();
+  const earlier = backupsOf(world).at(-1)!;
+  await resume(world);
+  await world.ready();
+  await ship(world, world.leader!);
+  await world.cluster.run(world.close(world.leader!));
+  await foundByHand(world, earlier);
+  await world.cluster.run(Promise.all(world.instances.map((instance) => world.close(instance))));
+  expect(await resume(world)).toBe(true);
+  await world.ready();
+  expect(await orderAt(world, world.leader!)).toBe('paid');
+});
 
 test('a fleet resumes more often than a backup can name ancestors', async () => {
   const [world] = await stoppedFleet();
