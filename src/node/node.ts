@@ -467,8 +467,12 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       if (this.#joined === null || this.#rejoining !== null) return false;
       const { members, replica } = this.#joined;
       if (members.ownVote.reason === null && replica.caughtUp) return true;
-      // The program may start the other first members after this one.
-      return !this.#options.joins && this.#startup.joining === null && members.ownVote.isStranded;
+      if (this.#startup.joining !== null || !members.ownVote.isStranded) return false;
+      // The program may restart the other members after this one. A log that names this node has
+      // the data up to its admission.
+      const { voters: voting, votersOutgoing, learners } = replica.core.status().configuration;
+      const hasData = [...voting, ...votersOutgoing, ...learners].includes(this.id);
+      return !this.#options.joins || (hasData && !this.#options.ephemeral);
     };
     await until(this.#runtime.env, isOver, Infinity);
     signal?.throwIfAborted();

@@ -1,4 +1,4 @@
-/** Checks the names and types of the options of a node. Programs in JavaScript can pass anything. */
+/** Checks the names and types of a node's options. Programs in JavaScript can pass anything. */
 import type { HttpOptions, NodeOptions } from '../../api/kvorum-node.ts';
 import { KvorumError } from '../../errors.ts';
 

@@ -64,8 +64,29 @@ test('without ephemeral, only the stop that ends the majority logs a warning', a
   expect(warnings).toEqual([0, 1]);
 });
 
-test('the restart of an instance does not end without a leader', async () => {
+test('a program can restart instances with lasting disks one after the other', async () => {
+  const world = await fleetOf(4);
+  const all = [...world.spares, ...world.voters];
+  for (const instance of all) instance.crash();
+  for (const instance of all) await world.cluster.run(instance.start());
+  expect(await orderAt(world, all[0]!)).toBe('paid');
+});
+
+test('the restart of an instance does not end without data', async () => {
   const world = await fleetOf(3);
+  let isAdmitted = false;
+  world.platform = () => ({ joined: () => void (isAdmitted = true) });
+  const [fresh] = world.start();
+  await world.cluster.until(() => isAdmitted, 'the instance is admitted');
+  fresh!.crash({ keepUnsynced: Infinity });
+  world.isolate([fresh!]);
+  void fresh!.start();
+  await world.cluster.advance('25s');
+  expect([fresh!.state, fresh!.node.clusterId]).toEqual(['starting', world.leader!.node.clusterId]);
+});
+
+test('the restart of an ephemeral instance does not end without a leader', async () => {
+  const world = await fleetOf(3, { ephemeral: true });
   const [instance] = followers(world);
   instance!.crash();
   world.isolate([instance!]);
