@@ -18,7 +18,7 @@ export type FenceHolder = TokenHolder | { readonly locks: readonly TokenHolder[]
  *
  * `work` gets a handle of the connection. Its statements run inside the transaction, or not at all:
  *
- * - After `work` has thrown, they are refused with ERR_CLOSED, prepared statements too. After it
+ * - After `work` has thrown, they are refused with ERR_CLOSED, prepared writes too. After it
  *   has returned, the commit waits for running statements, and for those that follow them at once.
  * - SQLite: prepare statements through the handle. Others are not refused after the end.
  * - An inner transaction becomes a savepoint. Await it before other statements, which its rollback

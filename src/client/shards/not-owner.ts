@@ -95,7 +95,7 @@ const escaped = sharedState('errorsAfterEffect', () => new WeakSet<object>());
 export function afterEffect(error: unknown): unknown {
   if (typeof error !== 'object' || error === null) return error;
   const marked =
-    hintIn(error) === null
+    hintIn(error) === null && !(KvorumError.is(error, 'ERR_NOT_OWNER') && error.outcome === 'none')
       ? error
       : new KvorumError('ERR_NOT_OWNER', error instanceof Error ? error.message : 'a nested call was refused', {
           outcome: 'unknown',

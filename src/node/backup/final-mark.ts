@@ -36,7 +36,7 @@ export async function findFinalBackup(repository: Repository, successor?: string
       `writes may be missing in the newest backup, ${repository.addressOf(name)}: ${why}. If no instance or disk has ` +
         `newer data, accept the loss with \`kvorum found ${place}\``,
     );
-  if (final === undefined)
+  if (final?.isMarked !== true)
     throw refusal('it is not final, so its cluster runs, was killed, or could not store a final backup');
   const other = final.continuedBy.find((id) => id !== successor);
   if (other !== undefined) throw refusal(`cluster ${other} has gone on after it, and has stored no backup since`);

@@ -212,6 +212,8 @@ describe('entities', () => {
     const refusal = await counts.get('a').catch((error: unknown) => error);
     expect(refusal).toMatchObject({ code: 'ERR_NOT_OWNER' });
     expect(refusal).not.toHaveProperty('headers');
+    const nested = instance.run('b', () => counts.get('a'));
+    await expect(nested).rejects.toMatchObject({ code: 'ERR_NOT_OWNER', outcome: 'unknown' });
     expect(await all(inside)).toEqual([1]);
   });
 

@@ -39,8 +39,8 @@ export interface Backup {
 
 export interface ListedBackup extends Backup {
   readonly isVerified: boolean;
-  /** Present if its cluster has stopped with this backup: the clusters that have gone on since. */
-  readonly final?: { readonly continuedBy: readonly string[] };
+  /** Whether its cluster has stopped with this backup, and the clusters that have gone on since. */
+  readonly final?: { readonly isMarked: boolean; readonly continuedBy: readonly string[] };
 }
 
 /** Returns null for the name of any other file. */
@@ -74,8 +74,13 @@ export async function listBackups(repository: Repository): Promise<ListedBackup[
   return backups
     .map((backup): ListedBackup => {
       const continuedBy = continuations.get(backup.name) ?? [];
-      const isFinal = others.has(backup.name + FINAL) || continuedBy.length > 0;
-      return { ...backup, isVerified: others.has(backup.name + CHECKSUM), ...(isFinal && { final: { continuedBy } }) };
+      const isMarked = others.has(backup.name + FINAL);
+      const isFinal = isMarked || continuedBy.length > 0;
+      return {
+        ...backup,
+        isVerified: others.has(backup.name + CHECKSUM),
+        ...(isFinal && { final: { isMarked, continuedBy } }),
+      };
     })
     .sort((a, b) => a.number - b.number || a.timeMs - b.timeMs);
 }
@@ -92,10 +97,12 @@ export async function newestBackup(repository: Repository, backups: readonly Bac
   const ancestors = await ancestorsOf(repository, newest, byCluster);
   // An ancestor that still makes backups is alive, and the newer cluster is a copy for a drill.
   const first = backups.find(({ clusterId }) => clusterId === newest.clusterId)!;
-  // A founding from an earlier backup leaves a cluster behind that is no ancestor.
-  const isOfLine = (id: string): boolean => id === newest.clusterId || ancestors.has(id);
+  // A founding from an earlier backup leaves a stopped cluster behind that is no ancestor.
+  const hasGivenWay = (own: string, continuedBy: readonly string[]): boolean =>
+    !continuedBy.includes(own) && continuedBy.some((id) => id === newest.clusterId || ancestors.has(id));
   const isContinued = ({ clusterId, number, final }: Backup & Pick<ListedBackup, 'final'>): boolean =>
-    number < first.number && [clusterId, ...(final?.continuedBy ?? [])].some(isOfLine);
+    number < first.number &&
+    (ancestors.has(clusterId) || (final?.isMarked === true && hasGivenWay(clusterId, final.continuedBy)));
   const candidates = [...byCluster.values()].filter((backup) => !isContinued(backup));
   if (candidates.length === 1) return newest;
   const lines = candidates.map(({ name, clusterId }) => `\n  ${repository.addressOf(name)} (cluster ${clusterId})`);

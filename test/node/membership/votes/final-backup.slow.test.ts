@@ -244,15 +244,20 @@ test.each(['its mark', 'all its files'])('a disk that returns stops for a succes
   expect(last.failure).toMatchObject({ code: 'ERR_BOOTSTRAP_CONFLICT' });
 });
 
-test('a fleet resumes after a founding from an earlier day', async () => {
+test('a fleet resumes after a founding from an earlier day, unless the cluster left behind may still run', async () => {
   const [world] = await stoppedFleet();
   const earlier = backupsOf(world).at(-1)!;
   await resume(world);
   await world.ready();
   await ship(world, world.leader!);
   await world.cluster.run(world.close(world.leader!));
+  const mark = `${backupsOf(world).at(-1)![0]}.final`;
+  const marked = world.bucket.files.get(mark)!;
+  world.bucket.files.delete(mark);
   await foundByHand(world, earlier);
   await world.cluster.run(Promise.all(world.instances.map((instance) => world.close(instance))));
+  await expect(resume(world)).rejects.toThrow('backups of 2 clusters');
+  world.bucket.files.set(mark, marked);
   expect(await resume(world)).toBe(true);
   await world.ready();
   expect(await orderAt(world, world.leader!)).toBe('paid');
