@@ -98,6 +98,8 @@ export const diskFull: Nemesis = {
     if (node === null) return null;
     if (await hasDisk()) {
       const disk = await requireDisk(lab, node);
+      // The node may stop before the last block is taken.
+      expectEnds(node, [POISONED]);
       await disk.fill();
       return poisoning(lab, node, { what: 'disk full', met: () => false, mend: () => disk.drain() });
     }
