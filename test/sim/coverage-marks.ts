@@ -181,6 +181,7 @@ export class CoverageMarks {
       case 'readRefused':
         this.#readsOpen.get(simNode)?.delete(event.token);
         return;
+      case 'voteAsked':
       case 'acknowledged':
       case 'crashed':
     }
