@@ -54,3 +54,6 @@ export const MAX_JOIN_TOKEN_MS = 30 * 24 * HOUR_MS;
 export const MAX_RECORD_TTL_MS = 48 * HOUR_MS;
 /** Disjoint paths of one search. */
 export const MAX_PATHS = 8;
+
+/** Longest wait of a closing member for its vote to move, or for its final backup. */
+export const GOODBYE_MS = 20_000;

@@ -15,7 +15,7 @@ import type { AnswerHead, ClusterInfo, KvorumNode, Limits, NodeOptions, Readines
 import { errorOf, joined, type FromWorker, type State, type ToWorker, type WorkerData } from './messages.ts';
 
 type Started = Extract<FromWorker, { type: 'started' }>;
-import { GOODBYE_MS } from '../node/shutdown.ts';
+import { GOODBYE_MS } from '../api/limits.ts';
 
 /** Time after the drain timeout of `close` until the worker thread is terminated. */
 const END_GRACE_MS = 5000;

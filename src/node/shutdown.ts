@@ -1,4 +1,5 @@
 /** Steps of a graceful shutdown, each with a time limit. */
+import { GOODBYE_MS } from '../api/limits.ts';
 import { warn as emitWarning } from '../base/warning.ts';
 import { KvorumError } from '../errors.ts';
 import type { Store } from '../storage/types.ts';
@@ -16,9 +17,6 @@ const FLUSH_BYTES = 4 * 1024 * 1024;
 /** Longest wait for one write. It is below the 30 s that Kubernetes gives a pod to end. */
 const WRITE_TIMEOUT_MS = 20_000;
 const LOOK_AT_DISK_MS = 200;
-
-/** Longest wait of a closing member for its vote to move, or for its final backup. */
-export const GOODBYE_MS = 20_000;
 
 export type Warn = (error: unknown, message: string) => void;
 
