@@ -65,7 +65,7 @@ describe('over HTTP', () => {
     expect(summary(await api.put('k'.repeat(4097), 'x'))[1]).toBe('ERR_TOO_LARGE');
 
     await api.put('a', '1');
-    for (const wrong of ['7', '"', '"x"', 'W/"7"', '"-1"', '']) {
+    for (const wrong of ['7', '"', '"x"', 'W/7', '"-1"', '']) {
       const answer = await api.put('a', '2', { headers: { 'if-match': wrong } });
       expect([wrong, ...summary(answer)]).toEqual([wrong, 400, 'ERR_INVALID_ARGUMENT']);
     }
