@@ -20,7 +20,7 @@ const EAGER = [
   'src/index.ts',
 ];
 
-/** Packages that fastify, noise and prom-client load for features that a node does not use. */
+/** Packages that fastify, noise, pino and prom-client load for features that no node uses. */
 const UNUSED = [
   '@chainsafe/as-sha256',
   '@fastify/ajv-compiler',
@@ -28,6 +28,7 @@ const UNUSED = [
   '@opentelemetry/api',
   'light-my-request',
   'semver',
+  'thread-stream',
 ];
 
 /** Modules of Node.js that packages require at once, though few nodes use them. */
