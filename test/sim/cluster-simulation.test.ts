@@ -8,8 +8,8 @@ import { cutPlan, drawPlan } from './plan.ts';
 import { cutArguments, shrink } from './shrink.ts';
 import { TEST_SEED } from '../support/seed.ts';
 
-/** The first 64 seeds, and two for rare marks such as "an expiry is overtaken by a renewal". */
-const FIXED_SEEDS = [...Array.from({ length: 64 }, (_, i) => i + 1), 72, 78];
+/** The first 64 seeds, and three for rare marks such as "an expiry is overtaken by a renewal". */
+const FIXED_SEEDS = [...Array.from({ length: 64 }, (_, i) => i + 1), 72, 78, 175];
 const MORE_SEEDS = 2;
 /** Coverage marks that the fixed seeds must hit. */
 const REACHED = [
