@@ -48,6 +48,8 @@ describe.each([3, 5])('a forwarded write, with %i members', (nodes) => {
     cluster = await simCluster({ nodes, seed: nodes });
     const { leader, followers } = roles();
     const { id } = await cluster.run(leader.call(({ leases }) => leases.grant({ ttlMs: 60_000 })));
+    // A follower that lacks the lease would read first, and forward only to the next leader.
+    await cluster.run(followers[0]!.call(({ leases }) => leases.get(id)));
     if (fault === 'hangs') leader.pause();
     else isolate(leader);
     const renewal = followers[0]!.call(({ leases }) => leases.renew(id, PATIENT)).catch((error: unknown) => error);
