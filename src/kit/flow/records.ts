@@ -331,7 +331,7 @@ export function isDoubtOf(step: string, reason: string | null): boolean {
 }
 
 /** Ends the reason of a held run that refuses a retry. */
-export const LATER_STEPS =
+const LATER_STEPS =
   'Later steps may have reversed it, as a refund does. If so, cancel the run. Otherwise settle the step';
 
 /** Version of the rules for a new run. 1: idempotency keys have at most 255 characters. */

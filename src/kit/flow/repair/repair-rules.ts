@@ -1,6 +1,6 @@
 /** Tells which repairs the state of a run allows. The owner of the run has the last word. */
 import type { RunDescription, StepDescription } from '../record/run-description.ts';
-import { INVALID_MESSAGE, isDoubtOf, LATER_STEPS } from '../records.ts';
+import { INVALID_MESSAGE, isDoubtOf } from '../records.ts';
 import type { RepairAction, RepairRefusal } from './repair-request.ts';
 
 /** Returns null if the run allows the action. `step`: that of `settle`, if it is known. */
@@ -18,9 +18,7 @@ export function refusalOf(run: RunDescription, action: RepairAction, step?: stri
   }
   if (action === 'cancel') return run.error === null ? null : conflict(IS_UNDONE);
   if (action === 'retry' && run.reason?.startsWith(INVALID_MESSAGE) === true) return null;
-  const doubted = run.steps.find(({ name }) => isDoubtOf(name, run.reason));
-  if (action === 'retry' && run.reason?.endsWith(LATER_STEPS) === true) return conflict(run.reason);
-  if (doubted !== undefined && (step ?? doubted.name) === doubted.name) return null;
+  if (run.steps.some(({ name }) => isDoubtOf(step ?? name, run.reason))) return null;
   if (state === 'held') return conflict('it is held. Deploy code that fits it, or use kvorum kit continue');
   return step === undefined ? null : stepRefusal(run, step);
 }
