@@ -12,7 +12,7 @@ import type { Rates } from '../calls/rate-meter.ts';
 import type { ClientContext } from '../client-context.ts';
 import { drainAll } from '../locks/holds.ts';
 import type { LockLease } from '../locks/holds.ts';
-import { KeepAlive } from '../locks/keep-alive.ts';
+import { KeepAlive, safePart } from '../locks/keep-alive.ts';
 import { releaseOrExpire } from '../locks/lease.ts';
 import type { Holding } from './local-map.ts';
 import type {
@@ -132,6 +132,11 @@ export class InstanceLease {
   /** Reads the clock itself. */
   get isAlive(): boolean {
     return this.remaining() > 0;
+  }
+
+  /** A renewal is sent after a third of the TTL, and is late from its half on. */
+  get isRenewalLate(): boolean {
+    return this.remaining() < safePart(this.ttlMs) / 2;
   }
 
   /** After `leave`: resolves with false if work under a lock goes on, so the lease must expire. */

@@ -176,7 +176,7 @@ export class InstanceHandle implements ShardInstance {
     this.#context = context;
     this.#options = options;
     this.#meter = new RateMeter(context.caller.environment);
-    this.#gate = new AcquireGate(context.caller.environment);
+    this.#gate = new AcquireGate(context.caller.environment, () => this.#lease?.isRenewalLate === true);
     const { request, health, check } = options;
     this.#feed = MapFeed.of(context, request.space);
     if (check !== undefined) health.startCheck(check, request.address);

@@ -93,7 +93,8 @@ interface AcquireShards {
    * the shard is released. If most shards fail, the instance withdraws.
    *
    * It is called for up to 32 shards at a time. A call that takes longer than a second no longer
-   * holds back the next shard.
+   * holds back the next shard. No call begins while the renewal of the lease is late, so an
+   * instance with little CPU takes its shards more slowly.
    */
   readonly onAcquire: (shard: Shard) => EndOfShard | void | Promise<EndOfShard | void>;
   readonly worker?: undefined;

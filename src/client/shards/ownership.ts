@@ -247,16 +247,16 @@ export class Ownership implements Shard {
     const { environment, gate, onAcquire } = this.#options;
     const backoff = new Backoff(environment, BACKOFF);
     let failingSince: number | null = null;
+    const call = async (): Promise<EndOfShard | null> => {
+      // The wait may have been longer than the lease.
+      this.#checkDeadline();
+      return this.#draining.signal.aborted ? null : await onAcquire(this);
+    };
     for (;;) {
-      const leave = await gate.enter(this.#draining.signal);
       try {
-        // The wait may have been longer than the lease.
-        this.#checkDeadline();
-        return this.#draining.signal.aborted ? null : await onAcquire(this);
+        return await gate.run(this.#draining.signal, call);
       } catch (error) {
         this.#report(error, 'onAcquire');
-      } finally {
-        leave();
       }
       failingSince ??= environment.now();
       if (environment.now() - failingSince >= MAX_FAILING_MS) this.#options.giveUp(this);

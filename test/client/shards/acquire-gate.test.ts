@@ -2,6 +2,9 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 
 import type { Shard, ShardInstance } from '../../../src/client/index.ts';
+import { createClient } from '../../../src/client/client.ts';
+import { text } from '../../../src/client/codec.ts';
+import { SimTransport } from '../../../src/testing/sim-transport.ts';
 import { simCluster } from '../../../src/testing/index.ts';
 import type { SimCluster } from '../../../src/testing/index.ts';
 
@@ -46,6 +49,35 @@ test('shards that wait for their turn are released without a call of onAcquire',
   await cluster.until(() => calls > 0, 'the first call');
   await cluster.run(instance.close(), 1000);
   expect(calls).toBe(32);
+});
+
+test('while the renewal of the lease is late, no further onAcquire begins', async () => {
+  let calls = 0;
+  const instance = await join(() => (calls++, sleep(900)));
+  const { lease } = instance;
+  await cluster.until(() => calls > 0, 'the first call');
+  cluster.node('n1').pause();
+  await cluster.advance('3s');
+  // The shards come a second after the join, and the renewal is late 1.5 s after that.
+  expect(calls).toBe(2 * 32);
+  cluster.node('n1').resume();
+  await cluster.until(() => instance.owned.length === 256, 'all shards are open');
+  expect([calls, instance.lease]).toEqual([256, lease]);
+});
+
+test('an instance keeps its lease if its calls of onAcquire compute for longer than the TTL', async () => {
+  const { time } = cluster;
+  // A computation advances the clock of the process, and its timers wait until the end of the turn.
+  let busyUntil = 0;
+  const now = (): number => Math.max(time.now, busyUntil);
+  const after = (ms: number, task: () => void): (() => void) => time.schedule(now() - time.now + ms, task);
+  const environment = { now, after, random: () => 0.5 };
+  const client = createClient([new SimTransport(cluster.node('n1'))], text, { environment });
+  let calls = 0;
+  const onAcquire = (): void => void (calls++, (busyUntil = now() + 30));
+  const instance = await cluster.run(client.shards('orders').join({ onAcquire }));
+  await cluster.advance('10s');
+  expect([calls, instance.owned.length]).toEqual([256, 256]);
 });
 
 test('an error of all shards is one warning a minute, and another error is another warning', async () => {
