@@ -49,6 +49,7 @@ export function instance(tables: string): ShopInstance {
       process.once('disconnect', () => process.exit()); // the shop has ended
       await database.create(tables);
       const url = await app.listen({ host: '127.0.0.1', port: Number(process.env['SHOP_PORT'] ?? 0) });
+      flushCompileCache(); // blocks for a while, so most of it is written before a lease runs
       await service.start({ address: new URL(url).host, healthPort: 0 });
       process.send?.(service.healthUrl);
       flushCompileCache(); // a killed process could not write it

@@ -3,6 +3,7 @@ import { spawn } from 'node:child_process';
 import type { ChildProcess } from 'node:child_process';
 import { closeSync, openSync, readFileSync } from 'node:fs';
 
+import { throttle } from './cpu-limit.ts';
 import type { Link } from './proxy.ts';
 import type { SignalMessage } from './signal-messages.ts';
 
@@ -27,12 +28,6 @@ export interface ProcessOptions {
 const RESTART_MS = 500;
 /** Long, because nine processes start at the same time, and the machine may be busy. */
 const START_TIMEOUT_MS = 180_000;
-
-/** A throttled process gets this share of a core, and can save it up for one period. */
-const CPU_SHARE = 0.1;
-const PERIOD_MS = 100;
-/** Unit in which Linux reports CPU time. */
-const TICK_MS = 10;
 
 const HAS_SIGNALS = process.platform !== 'win32';
 const NODE_FLAGS = HAS_SIGNALS ? [] : ['--import', new URL('signal-messages.ts', import.meta.url).href];
@@ -190,27 +185,6 @@ export class ShopProcess {
       console.error((error as Error).message);
     }
   }
-}
-
-/** Stops a process whenever it has used up its share of the CPU, as a limit of Linux does. */
-function throttle(child: ChildProcess): void {
-  /** Time from which the process may run again. */
-  let freeAt = performance.now();
-  let usedMs = 0;
-  const timer = setInterval(() => {
-    const [now, beforeMs] = [performance.now(), usedMs];
-    usedMs = cpuMsOf(child.pid!);
-    freeAt = Math.max(freeAt, now - PERIOD_MS) + (usedMs - beforeMs) / CPU_SHARE;
-    child.kill(freeAt > now ? 'SIGSTOP' : 'SIGCONT');
-  }, TICK_MS);
-  child.once('exit', () => clearInterval(timer));
-}
-
-/** CPU time of all threads of a process: the fields `utime` and `stime` of proc_pid_stat(5). */
-function cpuMsOf(pid: number): number {
-  const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
-  const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
-  return (Number(fields[11]) + Number(fields[12])) * TICK_MS;
 }
 
 function sendSignal(child: ChildProcess, signal: 'SIGTERM' | 'SIGUSR2' | 'SIGKILL'): void {

@@ -4,6 +4,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 
+import { cpuShare } from './cpu-limit.ts';
 import { randomOrder } from './customers.ts';
 import { deploy, until } from './operations.ts';
 import { SERVICES } from './shop.ts';
@@ -38,6 +39,7 @@ export async function smallPods({ shop, random, log }: Stage): Promise<readonly 
   };
   const [problems] = await Promise.all([operator().finally(() => (isOver = true)), customer()]);
   await shop.settle();
+  log(`a tenth of the reference core was ${cpuShare(Infinity).toFixed(2)} of a core of this machine`);
   const lines = shop.instances.flatMap(({ name, output }) =>
     output.filter((line) => !EXPECTED.test(line)).map((line) => `${name}: ${line}`),
   );
