@@ -321,7 +321,10 @@ export class Agent extends MemberCalls implements KvorumNode {
       memberMs: () => (this.#upstream.size > 0 ? env.now() : view.reportedMs),
     });
     this.#joined = { clusterId, succession, discovery, view, briefing, silent };
-    for (const peer of transport.peers()) if (!isAgent(peer.hello)) this.#upstream.up(peer);
+    for (const peer of transport.peers().filter(({ hello }) => !isAgent(hello))) {
+      this.#met(peer.hello, peer.credential);
+      this.#upstream.up(peer);
+    }
     for (const metric of this.#metrics) this.registry.removeSingleMetric(metric);
     this.#metrics = namesAddedBy(this.registry, () => {
       registerGossipMetrics(this.registry, discovery.gossip, { links });
@@ -353,7 +356,7 @@ export class Agent extends MemberCalls implements KvorumNode {
   #met(hello: Hello, credential: PeerCredential): void {
     const { credentials, env } = this.#runtime;
     const joined = this.#joined;
-    if (joined === null || hello.clusterId === joined.clusterId) return;
+    if (joined === null) return;
     // An agent without the secret cannot ask a peer for more than the agent key.
     if (credential.type !== 'secret' && !(credential.type === 'agentKey' && credentials.isReceived)) return;
     const successor = joined.succession.met(hello);

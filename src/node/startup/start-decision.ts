@@ -36,6 +36,8 @@ export interface MemberFacts {
   /** `looking`: it has restarted, and does not vote yet. `led`: it has known a leader since. */
   readonly stage: 'looking' | 'electing' | 'led';
   readonly isAlone: boolean;
+  /** With `voters`: the other members are spares, so this member can elect itself. */
+  readonly isSoleVoter: boolean;
   /** What the linked members say of a leader. `untold`: one of them may have one. */
   readonly links: 'none' | 'leaderless' | 'untold' | 'led';
   /** `late`: an address has been silent for the time of one dial. `over`: for three, or none is. */
@@ -96,6 +98,7 @@ function decideMember(facts: MemberFacts): StartDecision {
   if (facts.isDoubted) return wait('doubted');
   // A stop lasts, so a busy member that may have a leader gets more time to answer.
   if (dials === 'open' || (dials === 'late' && hasSuccessor)) return wait('dials');
-  if (isAlone && facts.hasRivalAtJoin) return stop('rival-at-join');
+  const isByItself = isAlone || (facts.isSoleVoter && links === 'none');
+  if (isByItself && facts.hasRivalAtJoin) return stop('rival-at-join');
   return isSucceeded ? stop('successor') : SERVE;
 }

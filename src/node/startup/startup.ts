@@ -394,7 +394,8 @@ export class Startup implements MemberPart {
 
   #memberFacts({ connections, replica }: Member): MemberFacts {
     const { env, identity, store, transport } = this.#runtime;
-    const [{ group }, { leader }, { isResolved, rows }] = [replica, replica.core.status(), connections.table];
+    const [{ group }, { isResolved, rows }] = [replica, connections.table];
+    const { configuration, leader } = replica.core.status();
     const peers = transport.peers().filter(({ hello, credential }) => isProvenMember(hello, credential));
     const members = peers.filter(({ id }) => connections.has(id));
     const isLed = (leader ?? identity.id) !== identity.id || members.some(({ hello }) => fieldsOf(hello).hasLeader);
@@ -407,11 +408,13 @@ export class Startup implements MemberPart {
     const refusals = rows.flatMap(({ result, refusal }) =>
       result === 'refused' && refusal?.by === 'them' ? refusal : [],
     );
+    const voters = new Set([...configuration.voters, ...configuration.votersOutgoing]);
     const { clusterId } = this.bootstrap.map!;
     return {
       data: 'member',
       stage: this.stage === 'looking' ? 'looking' : replica.hasHadLeader ? 'led' : 'electing',
       isAlone: isAlone(replica),
+      isSoleVoter: this.#options.voters !== null && voters.size === 1 && voters.has(identity.id),
       links: isLed ? 'led' : isUntold ? 'untold' : members.length > 0 ? 'leaderless' : 'none',
       dials: isAnswered || timeouts >= 3 ? 'over' : timeouts >= 1 ? 'late' : 'open',
       isDoubted: refusals.some(({ code, hello }) => code === 'ERR_UNAVAILABLE' && hello?.clusterId === clusterId),

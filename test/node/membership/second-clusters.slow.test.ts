@@ -150,6 +150,25 @@ describe('n3 is restored', () => {
     expect(agent.node.clusterId).toBe(clusterId);
   });
 
+  test('by mistake: an agent learns from its members that they have worked beside n3', async () => {
+    cluster = await clusterOfToday(6);
+    const origin = await originOf(await save(cluster, 'n1'));
+    cluster.node('n3').crash();
+    const { node: n3 } = await begin(cluster, 'n3', origin);
+    const uninformed = cluster.add('image');
+    uninformed.copyFrom(n3);
+    await cluster.advance('15s');
+    n3.crash();
+    n3.copyFrom(uninformed);
+    const agent = addNode(cluster, 'shop', { role: 'agent', dataDir: 'shop', join: ['n1:1', 'n3:1'] });
+    await boot(agent);
+    const { clusterId } = agent.node;
+    for (const name of ['n1', 'n2']) cluster.node(name).crash();
+    expect(await boot(n3)).toEqual(['ready']);
+    await cluster.advance('40s');
+    expect(agent.node.clusterId).toBe(clusterId);
+  });
+
   test('by mistake: an agent stays with its cluster through a long restart of a member', async () => {
     const agent = await clusterWithAgent(6);
     const [n1, n2] = await restore();

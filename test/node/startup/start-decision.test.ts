@@ -77,6 +77,7 @@ describe('a member', () => {
     data: ['member'],
     stage: ['looking', 'electing', 'led'],
     isAlone: BOTH,
+    isSoleVoter: BOTH,
     links: ['none', 'leaderless', 'untold', 'led'],
     dials: ['open', 'late', 'over'],
     isDoubted: BOTH,
@@ -86,6 +87,7 @@ describe('a member', () => {
   });
   const isOutcast = (facts: MemberFacts): boolean => facts.isAlone && facts.isDisowned;
   const when = actionsOf(all.filter((facts) => !isOutcast(facts)));
+  const isByItself = (facts: MemberFacts): boolean => facts.isAlone || (facts.isSoleVoter && facts.links === 'none');
   const looks = (facts: MemberFacts): boolean => facts.stage === 'looking' && facts.links !== 'led';
 
   test('stops at any stage if it is alone and disowned', () => {
@@ -97,7 +99,7 @@ describe('a member', () => {
   });
 
   test('with peers stops only for a successor, and never while a peer may have a leader', () => {
-    expect(when((facts) => !facts.isAlone && (!facts.hasSuccessor || facts.links === 'untold'))).toEqual([
+    expect(when((facts) => !isByItself(facts) && (!facts.hasSuccessor || facts.links === 'untold'))).toEqual([
       'serve',
       'wait',
     ]);
@@ -105,8 +107,9 @@ describe('a member', () => {
 
   test('that is alone stops only at its start, for a rival at join', () => {
     const hasRival = (facts: MemberFacts): boolean => looks(facts) && facts.hasRivalAtJoin;
-    expect(when((facts) => facts.isAlone && hasRival(facts))).toEqual(['stop', 'wait']);
+    expect(when((facts) => isByItself(facts) && hasRival(facts))).toEqual(['stop', 'wait']);
     expect(when((facts) => facts.isAlone && !hasRival(facts))).toEqual(['serve', 'wait']);
+    expect(when((facts) => isByItself(facts) && !hasRival(facts) && !facts.hasSuccessor)).toEqual(['serve', 'wait']);
   });
 
   test('never helps to elect a first leader beside a successor', () => {

@@ -227,6 +227,19 @@ test('a killed sole member stops if join leads to its successor', async () => {
   expect(String(last.failure)).toContain('join leads to');
 });
 
+test('a killed sole voter with a spare stops if join leads to an unrelated cluster', async () => {
+  const [world, last] = await soleInstance();
+  expect(last.node.cluster().members).toHaveLength(2);
+  world.kill(last);
+  world.bucket.files.clear();
+  world.start(2);
+  await world.cluster.run(world.found(await world.founder()));
+  await world.ready();
+  world.restart(last);
+  await world.cluster.advance('15s');
+  expect(String(last.failure)).toContain('join leads to');
+});
+
 test.each(['its mark', 'all its files'])('a disk that returns stops for a successor, even without %s', async (lost) => {
   const [world, last] = await stoppedFleet();
   const { bucket, cluster } = world;
