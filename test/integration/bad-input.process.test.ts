@@ -11,7 +11,7 @@ import path from 'node:path';
 import { describe, expect, onTestFinished, test } from 'vitest';
 
 import { problem, type Answer } from './api.ts';
-import { Cluster, STABLE, type ClusterOptions, type NodeProcess } from './cluster.ts';
+import { Cluster, NO_ELECTION, type ClusterOptions, type NodeProcess } from './cluster.ts';
 import { until } from './until.ts';
 
 async function single(options: ClusterOptions = {}): Promise<NodeProcess> {
@@ -136,7 +136,7 @@ async function sendGarbage(port: number): Promise<void> {
 
 describe('on the peer port', () => {
   test('garbage costs the connection and nothing else', async () => {
-    const cluster = await Cluster.start({ args: STABLE });
+    const cluster = await Cluster.start({ args: NO_ELECTION });
     const leader = await cluster.leader();
     const { term } = await leader.api.cluster();
     for (const node of cluster.nodes) await sendGarbage(node.peerPort);
@@ -150,7 +150,7 @@ describe('on the peer port', () => {
 
 describe('a node that must not start', () => {
   test('wrong secret, of a member', async () => {
-    const cluster = await Cluster.start({ args: STABLE });
+    const cluster = await Cluster.start({ args: NO_ELECTION });
     const stranger = cluster.node('n3');
     await stranger.kill();
     const file = path.join(cluster.directory, 'wrong');

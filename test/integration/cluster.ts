@@ -20,6 +20,8 @@ export { freePorts };
  * busy for a second must not cause an election.
  */
 export const STABLE = ['--election-timeout', '3s'] as const;
+/** For tests that fail if the term changes. */
+export const NO_ELECTION = ['--election-timeout', '10s'] as const;
 
 export interface ClusterOptions {
   /** Default 3. */

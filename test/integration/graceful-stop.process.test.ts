@@ -4,7 +4,7 @@
  */
 import { expect, test } from 'vitest';
 
-import { Cluster, STABLE } from './cluster.ts';
+import { Cluster, NO_ELECTION } from './cluster.ts';
 import { Load } from './load.ts';
 import { until } from './until.ts';
 
@@ -12,7 +12,7 @@ import { until } from './until.ts';
 const ELECTION_TIMEOUT = '"role":"preCandidate"';
 
 test('a leader that is asked to stop hands over; writes through the others do not fail', async () => {
-  const cluster = await Cluster.start({ args: STABLE });
+  const cluster = await Cluster.start({ args: NO_ELECTION });
   const leader = await cluster.leader();
   const others = await cluster.followers();
   const { term } = await leader.api.cluster();

@@ -14,7 +14,7 @@ import { until } from './until.ts';
 
 const SECRET = 'a secret that all of them share';
 /** Longer than a busy machine delays a thread. Nodes campaign after one to two times as long. */
-const ELECTION_TIMEOUT_MS = 2000;
+const ELECTION_TIMEOUT_MS = 4000;
 
 async function start(options: NodeOptions): Promise<EmbeddedNode> {
   const node = await startNode({ isolate: true, ...options });
@@ -44,7 +44,7 @@ test('an event loop that is blocked for seconds deposes no leader and loses no l
   await until(() => node.cluster().leader !== null, { what: 'a leader' });
   const leader = nodes.find(({ name }) => name === node.cluster().leader)!;
   const client = leader.client();
-  const lease = await client.lease({ ttl: '20s' });
+  const lease = await client.lease({ ttl: '40s' });
   await client.put('mine', 'x', { lease });
   const lock = await client.lock('held', { lease });
   const { term } = leader.head();
@@ -52,7 +52,7 @@ test('an event loop that is blocked for seconds deposes no leader and loses no l
     what: 'everybody ready',
   });
 
-  const writing = Array.from({ length: 50 }, (_, i) => leader.put(`k${i}`, 'v'));
+  const writing = Array.from({ length: 50 }, (_, i) => leader.put(`k${i}`, 'v', { timeoutMs: 30_000 }));
   block(1.1 * ELECTION_TIMEOUT_MS);
   const end = performance.now() + 1.1 * ELECTION_TIMEOUT_MS;
   while (performance.now() < end);

@@ -4,7 +4,7 @@
  */
 import { expect, test } from 'vitest';
 
-import { Cluster, STABLE } from './cluster.ts';
+import { Cluster, NO_ELECTION } from './cluster.ts';
 import { inParallel, Load } from './load.ts';
 import { until } from './until.ts';
 
@@ -14,7 +14,7 @@ test(
   'a follower that has missed 100,000 writes installs a snapshot during further writes, without a new term',
   { timeout: 300_000 },
   async () => {
-    const cluster = await Cluster.start({ args: ['--log-keep-bytes', '1MiB', ...STABLE] });
+    const cluster = await Cluster.start({ args: ['--log-keep-bytes', '1MiB', ...NO_ELECTION] });
     const leader = await cluster.leader();
     const [away, other] = await cluster.followers();
     if (away === undefined || other === undefined) throw new Error('a cluster of three has two followers');

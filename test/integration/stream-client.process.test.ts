@@ -15,7 +15,7 @@ import { encodeFrame, METHOD, REQUESTS } from '../../src/node/remote/protocol.ts
 import { createLibp2pTransport } from '../../src/transport/libp2p/libp2p-transport.ts';
 import { memberId } from '../../src/transport/libp2p/peer-id.ts';
 import type { Hello, PeerEvent, Transport } from '../../src/transport/types.ts';
-import { Cluster, STABLE } from './cluster.ts';
+import { Cluster, NO_ELECTION } from './cluster.ts';
 import type { NodeProcess } from './cluster.ts';
 import { until } from './until.ts';
 
@@ -141,7 +141,7 @@ async function intrude(secret: string, given: Partial<Hello>, key?: PrivateKey):
 }
 
 test('a client is never taken for a member, and may only send requests', async () => {
-  const cluster = await Cluster.start({ args: STABLE });
+  const cluster = await Cluster.start({ args: NO_ELECTION });
   const secret = secretOf(cluster);
   const [target] = cluster.nodes;
   const address = `127.0.0.1:${target!.peerPort}`;

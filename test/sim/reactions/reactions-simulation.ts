@@ -35,7 +35,13 @@ export async function simulateReactions(
   const isUnharmed = failedCalls + lostLeases + movedShards + on.leaderChanges + on.idleShardSeconds === 0;
   if (!isUnharmed) write?.('without reactions:');
   const off = isUnharmed ? on : await new TroubleRun(plan, false, write).run();
-  const violations = [...stillness(plan, on, off), ...bounds(plan, on), ...recovery(plan, on), ...harm(plan, on, off)];
+  const isAtLimit = isStatedLimit(plan) && on.trouble.lostLeases > off.trouble.lostLeases;
+  const violations = [
+    ...stillness(plan, on, off, isAtLimit),
+    ...bounds(plan, on),
+    ...recovery(plan, on),
+    ...harm(plan, on, off, isAtLimit),
+  ];
   if (violations.length > 0) {
     throw new ReactionsFailure([`seed ${seed}: ${describePlan(plan)}`, ...violations].join('\n  '));
   }
@@ -47,20 +53,32 @@ export async function simulateReactions(
     faults: { [plan.kind]: 1 },
     marks: {
       'trouble of all parts': Number(plan.hit === plan.parts),
+      'starved members lost short leases': Number(isAtLimit),
       'reactions moved the lead': Number(on.leaderChanges > off.leaderChanges),
       'reactions moved shards': Number(plan.kind === 'check' && on.trouble.movedShards > 0),
     },
   };
 }
 
+/** See docs/limits.md#starved-members. It excuses lost leases and their shards, and no more. */
+function isStatedLimit({ kind, hit, parts, clients, ttlMs }: TroublePlan): boolean {
+  return kind === 'starved' && hit === parts && clients >= 200 && ttlMs <= 5000;
+}
+
 /**
  * Trouble that hits all alike moves no shard and no lead. Elections and expired leases are no
  * reactions: if they happen without reactions too, `harm` compares their numbers.
  */
-function* stillness({ hit, parts, kind }: TroublePlan, on: Measurements, off: Measurements): Iterable<string> {
+function* stillness(
+  { hit, parts, kind }: TroublePlan,
+  on: Measurements,
+  off: Measurements,
+  isAtLimit: boolean,
+): Iterable<string> {
   if ((hit > 0 && hit < parts) || kind === 'down' || kind === 'small-pod') return;
   const { movedShards } = on.trouble;
-  if (movedShards > 0 && off.trouble.lostLeases === 0) yield `all were hit alike, and ${movedShards} shards moved`;
+  if (movedShards > 0 && off.trouble.lostLeases === 0 && !isAtLimit)
+    yield `all were hit alike, and ${movedShards} shards moved`;
   if (on.leaderChanges > 0 && off.leaderChanges === 0) yield 'all were hit alike, and the lead moved';
 }
 
@@ -102,13 +120,19 @@ function* recovery({ shards, instances }: TroublePlan, { before, after, ...state
 }
 
 /** No case is clearly worse than without reactions: by half, and by more than chance explains. */
-function* harm({ clients, shards }: TroublePlan, on: Measurements, off: Measurements): Iterable<string> {
+function* harm(
+  { clients, shards }: TroublePlan,
+  on: Measurements,
+  off: Measurements,
+  isAtLimit: boolean,
+): Iterable<string> {
   const compared: readonly (readonly [what: string, count: (run: Measurements) => number, chance: number])[] = [
     ['failed calls', ({ trouble }) => trouble.failedCalls, 0.02 * off.trouble.calls],
     ['lost leases', ({ trouble }) => trouble.lostLeases, Math.max(2, 0.1 * clients)],
     ['idle seconds of shards', ({ idleShardSeconds }) => idleShardSeconds, 5 * shards],
   ];
   for (const [what, count, chance] of compared) {
+    if (isAtLimit && what !== 'failed calls') continue;
     if (count(on) > 1.5 * count(off) + chance) yield `${count(on)} ${what}, and only ${count(off)} without reactions`;
   }
 }

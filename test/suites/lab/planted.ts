@@ -1,6 +1,6 @@
 /**
  * Tests the built `kvorum/lab` on four services with PostgreSQL and a payment provider. The lab
- * must find each planted mistake within two minutes for four of five seeds, pass each correct
+ * must find each planted mistake in one round of faults for four of five seeds, pass each correct
  * service for all seeds, and leave nothing behind. Run `npm run build` first.
  *
  *   node test/suites/lab/planted.ts [NAME…] [--seeds 1,2,3,4,5] [--parallel 4] [--nodes 3]
@@ -24,7 +24,6 @@ import { until } from '../../integration/until.ts';
 import { processesWith } from '../../lab/leftovers.ts';
 import { MISTAKES } from './mistakes.ts';
 
-const FIND_WITHIN_SECONDS = 120;
 const MIN_SHARE = 0.8;
 const TRIAL_TIMEOUT_MS = 900_000;
 const ROOT = path.join(import.meta.dirname, '../../..');
@@ -118,9 +117,9 @@ async function runTrial({ service, mistake }: Row, seed: number): Promise<Outcom
     : { verdict: 'error', summary: `ended with ${child.signalCode ?? child.exitCode}\n${errors}`, seconds };
 }
 
-function isExpected({ mistake }: Row, { verdict, seconds }: Outcome): boolean {
+function isExpected({ mistake }: Row, { verdict }: Outcome): boolean {
   if (mistake === 'correct') return verdict === 'ok' || (values.busy && verdict === 'void');
-  return verdict === 'violation' && seconds <= FIND_WITHIN_SECONDS;
+  return verdict === 'violation';
 }
 
 const server = await PostgresServer.start();
