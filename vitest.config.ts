@@ -3,36 +3,8 @@ import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { configDefaults, defineConfig } from 'vitest/config';
 
+import { DurationRecorder, DURATIONS, DurationSequencer, isPlain, modesOf } from './test/support/durations.ts';
 import { SkipReporter } from './test/support/skip-reporter.ts';
-
-/** Files that count as basic beside the plain unit tests. */
-const BASIC = new Set([
-  'test/cmd/commands.process.test.ts',
-  'test/compatibility/released-data.process.test.ts',
-  'test/http/contract.cluster.test.ts',
-  'test/http/coordination.cluster.test.ts',
-  'test/http/kv.cluster.test.ts',
-  'test/integration/smoke.process.test.ts',
-  'test/sim/few-seeds.test.ts',
-]);
-
-/** Files that only `.ci/release dht` runs. Cheaper tests make the same checks with each change. */
-const DHT_STEP = new Set([
-  'test/integration/mixed-agents.process.test.ts',
-  'test/integration/no-members.process.test.ts',
-]);
-
-/** Files that do not fit into the time of `.ci/run`. `.ci/nightly` runs them each night. */
-const NIGHTLY = new Set([
-  'test/integration/console-size.process.test.ts',
-  'test/integration/etcd-patroni.process.test.ts',
-  'test/integration/etcd-soak.process.test.ts',
-  'test/integration/peers.process.test.ts',
-  'test/integration/shop-outages.process.test.ts',
-  'test/integration/shop-page.process.test.ts',
-  'test/sim/churn.test.ts',
-  'test/sim/reactions.test.ts',
-]);
 
 /**
  * Sizes of the long runs, by `--mode`. A script of package.json cannot set variables on Windows.
@@ -50,9 +22,6 @@ const NOT_UNDER_WINE = /^ *(?:await )?using \w+ =|execFileSync\('tar'/m;
 
 const sourceOf = (file: string): string => readFileSync(join(import.meta.dirname, file), 'utf8');
 
-const COSTLY_LIST = 'test/costly-files.txt';
-const COSTLY = new Set(sourceOf(COSTLY_LIST).match(/^test\S+/gm));
-
 function projectOf(file: string): string {
   if (/^test\/(?:sim|suites\/fuzz)\//.test(file)) return 'sim';
   if (file.startsWith('test/integration/shop')) return 'shop';
@@ -62,20 +31,12 @@ function projectOf(file: string): string {
   return OBSERVES_PROCESS.test(source) ? 'isolated' : 'unit';
 }
 
-/** `npm test` runs the basic files that are not costly. The run for Windows has all of them. */
-function isBasic(file: string): boolean {
-  return (
-    BASIC.has(file) || !/^test\/(?:sim|suites\/fuzz|integration)\/|\.(?:slow|cluster|process)\.test\.ts$/.test(file)
-  );
-}
-
 function isSelected(file: string, mode: string): boolean {
-  if (mode === 'dht' || DHT_STEP.has(file)) return mode === 'dht' && DHT_STEP.has(file);
-  if (mode === 'wine')
-    return file.startsWith('test/suites/platforms/') || (isBasic(file) && !NOT_UNDER_WINE.test(sourceOf(file)));
-  if (!['quick', 'rest', 'nightly'].includes(mode)) return true;
-  if (NIGHTLY.has(file)) return mode === 'nightly';
-  return mode === (isBasic(file) && !COSTLY.has(file) ? 'quick' : 'rest');
+  const modes = modesOf(file);
+  if (mode !== 'wine')
+    return ['quick', 'rest', 'nightly', 'dht'].includes(mode) ? modes.includes(mode) : !modes.includes('dht');
+  if (file.startsWith('test/suites/platforms/')) return true;
+  return (isPlain(file) || modes.includes(mode)) && !NOT_UNDER_WINE.test(sourceOf(file));
 }
 
 /**
@@ -94,8 +55,8 @@ export default defineConfig(({ mode }) => {
   const found = globSync('test/**/*.test.ts', { cwd: import.meta.dirname, exclude: ['test/suites/orm'] });
   const all = found.map((file) => file.replaceAll('\\', '/'));
   const files = all.filter((file) => isSelected(file, mode));
-  const gone = [...BASIC, ...COSTLY, ...NIGHTLY].filter((file) => !all.includes(file));
-  if (gone.length > 0) throw new Error(`vitest.config.ts or ${COSTLY_LIST} names missing files: ${gone.join(', ')}`);
+  const gone = [...DURATIONS.keys()].filter((file) => !all.includes(file));
+  if (gone.length > 0) throw new Error(`test/durations.txt names missing files: ${gone.join(', ')}`);
   const project = (name: string, options: object) => ({
     extends: true as const,
     test: { name, include: files.filter((file) => projectOf(file) === name), ...options },
@@ -104,7 +65,8 @@ export default defineConfig(({ mode }) => {
     test: {
       globalSetup: 'test/support/global-setup.ts',
       setupFiles: 'test/support/own-options.ts',
-      reporters: [...configDefaults.reporters, new SkipReporter()],
+      reporters: [...configDefaults.reporters, new SkipReporter(), new DurationRecorder()],
+      sequence: { sequencer: DurationSequencer },
       env: SIZES[mode] ?? {},
       restoreMocks: true,
       unstubEnvs: true,
@@ -115,13 +77,13 @@ export default defineConfig(({ mode }) => {
       // The default of a second is too short for a busy machine.
       expect: { poll: { timeout: 10_000 } },
       // These limits end a hang. They say nothing about speed: the workers share the machine.
-      testTimeout: 30_000,
+      testTimeout: 300_000,
       hookTimeout: 30_000,
       projects: [
         project('unit', { isolate: false }),
         project('isolated', {}),
         project('mocked', { experimental: { viteModuleRunner: true } }),
-        project('sim', { testTimeout: 60_000 }),
+        project('sim', { testTimeout: 600_000 }),
         project('integration', { testTimeout: 120_000, hookTimeout: 60_000 }),
         project('shop', { testTimeout: 120_000, hookTimeout: 60_000, maxWorkers: 1, sequence: { groupOrder: 1 } }),
       ],

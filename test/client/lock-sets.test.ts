@@ -104,7 +104,7 @@ async function play(seed: number): Promise<string[]> {
   return outcomes;
 }
 
-test('callers with overlapping sets never deadlock, and leave nothing held', { timeout: 120_000 }, async () => {
+test('callers with overlapping sets never deadlock, and leave nothing held', async () => {
   const outcomes = new Set<string>();
   // In the last seed, a caller aborts between a grant and its first renewal.
   for (const seed of [...Array.from({ length: 30 }, (_, at) => at + 1), 360]) {

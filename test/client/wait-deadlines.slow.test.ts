@@ -93,7 +93,7 @@ describe.each(Object.entries(KINDS))('the wait for one %s', (kind, take) => {
   const first = TEST_SEED * 10_000 + Object.keys(KINDS).indexOf(kind) * 2500;
   const seeds = Array.from({ length: CASES }, (_, at) => first + at);
 
-  test.each(seeds)('ends with its grant or at its deadline, seed %d', { timeout: 60_000 }, async (seed) => {
+  test.each(seeds)('ends with its grant or at its deadline, seed %d', async (seed) => {
     const random = new Random(seed);
     const cluster = await simCluster({ seed });
     onTestFinished(() => cluster.close());

@@ -65,28 +65,24 @@ test.each([
   ['pause', 4000],
   ['pause', 10_000],
   ['partition', 4000],
-] as const)(
-  'a change of the leader stops no command: %s, --timeout %i',
-  async (fault, timeoutMs) => {
-    for (let seed = 1; seed <= 3; seed++) {
-      const cluster = await started(3, seed);
-      // The clients begin at different nodes, and their renewals are due at different times.
-      const all = [];
-      for (let i = 0; i < 20; i++) {
-        const client = cluster.client({ timeout: timeoutMs, attemptTimeout: timeoutMs / 2 });
-        all.push(watch(cluster, await cluster.run(client.lock(`relay ${i}`)), { ...DEFAULTS, timeoutMs }));
-        await cluster.advance(250);
-      }
-      const leader = cluster.leader!;
-      const others = cluster.nodes.filter((node) => node !== leader).map(({ name }) => name);
-      if (fault === 'partition') cluster.partition([leader.name], others);
-      else leader[fault]();
-      await cluster.advance('16s');
-      expect(
-        all.filter(({ stop }) => stop !== undefined),
-        `seed ${seed}`,
-      ).toEqual([]);
+] as const)('a change of the leader stops no command: %s, --timeout %i', async (fault, timeoutMs) => {
+  for (let seed = 1; seed <= 3; seed++) {
+    const cluster = await started(3, seed);
+    // The clients begin at different nodes, and their renewals are due at different times.
+    const all = [];
+    for (let i = 0; i < 20; i++) {
+      const client = cluster.client({ timeout: timeoutMs, attemptTimeout: timeoutMs / 2 });
+      all.push(watch(cluster, await cluster.run(client.lock(`relay ${i}`)), { ...DEFAULTS, timeoutMs }));
+      await cluster.advance(250);
     }
-  },
-  120_000,
-);
+    const leader = cluster.leader!;
+    const others = cluster.nodes.filter((node) => node !== leader).map(({ name }) => name);
+    if (fault === 'partition') cluster.partition([leader.name], others);
+    else leader[fault]();
+    await cluster.advance('16s');
+    expect(
+      all.filter(({ stop }) => stop !== undefined),
+      `seed ${seed}`,
+    ).toEqual([]);
+  }
+});

@@ -7,14 +7,10 @@ import { testDirectory } from '../support/temporary-directory.ts';
 
 const PROGRAMS = path.join(import.meta.dirname, 'programs');
 
-test.each(globSync('*.ts', { cwd: PROGRAMS }))(
-  '%s works',
-  async (file) => {
-    const home = testDirectory();
-    const { run } = (await import(pathToFileURL(path.join(PROGRAMS, file)).href)) as {
-      run: (dataDir: string) => Promise<void>;
-    };
-    await run(path.join(home, 'data'));
-  },
-  60_000,
-);
+test.each(globSync('*.ts', { cwd: PROGRAMS }))('%s works', async (file) => {
+  const home = testDirectory();
+  const { run } = (await import(pathToFileURL(path.join(PROGRAMS, file)).href)) as {
+    run: (dataDir: string) => Promise<void>;
+  };
+  await run(path.join(home, 'data'));
+});

@@ -6,7 +6,7 @@ import { surfaceOf } from './surface.ts';
 
 const compiler = notUnderWine('node_modules has the compiler of TypeScript for Linux only');
 
-test('everything that was released is still there', { ...needs(compiler), timeout: 120_000 }, async () => {
+test('everything that was released is still there', needs(compiler), async () => {
   expect(missingFrom(await surfaceOf(ROOT), readReleased())).toEqual([]);
 });
 

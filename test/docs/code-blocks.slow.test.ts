@@ -109,4 +109,4 @@ test('the code on all pages has no type error, and wrong calls would be noticed'
   const errors = errorsIn([...blocks, ...wrong.map((code, line) => ({ page: 'wrong', line, code }))]);
   expect(errors.filter((error) => !error.startsWith('wrong:'))).toEqual([]);
   expect(errors.map((error) => error.split(': ')[0])).toEqual(['wrong:0', 'wrong:1', 'wrong:2']);
-}, 120_000);
+});

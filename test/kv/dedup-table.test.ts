@@ -213,7 +213,7 @@ describe('DedupTable by key', () => {
     }
     expect(once.table.keyCount).toBe(20_000);
     expect(once.records.size).toBe(20_000);
-  }, 60_000);
+  });
 });
 
 describe('DedupTable by session', () => {

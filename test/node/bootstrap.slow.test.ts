@@ -250,7 +250,7 @@ describe('a static cluster', () => {
         expect(members.map((member) => member.error)).toEqual([null, null, null]);
       }
     }
-  }, 60_000);
+  });
 
   test('is never formed twice although a member is wiped at any point', async () => {
     const outcomes = new Map<string, number>();
@@ -281,7 +281,7 @@ describe('a static cluster', () => {
     expect([...outcomes.keys()]).toContain('3 formed; wiped: formed');
     expect([...outcomes.keys()]).toContain('0 formed; wiped: ERR_BOOTSTRAP_CONFLICT');
     expect([...outcomes.keys()]).toContain('2 formed; wiped: ERR_MEMBER_REPLACED');
-  }, 60_000);
+  });
 });
 
 describe('a node that does not belong', () => {

@@ -49,5 +49,4 @@ test.each(process.env['KVORUM_ALL_REPLAYS'] === '1' ? ALL : USUAL)(
       expect(await openRuns(cluster)).toMatchObject(hasEnded ? [] : [{ state: halts }]);
     });
   },
-  120_000,
 );

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { Churn } from './churn.ts';
 
-test('nothing grows in two hours of steady use', { timeout: 300_000 }, async () => {
+test('nothing grows in two hours of steady use', async () => {
   const report = await new Churn(1).run(2);
   expect(report.acknowledged).toBeGreaterThan(1500);
   // A run that restarts no node proves nothing about restarts.

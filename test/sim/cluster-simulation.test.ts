@@ -71,7 +71,7 @@ async function runAll(
 describe('whole clusters under faults', () => {
   const base = 1000 * TEST_SEED;
 
-  test(`${FIXED_SEEDS.length} known seeds`, { timeout: 600_000 }, async () => {
+  test(`${FIXED_SEEDS.length} known seeds`, async () => {
     const totals = await runAll(FIXED_SEEDS);
     expect(totals.ok).toBeGreaterThan(15_000);
     // A fault that is never injected proves nothing.
@@ -98,11 +98,11 @@ describe('whole clusters under faults', () => {
     },
   );
 
-  test(`${MORE_SEEDS} more seeds from ${base}`, { timeout: 600_000 }, async () => {
+  test(`${MORE_SEEDS} more seeds from ${base}`, async () => {
     expect((await runAll(Array.from({ length: MORE_SEEDS }, (_, i) => base + i))).seeds).toBe(MORE_SEEDS);
   });
 
-  test('one seed makes one history', { timeout: 600_000 }, async () => {
+  test('one seed makes one history', async () => {
     for (const seed of [3, 23, base]) expect(await runCluster(seed), `seed ${seed}`).toEqual(await runCluster(seed));
   });
 });
@@ -119,7 +119,7 @@ describe('a plan', () => {
     );
   });
 
-  test('that does not fail is not shrunk', { timeout: 60_000 }, async () => {
+  test('that does not fail is not shrunk', async () => {
     const plan = { ...drawPlan(1), faultPhaseMs: 500 };
     const failure = new SimulationFailure(1, 0, [], new Error('made up'));
     expect((await shrink(plan, failure, () => false)).cut).toEqual({});

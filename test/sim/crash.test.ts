@@ -47,7 +47,7 @@ function runWithCrash(commands: readonly string[], at: number, victim: NodeId, s
 describe('a crash at every step', () => {
   for (const file of readdirSync(directory).toSorted()) {
     if (!file.endsWith('.txt')) continue;
-    test(file, { timeout: 60_000 }, () => {
+    test(file, () => {
       const commands = parseScenario(readFileSync(new URL(file, directory), 'utf8')).map(({ command }) => command);
       const probe = new Cluster();
       const scenario = new Scenario(probe);

@@ -83,7 +83,7 @@ describe.each(['a kill', 'an orderly deploy'])('after %s', (end) => {
     await cluster.advance('45s');
     await cluster.run(Promise.all(calls));
     open = await openRuns(cluster);
-  }, 120_000);
+  });
 
   afterAll(() => {
     cluster.close();

@@ -11,4 +11,4 @@ test(`generated flows end with the effects of the model (seed ${SEED})`, async (
   const { faults, held } = await playWorld(planWorld(SEED, 400, false));
   expect(Object.fromEntries(faults)).toEqual({});
   expect(held.size).toBeGreaterThan(0);
-}, 180_000);
+});

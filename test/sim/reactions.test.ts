@@ -9,7 +9,7 @@ test.each([
   ['the checks of all instances fail now and then', 12],
   ['most members pause beside writes without numbers', 21],
   ['all members get twice the requests that they can answer', 2010],
-])('if %s, no reaction makes it worse (seed %i)', { timeout: 180_000 }, async (_, seed) => {
+])('if %s, no reaction makes it worse (seed %i)', async (_, seed) => {
   const { ok } = await simulateReactions(seed);
   expect(ok).toBeGreaterThan(0);
 });

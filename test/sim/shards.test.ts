@@ -45,17 +45,17 @@ async function runAll(seeds: readonly number[]): Promise<ReturnType<typeof noTot
 describe('owners of shards under faults', () => {
   const base = 1000 * TEST_SEED;
 
-  test(`${FIXED_SEEDS.length} known seeds`, { timeout: 600_000 }, async () => {
+  test(`${FIXED_SEEDS.length} known seeds`, async () => {
     const { marks } = await runAll(FIXED_SEEDS);
     // A mark that no seed hits proves nothing.
     expect(REACHED.filter((what) => marks[what] === undefined)).toEqual([]);
   });
 
-  test(`${MORE_SEEDS} more seeds from ${base}`, { timeout: 600_000 }, async () => {
+  test(`${MORE_SEEDS} more seeds from ${base}`, async () => {
     expect((await runAll(seedsFrom(base, MORE_SEEDS))).seeds).toBe(MORE_SEEDS);
   });
 
-  test('one seed makes one history', { timeout: 600_000 }, async () => {
+  test('one seed makes one history', async () => {
     for (const seed of [2, 8, base]) {
       expect(await runCluster(seed, 'shards'), `seed ${seed}`).toEqual(await runCluster(seed, 'shards'));
     }

@@ -20,7 +20,7 @@ function run(seed: number): ReturnType<Simulation['run']> {
 describe('simulation', () => {
   const base = 1000 * TEST_SEED;
 
-  test(`${FIXED_SEEDS} known seeds`, { timeout: 600_000 }, () => {
+  test(`${FIXED_SEEDS} known seeds`, () => {
     const totals = noTotals();
     let acknowledged = 0;
     for (let seed = 1; seed <= FIXED_SEEDS; seed++) {
@@ -33,11 +33,11 @@ describe('simulation', () => {
     expect(RARE.filter((what) => totals.marks[what] === undefined)).toEqual([]);
   });
 
-  test(`${MORE_SEEDS} more seeds from ${base}`, { timeout: 600_000 }, () => {
+  test(`${MORE_SEEDS} more seeds from ${base}`, () => {
     for (let i = 0; i < MORE_SEEDS; i++) run(base + i);
   });
 
-  test('one seed makes one history', { timeout: 600_000 }, () => {
+  test('one seed makes one history', () => {
     for (const seed of [3, 17, 42, base]) expect(run(seed), `seed ${seed}`).toEqual(run(seed));
   });
 });

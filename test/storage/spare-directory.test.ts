@@ -79,7 +79,7 @@ test('a crash before any step of the exchange leaves the new state, the log and 
     // The second start finds what the first one has completed.
     expect([crash, await contentOf(crash), await contentOf(crash)]).toEqual([crash, whole, whole]);
   }
-}, 60_000);
+});
 
 test('a repair begins only if the disk has room for a whole copy, beside the reserve of the log', async () => {
   const directory = join(testDirectory(), 'n1');

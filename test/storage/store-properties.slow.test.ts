@@ -123,5 +123,5 @@ describe('random appends, applies, compactions, snapshots and crashes match a si
       fc.asyncProperty(steps, (steps) => follow(levelPlace(), steps)),
       { numRuns: 25 },
     );
-  }, 60_000);
+  });
 });

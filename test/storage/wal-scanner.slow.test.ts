@@ -101,7 +101,7 @@ describe('a flipped byte in the write-ahead file', () => {
       // Some of them also run through LevelDB.
       if (round % 25 === 0) expect(await openWith(image, damaged), `flip at ${at}`).toBe(expected);
     }
-  }, 30_000);
+  });
 
   it('in each byte of each header is refused', async () => {
     const image = await makeImage([100, 40_000, 200, 100]);
@@ -164,7 +164,7 @@ describe('a torn tail', () => {
       if ((length - from) % 40 === 0 || length === image.log.length - 1) expect(await openWith(image, cut)).toBe(2);
     }
     expect(await openWith(image, image.log)).toBe(3);
-  }, 30_000);
+  });
 
   it('of zeros or garbage where data should be is cut', async () => {
     const image = await makeImage([100, 3000, 200]);
@@ -183,7 +183,7 @@ describe('a torn tail', () => {
     }
     // Space that a file system has allocated ahead of the data.
     expect(await openWith(image, Buffer.concat([image.log, Buffer.alloc(100_000)]))).toBe(3);
-  }, 30_000);
+  });
 
   it('of a batch of several blocks whose later blocks reached the disk before an earlier one is cut', async () => {
     const image = await makeImage([100, 200_000]);

@@ -203,7 +203,7 @@ async function run(seed: number): Promise<{ readonly calls: number; readonly han
   return { calls, handoffs: cluster.ends.length };
 }
 
-test('random runs keep the invariants of ownership', { timeout: 60_000 }, async () => {
+test('random runs keep the invariants of ownership', async () => {
   const seeds =
     process.env['KVORUM_SEED'] === undefined
       ? Array.from({ length: 15 }, (_, i) => i + 1)

@@ -3,6 +3,6 @@ import { expect, test } from 'vitest';
 
 import { playUpdates } from '../generated/update-programs.ts';
 
-test('histories of update and of entities are linearizable under faults', { timeout: 120_000 }, async () => {
+test('histories of update and of entities are linearizable under faults', async () => {
   for (let seed = 1; seed <= 9; seed++) expect(await playUpdates(seed), `seed ${seed}`).toEqual([]);
 });

@@ -89,7 +89,7 @@ test('by default, 1,000 of the runs that are due at a takeover are loaded, and m
   expect([loaded, await gauge(app, 'queued_runs')]).toEqual([1000, 200]);
   await cluster.advance('30s');
   expect([bank.open, await gauge(app, 'queued_runs')]).toEqual([1200, 0]);
-}, 120_000);
+});
 
 const WAITS: Record<string, Work> = {
   sleeps: (run) => run.sleep('10s'),

@@ -80,18 +80,14 @@ async function order(shard: number, isPacked: boolean, deaths: readonly number[]
   return hasDiedEach;
 }
 
-test.each([true, false])(
-  'each effect counts once, wherever the owner dies (packed: %s)',
-  async (isPacked) => {
-    // Each order has a shard of its own, because a shard whose owners are lost repeatedly waits.
-    let arrival = 1;
-    while (await order(arrival, isPacked, [arrival])) arrival++;
-    expect(arrival).toBeGreaterThan(20);
-    // The next owner dies as well.
-    for (let i = 0; i < 10; i++) {
-      const deaths = [1, 2].map(() => 1 + Math.floor(cluster.random.float() * arrival));
-      await order(arrival + i + 1, isPacked, deaths);
-    }
-  },
-  60_000,
-);
+test.each([true, false])('each effect counts once, wherever the owner dies (packed: %s)', async (isPacked) => {
+  // Each order has a shard of its own, because a shard whose owners are lost repeatedly waits.
+  let arrival = 1;
+  while (await order(arrival, isPacked, [arrival])) arrival++;
+  expect(arrival).toBeGreaterThan(20);
+  // The next owner dies as well.
+  for (let i = 0; i < 10; i++) {
+    const deaths = [1, 2].map(() => 1 + Math.floor(cluster.random.float() * arrival));
+    await order(arrival + i + 1, isPacked, deaths);
+  }
+});

@@ -145,7 +145,7 @@ test('in an outage, many runs store their errors in few commits', async () => {
   await cluster.advance(60_000);
   expect((await revision()) - later).toBeLessThanOrEqual(30);
   await cluster.run(orders.close());
-}, 60_000);
+});
 
 test('the number of error codes in the metrics is limited', async () => {
   const orders = await start();

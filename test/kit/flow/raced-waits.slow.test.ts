@@ -39,7 +39,7 @@ test('a payment during a reminder is noticed, wherever the process crashes', asy
     await send(app, 'paid', 90).catch((error: unknown) => expect(error).toMatchObject({ code: 'ERR_RUN_FINISHED' }));
     expect(await cluster.run(outcome)).toBe(90);
   });
-}, 60_000);
+});
 
 describe('a flow', () => {
   let cluster: SimCluster;

@@ -40,7 +40,7 @@ test('transactions and their undos take effect once and in order, wherever the p
       undoneSteps: ['charge', 'reserve'],
     });
   });
-}, 60_000);
+});
 
 describe('a transaction with an undo', () => {
   let cluster: SimCluster;

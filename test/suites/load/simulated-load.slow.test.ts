@@ -176,4 +176,4 @@ test(`heavy load costs neither the leader nor a lock, and each turn is short, se
   expect(most.usedBytes).toBeGreaterThan(capacity);
   expect(most.usedBytes).toBeLessThan(capacity + 2 * MIB + 2 * MIB + 3 * maxOverlayBytes);
   cluster.close();
-}, 120_000);
+});

@@ -15,4 +15,4 @@ test(`short generated flows end with the effects of the model (seed ${SEED})`, a
   expect(Object.fromEntries(faults)).toEqual({});
   expect(cases.length).toBeGreaterThan(200);
   expect(held.size).toBeGreaterThan(0);
-}, 120_000);
+});

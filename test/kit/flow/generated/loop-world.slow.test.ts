@@ -9,4 +9,4 @@ test(`generated payouts of a seller never overlap, also after restarts (seed ${S
   const { faults, contendedRestarts } = await playLoops(SEED, { rounds: 14 });
   expect(faults).toEqual([]);
   expect(contendedRestarts).toBeGreaterThan(0);
-}, 120_000);
+});

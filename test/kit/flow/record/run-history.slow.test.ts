@@ -21,7 +21,7 @@ test('a run has one row with its outcome, wherever the process crashes', async (
     const rows = db.prepare('select id, state, result from kit_runs').all();
     expect(rows).toEqual([{ id: '1', state: 'finished', result: String(result) }]);
   });
-}, 60_000);
+});
 
 describe('a service with a database', () => {
   let cluster: SimCluster;
