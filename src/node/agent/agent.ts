@@ -10,7 +10,7 @@ import { openMemoryStore } from '../../storage/memory/memory-store.ts';
 import { DEFAULT_SETTINGS } from '../../gossip/index.ts';
 import type { Channel, Hello, PeerCredential, PeerEvent } from '../../transport/types.ts';
 import { FRAME } from '../peers/frame-kinds.ts';
-import { isAgent } from '../peers/hello-fields.ts';
+import { fieldsOf, isAgent } from '../peers/hello-fields.ts';
 import { loadClusterMap, stageClusterMap, type ClusterMap } from '../records/cluster-map.ts';
 import type { AgentRules } from '../../api/access.ts';
 import type { AuditTrail } from '../../api/audit.ts';
@@ -31,6 +31,7 @@ import { resolveOptions, type ResolvedOptions } from '../options/options.ts';
 import { type Platform } from '../platform/platform.ts';
 import type { RemoteNode } from '../remote/remote-node.ts';
 import { namesAddedBy } from '../types/registry.ts';
+import { loadTolerated, stageTolerated } from '../records/stop-mark.ts';
 import type { NodeServer } from '../types/server.ts';
 import { isFirstRelease } from '../types/versions.ts';
 import type { AnswerHead, ClusterInfo, KvorumNode, Limits, NodeOptions, Readiness } from '../../api/kvorum-node.ts';
@@ -319,6 +320,7 @@ export class Agent extends MemberCalls implements KvorumNode {
       now: () => env.now(),
       leaderMs: () => view.leaderMs,
       memberMs: () => (this.#upstream.size > 0 ? env.now() : view.reportedMs),
+      tolerated: () => loadTolerated(store),
     });
     this.#joined = { clusterId, succession, discovery, view, briefing, silent };
     for (const peer of transport.peers().filter(({ hello }) => !isAgent(hello))) {
@@ -354,11 +356,17 @@ export class Agent extends MemberCalls implements KvorumNode {
 
   /** Moves to the cluster of this peer, if that has taken the place of the agent's cluster. */
   #met(hello: Hello, credential: PeerCredential): void {
-    const { credentials, env } = this.#runtime;
+    const { credentials, env, store } = this.#runtime;
     const joined = this.#joined;
     if (joined === null) return;
     // An agent without the secret cannot ask a peer for more than the agent key.
     if (credential.type !== 'secret' && !(credential.type === 'agentKey' && credentials.isReceived)) return;
+    if (hello.clusterId === joined.clusterId) {
+      const news = fieldsOf(hello).tolerates.filter((id) => !loadTolerated(store).includes(id));
+      for (const id of news) stageTolerated(store, id);
+      if (news.length > 0) this.#commitLater();
+      return;
+    }
     const successor = joined.succession.met(hello);
     if (successor === null) return;
     env.soon(() => {

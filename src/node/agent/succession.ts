@@ -29,6 +29,8 @@ export interface SuccessionOptions {
   readonly leaderMs: () => number;
   /** Returns the last time at which a member has answered. */
   readonly memberMs: () => number;
+  /** Returns the clusters beside which the members have worked. A successor may not know that. */
+  readonly tolerated: () => readonly string[];
 }
 
 export interface Successor {
@@ -48,26 +50,20 @@ export class Succession {
   readonly #options: SuccessionOptions;
   /** By cluster id. */
   readonly #met = new Map<string, Meetings>();
-  readonly #tolerated = new Set<string>();
 
   constructor(options: SuccessionOptions) {
     this.#options = options;
   }
 
-  /** Takes the Hello of a peer of any cluster. Returns null while the agent stays. */
+  /** Takes the Hello of a peer of another cluster. Returns null while the agent stays. */
   met(hello: Hello): Successor | null {
-    const { leaderMs, map: own, memberMs, now } = this.#options;
+    const { leaderMs, map: own, memberMs, now, tolerated } = this.#options;
     const { firstStart, map, tolerates } = fieldsOf(hello);
-    if (hello.clusterId === own.clusterId) {
-      // The successor may have missed the dials by which the members tell it so.
-      for (const id of tolerates) if (this.#tolerated.size < MAX_SUCCESSORS) this.#tolerated.add(id);
-      return null;
-    }
     if (map === undefined || isAgent(hello) || firstStart || !mayHaveLeader(hello)) return null;
     const isLater = ['successor', 'sibling'].includes(relationOf(hello, own));
     const [nowMs, before] = [now(), this.#met.get(map.clusterId)];
     const firstMs = before !== undefined && nowMs - before.lastMs < GAP_MS ? before.firstMs : nowMs;
-    const isTolerated = tolerates.includes(own.clusterId) || this.#tolerated.has(map.clusterId);
+    const isTolerated = tolerates.includes(own.clusterId) || tolerated().includes(map.clusterId);
     const haveBothWorked = isTolerated || leaderMs() > firstMs + STALE_LEADER_MS;
     const isDoubtful = before?.isDoubtful === true || !isLater || haveBothWorked;
     this.#met.set(map.clusterId, { firstMs, lastMs: nowMs, isDoubtful });

@@ -428,7 +428,9 @@ export class Startup implements MemberPart {
     const atJoin = this.others.at(this.#member!.connections.table.rowsOf(this.#options.join ?? []));
     // Equal instances shrink to one member by routine, and `join` names the cluster that counts.
     const relations = ['sibling', 'unrelated', ...(this.#options.voters === null ? [] : ['successor'])];
-    return this.others.rivals.find((one) => atJoin.includes(one) && relations.includes(one.relation));
+    // A member with spares may be production, which an old disk without a leader must not stop.
+    const rivals = this.others.rivals.filter((one) => isAlone(this.#member!.replica) || mayHaveLeader(one));
+    return rivals.find((one) => atJoin.includes(one) && relations.includes(one.relation));
   }
 
   /** Decides again for a running member. Without a rival there is nothing to decide. */

@@ -163,8 +163,10 @@ describe('n3 is restored', () => {
     const agent = addNode(cluster, 'shop', { role: 'agent', dataDir: 'shop', join: ['n1:1', 'n3:1'] });
     await boot(agent);
     const { clusterId } = agent.node;
-    for (const name of ['n1', 'n2']) cluster.node(name).crash();
+    await cluster.advance('2s');
+    for (const name of ['n1', 'n2', 'shop']) cluster.node(name).crash();
     expect(await boot(n3)).toEqual(['ready']);
+    void agent.start();
     await cluster.advance('40s');
     expect(agent.node.clusterId).toBe(clusterId);
   });
