@@ -12,6 +12,8 @@ export interface ClientEnvironment {
   wallNow?(): number;
   /** @internal Like `now`, but fake timers do not move it. Default: `now`. */
   realNow?(): number;
+  /** @internal `setTimeout` that fake timers neither hold nor drop. Default: `after`. */
+  realTimeout?(task: () => void, delayMs: number): unknown;
   /** @internal Default of the option `owner`. */
   readonly owner?: unknown;
   /** Returns a uniform random number in [0, 1). */
@@ -72,6 +74,7 @@ interface OwnerGlobals {
 export const REAL_ENVIRONMENT: ClientEnvironment = {
   owner: processOwner(),
   realNow: performance.now.bind(performance),
+  realTimeout: setTimeout.bind(globalThis),
   now: () => performance.now(),
   leaseNow: sleepAwareClock(
     () => performance.now(),

@@ -8,6 +8,7 @@
  * turns, and while the lease is renewed in time.
  */
 import type { ClientEnvironment } from '../../base/environment.ts';
+import { builtin } from '../transport/builtin.ts';
 
 /** Calls that run at the same time. */
 const SLOTS = 32;
@@ -35,10 +36,12 @@ export class AcquireGate {
   /** Runs `call` when it is its turn. If `signal` aborts before, resolves at once with null. */
   run<T>(signal: AbortSignal, call: () => Promise<T>): Promise<T | null> {
     if (signal.aborted) return Promise.resolve(null);
+    // Otherwise it would run in the async context of the call that leaves its slot.
+    const bound = builtin('node:async_hooks')?.AsyncResource.bind(call) ?? call;
     return new Promise((resolve) => {
       const begin = (): void => {
         signal.removeEventListener('abort', giveUp);
-        resolve(this.#inSlot(call));
+        resolve(this.#inSlot(bound));
       };
       const giveUp = (): void => {
         this.#waiting.delete(begin);
@@ -63,12 +66,19 @@ export class AcquireGate {
     if (this.#sliceEndMs === null) {
       const isLate = this.#isRenewalLate();
       this.#sliceEndMs = isLate ? nowMs : nowMs + SLICE_MS;
-      this.#environment.after(isLate ? LOOK_MS : 0, () => {
-        this.#sliceEndMs = null;
-        this.#admit();
-      });
+      this.#nextSliceAfter(isLate ? LOOK_MS : 0);
     }
     return nowMs < this.#sliceEndMs;
+  }
+
+  #nextSliceAfter(delayMs: number): void {
+    const next = (): void => {
+      this.#sliceEndMs = null;
+      this.#admit();
+    };
+    // A fake timer of a test may never fire, and no shard would open again.
+    if (this.#environment.realTimeout === undefined) this.#environment.after(delayMs, next);
+    else this.#environment.realTimeout(next, delayMs);
   }
 
   async #inSlot<T>(call: () => Promise<T>): Promise<T> {

@@ -19,7 +19,8 @@ interface DrainingShard extends Pick<Shard, 'space' | 'number'> {
 }
 
 const hooks = builtin('node:async_hooks');
-const enclosing = hooks && new hooks.AsyncLocalStorage<{ shard: DrainingShard | null }>();
+/** The calls around the caller, the innermost last. `shard` is null once a call has ended. */
+const enclosing = hooks && new hooks.AsyncLocalStorage<readonly { shard: DrainingShard | null }[]>();
 
 /** Shards with requests that `forward` has admitted. Their handlers run outside of any context. */
 const admitting = new WeakMap<object, Set<DrainingShard>>();
@@ -32,8 +33,9 @@ export function admittingShards(client: object): Set<DrainingShard> {
 /** Runs a call of `ShardInstance.run`. */
 export async function asCallOf<S extends DrainingShard, T>(shard: S, call: (shard: S) => T | Promise<T>): Promise<T> {
   const store: { shard: S | null } = { shard };
+  const outer = enclosing?.getStore()?.filter((each) => each.shard !== null) ?? [];
   try {
-    return await (enclosing === undefined ? call(shard) : enclosing.run(store, call, shard));
+    return await (enclosing === undefined ? call(shard) : enclosing.run([...outer, store], call, shard));
   } finally {
     store.shard = null;
   }
@@ -41,13 +43,13 @@ export async function asCallOf<S extends DrainingShard, T>(shard: S, call: (shar
 
 /** Whether the caller is inside a running call of this shard. */
 export function isCallOf(shard: DrainingShard): boolean {
-  return enclosing?.getStore()?.shard === shard;
+  return enclosing?.getStore()?.some((each) => each.shard === shard) === true;
 }
 
 /** Whether a route of `client` that has waited `waitedMs` for a draining shard should give up. */
 export function blocksDrain(client: object, target: Pick<Shard, 'space' | 'number'>, waitedMs: number): boolean {
   if (waitedMs < MIN_WAIT_MS) return false;
-  const own = enclosing?.getStore()?.shard ?? null;
+  const own = enclosing?.getStore()?.at(-1)?.shard ?? null;
   if (own === null) return [...admittingShards(client)].some(({ drainedPart }) => drainedPart >= 0.5);
   const isSame = own.space === target.space && own.number === target.number;
   // Another drain may be only slow, or may wait for a call that waits for this shard.

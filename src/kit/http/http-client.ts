@@ -182,14 +182,14 @@ export class HttpClient {
     const made = headersOf({ ...this.#options.headers, ...headers }, key, context);
     if (context.trace !== undefined) keepSingleTraceparent();
     const request = { method, headers: made, body: encodedBody(body, made), refusedShards: new Set<string>() };
-    const attempts = method === 'GET' || key !== undefined ? this.#attempts : 1;
+    const isRepeatable = method === 'GET' || key !== undefined;
     const late = new KvorumError('ERR_TIMEOUT', `${method} ${path}: ${this.name} did not answer in time`, {
       outcome: method === 'GET' ? 'none' : 'unknown',
     });
     const id = key === undefined ? Symbol(path) : [this.name, method, path, key].join(' ');
     const answer = await sendTracked(method === 'GET' ? null : id, () =>
       this.#within(this.#timeoutMs, late, [signal, context.signal], (ends) =>
-        this.#repeat({ attempts, isRead: method === 'GET' }, ends, (ended) =>
+        this.#repeat({ isRepeatable, isRead: method === 'GET' }, ends, (ended) =>
           this.#attempt(path, late, { ...request, signal: ended }),
         ),
       ),
@@ -197,9 +197,9 @@ export class HttpClient {
     return answer as HttpAnswer<Body>;
   }
 
-  /** Runs up to `attempts` attempts, with pauses between them. */
+  /** Runs the attempts of a request, with pauses between them. */
   async #repeat(
-    { attempts, isRead }: { readonly attempts: number; readonly isRead: boolean },
+    { isRepeatable, isRead }: { readonly isRepeatable: boolean; readonly isRead: boolean },
     signal: AbortSignal,
     attempt: (signal: AbortSignal) => Promise<HttpAnswer>,
   ): Promise<HttpAnswer> {
@@ -209,7 +209,7 @@ export class HttpClient {
     let last: KvorumError | null = null;
     /** A request was sent that may take effect later. */
     let isUncertain = false;
-    for (let left = attempts; ; left--) {
+    for (let left = this.#attempts; ; left--) {
       try {
         return await attempt(signal);
       } catch (thrown) {
@@ -222,9 +222,9 @@ export class HttpClient {
         const isFinal = !KvorumError.is(error) || !error.retryable || FINAL.has(error.code);
         const pauseMs = Math.max(backoff.next(), retryAfterMs(error, environment.wallNow()));
         const isOver = signal.aborted || environment.now() + pauseMs >= endsAt;
-        // A refusal has had no effect, and a handoff may take seconds. It costs no attempt.
+        // A handoff may take seconds, so a refusal costs no attempt.
         if (KvorumError.is(error, 'ERR_NOT_OWNER')) left++;
-        if (left <= 1 || isFinal || isOver) throw last;
+        if (!isRepeatable || left <= 1 || isFinal || isOver) throw last;
         await sleep(environment, pauseMs, signal);
         // The error of the last attempt says more than that of the breaker.
         if (this.#parts.breaker.isOpen) throw last;

@@ -1,6 +1,9 @@
 /** Tests an instance that gets all shards at once, on a simulated cluster. */
-import { afterEach, beforeEach, expect, test, vi } from 'vitest';
+import { AsyncLocalStorage } from 'node:async_hooks';
+import { afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest';
 
+import { REAL_ENVIRONMENT } from '../../../src/base/environment.ts';
+import { AcquireGate } from '../../../src/client/shards/acquire-gate.ts';
 import type { Shard, ShardInstance } from '../../../src/client/index.ts';
 import { createClient } from '../../../src/client/client.ts';
 import { text } from '../../../src/client/codec.ts';
@@ -78,6 +81,18 @@ test('an instance keeps its lease if its calls of onAcquire compute for longer t
   const instance = await cluster.run(client.shards('orders').join({ onAcquire }));
   await cluster.advance('10s');
   expect([calls, instance.owned.length]).toEqual([256, 256]);
+});
+
+test('a waiting call begins under fake timers too, and in its own async context', async () => {
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
+  onTestFinished(() => void vi.useRealTimers());
+  let looks = 0;
+  const gate = new AcquireGate(REAL_ENVIRONMENT, () => ++looks === 1);
+  const [shard, { signal }] = [new AsyncLocalStorage<number>(), new AbortController()];
+  const calls = [1, 2].map((number) =>
+    shard.run(number, () => gate.run(signal, () => Promise.resolve(shard.getStore()))),
+  );
+  expect(await Promise.all(calls)).toEqual([1, 2]);
 });
 
 test('an error of all shards is one warning a minute, and another error is another warning', async () => {

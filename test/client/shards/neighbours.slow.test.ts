@@ -95,7 +95,10 @@ test('httpClient follows a refusal to the owner, but only if that is registered'
     await payments.start();
     return payments.httpClient('carts');
   });
-  await expect(app.run((carts) => carts.post('/42'))).rejects.toMatchObject({ code: 'ERR_NOT_OWNER', outcome: 'none' });
+  await expect(app.run((carts) => carts.post('/42', {}, { idempotencyKey: 'k' }))).rejects.toMatchObject({
+    code: 'ERR_NOT_OWNER',
+    outcome: 'none',
+  });
   expect(called.length).toBeGreaterThan(3);
   expect(called.splice(0)).not.toContain(owner);
   await cluster.run(client.services.register('carts', { address: owner }));
@@ -117,6 +120,11 @@ test('httpClient stops at a handler that needs two owners', async () => {
     await payments.start();
     return payments.httpClient('accounts', { url: 'http://a.example' });
   });
-  await expect(app.run((accounts) => accounts.post('/transfers'))).rejects.toThrow('may be half done');
+  const transfer = (idempotencyKey?: string): Promise<unknown> =>
+    app.run((accounts) => accounts.post('/transfers', {}, { idempotencyKey }));
+  await expect(transfer('t1')).rejects.toThrow('may be half done');
   expect(calls).toBe(2);
+  // Without a key, the handler could not recognize its first half.
+  await expect(transfer()).rejects.toMatchObject({ code: 'ERR_NOT_OWNER' });
+  expect(calls).toBe(3);
 });

@@ -217,6 +217,18 @@ describe('entities', () => {
     expect(await all(inside)).toEqual([1]);
   });
 
+  test('in a drain, entities also work inside the run of another shard that is nested in theirs', async () => {
+    const counts = instance.entities<number>({ prefix: 'n/' });
+    const transfer = instance.run('a', (outer) =>
+      instance.run('b', (inner) => {
+        expect(inner.number).not.toBe(outer.number);
+        outer.release();
+        return counts.update('a', plusOne);
+      }),
+    );
+    expect(await all(transfer)).toEqual([1]);
+  });
+
   test('a silent connection blocks its id only until the shard is loaded anew', async () => {
     const db = { connect: () => new Promise(() => undefined) };
     const counts = instance.entities<number>({ db, load: () => 0, save: () => null });
