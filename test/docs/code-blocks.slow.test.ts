@@ -10,7 +10,7 @@ import { expect, test } from 'vitest';
 
 import { ENTRY_POINTS } from '../../scripts/api-reference/entry-points.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
-import { PAGES, readPage, ROOT } from './pages.ts';
+import { blocksOf, PAGES, ROOT, type Block } from './pages.ts';
 
 const CONTEXT = `
 declare const client: import('kvorum/client').Client;
@@ -35,25 +35,6 @@ declare const z: typeof import('zod').z;
  */
 const OF_FRAGMENTS = new Set([1108, 2304, 2451, 2503, 2552, 2582, 2593, 2834, 2835, 18_004]);
 const MISSING_MODULE = 2307;
-
-interface Block {
-  readonly page: string;
-  /** Of the first line of the code. */
-  readonly line: number;
-  readonly code: string;
-}
-
-function blocksOf(page: string): Block[] {
-  const text = readPage(page);
-  // The other blocks of the reference are signatures.
-  const before = page.startsWith('docs/api/') ? '(?<=^Example.*:\\n\\n)' : '';
-  const found = text.matchAll(new RegExp(`${before}^ *\`\`\`[jt]s(?: .*)?\\n([^]*?)^ *\`\`\`$`, 'gmu'));
-  return Array.from(found, ({ 1: code = '', index }) => ({
-    page,
-    line: text.slice(0, index).split('\n').length + 1,
-    code,
-  }));
-}
 
 /** Returns the errors of the type checker, each with its place on the page. */
 function errorsIn(blocks: readonly Block[]): string[] {

@@ -42,3 +42,23 @@ export function tableRows(markdown: string, columns: number): string[][] {
 export function codeIn(cell: string): string[] {
   return [...cell.matchAll(/`([^`]+)`/gu)].map(([, code]) => code!);
 }
+
+export interface Block {
+  readonly page: string;
+  /** Of the first line of the code. */
+  readonly line: number;
+  readonly code: string;
+}
+
+/** Returns the TypeScript and JavaScript blocks of a page. */
+export function blocksOf(page: string): Block[] {
+  const text = readPage(page);
+  // The other blocks of the reference are signatures.
+  const before = page.startsWith('docs/api/') ? '(?<=^Example.*:\\n\\n)' : '';
+  const found = text.matchAll(new RegExp(`${before}^ *\`\`\`[jt]s(?: .*)?\\n([^]*?)^ *\`\`\`$`, 'gmu'));
+  return Array.from(found, ({ 1: code = '', index }) => ({
+    page,
+    line: text.slice(0, index).split('\n').length + 1,
+    code,
+  }));
+}

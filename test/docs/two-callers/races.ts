@@ -1,0 +1,258 @@
+/** Lists the samples that change shared state, each with the outcome of two callers at once. */
+import { expect } from 'vitest';
+
+import type { Race } from './race.ts';
+
+const SEED = /^await \w+\.put\(.*/mu;
+const OWN_LOCK = ['`orders/${id}`', '`orders/${caller}`'] as const;
+const PAID_ONCE = { effects: ['paid'] };
+
+export const OF_CLIENT: readonly Race[] = [
+  {
+    sample: ['docs/client.md', 'another client was faster'],
+    state: "(await client.get('orders/7')).version",
+    expected: { effects: ['another client was faster'], state: 1 },
+    defect: [" ?? 'absent'", ''],
+  },
+  {
+    sample: ['docs/client.md', 'stock.update('],
+    seed: SEED,
+    // Four sales compete for two pieces, so two of them must fail.
+    before: `const Promise = { async all(sales) {
+      for (const { reason } of await globalThis.Promise.allSettled(sales)) effect(reason?.message ?? 'sold');
+      await together();
+    } }`,
+    expected: { effects: ['sold', 'sold', 'sold out', 'sold out', 'true', 'true'] },
+    defect: ['stock.update(', '(async (key, change) => stock.put(key, change((await stock.get(key)).value)))('],
+  },
+  {
+    sample: ['docs/client.md', 'sold/9'],
+    seed: SEED,
+    expected: { effects: ['2', 'sold'] },
+    defect: [/if: .*/u, 'if: [],'],
+  },
+  {
+    sample: ['docs/client.md', 'queue/1'],
+    seed: SEED,
+    expected: { effects: ['resize cat.jpg'] },
+    defect: ['withLock(key', 'withLock(key + caller'],
+  },
+  {
+    sample: ['docs/client.md', 'revenue'],
+    state: "client.counter('revenue').add(0)",
+    expected: { state: 1290 },
+    defect: [/, \{ once.*\}/u, ''],
+  },
+  {
+    sample: ['docs/cells.md', "cells.of('customer-42')"],
+    seed: SEED,
+    before: 'const connectCells = () => ({ of: connect, all: [], close() {} })',
+    state: "(await client.get('carts/42')).version",
+    expected: { state: 2 },
+    defect: ["value('carts/42').is('open')", ''],
+  },
+  {
+    sample: ['docs/locks.md', 'accounts/7'],
+    expected: {
+      effects: ['shop-1', 'shop-1', expect.stringContaining('accounts/7'), expect.stringContaining('accounts/7')],
+    },
+  },
+  {
+    sample: ['docs/locks.md', 'writeReports'],
+    before:
+      'const stop = new AbortController(), { signal } = stop, writeReports = () => pay().then(() => stop.abort())',
+    expected: PAID_ONCE,
+    defect: ["'report'", "'report' + caller"],
+  },
+  {
+    sample: ['docs/locks.md', 'fenced out'],
+    // The first holder has lost the lock to the second when both write.
+    before: `const lock = await client.lock('orders/42', { wait: '5s' });
+      if ((shared.first ??= lock) === lock) await lock.release();
+      try {`,
+    after: '} catch (error) { effect(error.message); }',
+    state: "(await client.get('orders/42')).version",
+    expected: { effects: ['fenced out'], state: 1 },
+    defect: ["token('orders/42').is(lock.token)", ''],
+  },
+  {
+    sample: ['docs/sharding.md', 'bank.charge'],
+    // Both requests have reached the owner of the bill.
+    before: `const id = '7', keys = (shared.keys ??= new Set());
+      const bank = { charge: (total, { idempotencyKey: key }) => keys.has(key) || (keys.add(key), effect(total)) };
+      const bills = await (shared.bills ??= client.put('bills/7', '{"state":"open","total":900}')
+        .then(() => client.shards('bills').join({ shards: 16 }))
+        .then((instance) => instance.entities({ prefix: 'bills/' })));
+      await sleep(3000)`,
+    state: "JSON.parse(await stored('bills/7'))",
+    expected: { effects: ['900'], state: { state: 'paid', total: 900 } },
+    defect: ['`bills/${id}`', 'caller'],
+  },
+  {
+    sample: ['docs/your-service.md', '// once-a-day.ts'],
+    after: "await onceADay(client, 'report', async () => effect('sent'))",
+    expected: { effects: ['sent'] },
+    defect: ['withLock(', 'withLock(caller + '],
+  },
+  {
+    sample: ['docs/your-service.md', '// app.ts'],
+    before: 'const Fastify = () => ({ post(path, handler) { this.handler = handler; }, setErrorHandler() {} })',
+    after: "await buildApp(client).handler({ params: { id: '42' } })",
+    expected: PAID_ONCE,
+    defect: OWN_LOCK,
+  },
+  {
+    sample: ['docs/your-service.md', 'function POST'],
+    before: 'const kvorum = connect',
+    after: "effect((await POST(null, { params: { id: '42' } })).status)",
+    expected: { effects: ['200', '200', 'paid'] },
+    defect: OWN_LOCK,
+  },
+  {
+    sample: ['docs/your-service.md', '// handler.ts'],
+    after: "effect((await handler({ pathParameters: { id: '42' } })).statusCode)",
+    expected: { effects: ['200', '200', 'paid'] },
+    defect: OWN_LOCK,
+  },
+];
+
+/** Time in which two instances divide their shards, and finish the work that a sample has begun. */
+const SETTLE = 'await sleep(10_000)';
+
+export const OF_KIT: readonly Race[] = [
+  {
+    sample: ['README.md', 'orders.execute('],
+    expected: { effects: [expect.stringContaining('charged 1290'), 'reserved'] },
+    defect: ["checkout, 'order-1'", "checkout, 'order-' + caller"],
+  },
+  {
+    sample: ['docs/kit.md', "run.sleep('10s')"],
+    expected: { effects: ['charged 1290', 'done', 'done', 'reserved', 'shipped'].map((what) => `order-1: ${what}`) },
+  },
+  {
+    sample: ['docs/kit.md', 'the card was declined'],
+    expected: { effects: ['released', 'reserved', 'the card was declined', 'the card was declined'] },
+  },
+  {
+    sample: ['docs/kit.md', "place('order-3'"],
+    state: "column('select state from orders')",
+    expected: { state: ['paid'] },
+  },
+  {
+    sample: ['docs/kit.md', 'accounting.on('],
+    // The sample ends at the first sale that it sees, which may be that of the other caller.
+    before: `const open = service; { const service = (...all) => Object.assign(open(...all), { close() {} })`,
+    after: `} ${SETTLE}`,
+    state: "column('select total from sales')",
+    expected: { state: [1290, 1290] },
+  },
+  {
+    sample: ['docs/kit-events.md', 'idempotency-key'],
+    tables: 'create table orders (id text, total int)',
+    before: `const id = '42', total = 900, request = { headers: { 'idempotency-key': 'click' } };
+      const placed = z.object({ order: z.string(), total: z.int() });
+      const orderEvents = topic('orders', { placed }, { key: 'order' });
+      const orders = service('orders', { publishes: [orderEvents] });
+      const checkout = orders.flow('checkout', (run) => run.step('charge', () => effect('charged')));
+      orders.on(orderEvents.placed, () => effect('placed'));
+      await orders.start()`,
+    after: SETTLE,
+    state: "column('select id from orders')",
+    expected: { effects: ['charged', 'placed'], state: ['42'] },
+    defect: [/once: .*\]/u, ''],
+  },
+  {
+    sample: ['docs/kit-events.md', 'billing.on('],
+    tables: 'create table invoices (id text, total int)',
+    // The block publishes before it subscribes, so its transaction is put off.
+    before: "const billing = service('billing'), orders = { tx(work) { this.work = work; } }",
+    after: `const publisher = service('orders', { publishes: [orderEvents] });
+      await billing.start(); await publisher.start(); await together();
+      await publisher.tx(orders.work); ${SETTLE}`,
+    state: "column('select total from invoices')",
+    expected: { state: [1290, 1290] },
+  },
+  {
+    sample: ['docs/kit-flows.md', 'orders.startRun('],
+    before: `const orders = service('orders'), order = { id: '42' };
+      const bank = { charge: () => effect('charged') }, carrier = { send: () => effect('shipped') }`,
+    after: `await orders.send(checkout, '42', 'packed'); ${SETTLE}`,
+    expected: { effects: ['charged', 'shipped'] },
+  },
+  {
+    sample: ['docs/kit-flows.md', 'payouts.add('],
+    before: `const worker = service('orders'), seller = 'ada', id = 'payout-' + caller;
+      const payout = worker.flow('payout', (run) => run.step('pay', () => pay().then(() => effect(run.id))));
+      const tx = (work) => worker.start().then(together).then(() => worker.tx(work));
+      const orders = { flow: (...all) => worker.flow(...all), tx }`,
+    after: SETTLE,
+    expected: { effects: ['paid', 'payout-0', 'payout-1'] },
+    defect: ['tx, seller', 'tx, id'],
+  },
+  {
+    sample: ['docs/coming-from-workflows.md', 'mail.startRun('],
+    before: "const cluster = null, user = { id: '7' }, mailer = { send: () => effect('sent') }",
+    skip: '10m',
+    expected: { effects: ['sent'] },
+  },
+];
+
+const LISTEN = "await app.listen({ host: '127.0.0.1', port })";
+const AT_OWNER = `async (request, reply) => {
+  if (await instance.forward(request.params.id, request.raw, reply.raw)) reply.hijack();
+}`;
+/** Each caller sends three items of one cart to its own instance. */
+const ADD_ITEMS = `await together();
+  await Promise.all(['a', 'b', 'c'].map((item) => fetch('http://' + address + '/carts/42', {
+    method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify({ item: item + caller }),
+  }).then((response) => response.text())))`;
+const CART = "JSON.parse(await stored('carts/42')).sort()";
+const ALL_ITEMS = { state: ['a0', 'a1', 'b0', 'b1', 'c0', 'c1'] };
+/** Counts the updates of an order. Each is slow, so that an unguarded reader sees the old state. */
+const ORDERS = `create table orders as select 42 as id, 'open' as state, 0 as updates;
+  create function count_update() returns trigger language plpgsql as
+    $$ begin perform pg_sleep(0.2); new.updates = old.updates + 1; return new; end $$;
+  create trigger count_update before update on orders for each row execute function count_update()`;
+const ORDER = "column('select state, updates from orders')";
+
+/** These have no `defect`: in real time, a slow machine could keep the callers apart. */
+export const ON_SERVERS: readonly Race[] = [
+  { sample: ['README.md', 'instance.entities'], after: `${LISTEN}; ${ADD_ITEMS}`, state: CART, expected: ALL_ITEMS },
+  { sample: ['docs/sharding.md', 'import Fastify'], after: ADD_ITEMS, state: CART, expected: ALL_ITEMS },
+  {
+    sample: ['docs/sharding.md', 'new pg.Pool'],
+    tables: 'create table carts (id text primary key, items jsonb)',
+    before: "const instance = await client.shards('carts').join({ address })",
+    after: `app.post('/carts/:id', { onRequest: ${AT_OWNER} }, ({ params, body }) =>
+      carts.update(params.id, (cart) => [...(cart ?? []), body.item])); ${LISTEN}; ${ADD_ITEMS}`,
+    state: "(await column('select items from carts'))[0].sort()",
+    expected: ALL_ITEMS,
+  },
+  {
+    sample: ['docs/sharding.md', 'instance.run('],
+    // The block declares a route and calls it, so the server starts before the first request.
+    before: `const id = '42', atOwner = { onRequest: ${AT_OWNER} };
+      let listening;
+      const listen = async () => { ${LISTEN}; await together(); };
+      const fetch = (...all) => (listening ??= listen()).then(() => globalThis.fetch(...all))`,
+    after: 'effect(response.status)',
+    expected: { effects: ['200', '200', 'paid'] },
+  },
+  { sample: ['docs/locks.md', '(db) => db.query('], tables: ORDERS, state: ORDER, expected: { state: ['paid', 2] } },
+  { sample: ['docs/locks.md', 'FENCE_SQL.table'], tables: ORDERS, state: ORDER, expected: { state: ['paid', 1] } },
+];
+
+/** Samples without a race here: another test runs their text with several callers, or none can. */
+export const EXEMPT: readonly (readonly [page: string, text: string, reason: string])[] = [
+  ['docs/tutorial.md', 'function sell', 'first-hour.process.test.ts: five customers'],
+  ['docs/tutorial.md', 'withLock', 'first-hour.process.test.ts: two holders'],
+  ['docs/tutorial.md', 'withElection', 'first-hour.process.test.ts: several candidates'],
+  ['docs/tutorial.md', 'instance.entities', 'first-hour.process.test.ts: two workers'],
+  ['docs/kit-recipes.md', 'client.semaphore', 'recipes.slow.test.ts: two workers'],
+  ['docs/your-service.md', 'class OrdersController', 'suites/package/samples.ts: two instances of NestJS'],
+  ['README.md', 'startNode()', 'each caller has a cluster of its own'],
+  ['docs/locks.md', 'sequelize.query', 'a single call, without the change that it guards'],
+  ['docs/locks.md', 'in /claim', 'single calls of two handlers, without the change that they guard'],
+  ['docs/kit-orms.md', 'drizzle(pool', 'only test/suites/orm installs Drizzle'],
+  ['docs/kit-producers.md', 'producer: true', 'parts of three files, with an omitted flow'],
+];
