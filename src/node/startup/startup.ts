@@ -409,14 +409,17 @@ export class Startup implements MemberPart {
       result === 'refused' && refusal?.by === 'them' ? refusal : [],
     );
     const voters = new Set([...configuration.voters, ...configuration.votersOutgoing]);
+    const isSoleVoter = this.#options.voters !== null && voters.size === 1 && voters.has(identity.id);
+    // A rival without a leader may be electing one, which the next dial shows.
+    const dialsAgain = isSoleVoter && this.#rivalsAtJoin.length > 0 && this.#rivalAtJoin === undefined && timeouts < 3;
     const { clusterId } = this.bootstrap.map!;
     return {
       data: 'member',
       stage: this.stage === 'looking' ? 'looking' : replica.hasHadLeader ? 'led' : 'electing',
       isAlone: isAlone(replica),
-      isSoleVoter: this.#options.voters !== null && voters.size === 1 && voters.has(identity.id),
+      isSoleVoter,
       links: isLed ? 'led' : isUntold ? 'untold' : members.length > 0 ? 'leaderless' : 'none',
-      dials: isAnswered || timeouts >= 3 ? 'over' : timeouts >= 1 ? 'late' : 'open',
+      dials: dialsAgain ? 'open' : isAnswered || timeouts >= 3 ? 'over' : timeouts >= 1 ? 'late' : 'open',
       isDoubted: refusals.some(({ code, hello }) => code === 'ERR_UNAVAILABLE' && hello?.clusterId === clusterId),
       hasSuccessor: this.others.successor !== undefined,
       hasRivalAtJoin: this.#rivalAtJoin !== undefined,
@@ -424,13 +427,16 @@ export class Startup implements MemberPart {
     };
   }
 
-  get #rivalAtJoin(): Sighting | undefined {
+  get #rivalsAtJoin(): readonly Sighting[] {
     const atJoin = this.others.at(this.#member!.connections.table.rowsOf(this.#options.join ?? []));
     // Equal instances shrink to one member by routine, and `join` names the cluster that counts.
     const relations = ['sibling', 'unrelated', ...(this.#options.voters === null ? [] : ['successor'])];
-    // A member with spares may be production, which an old disk without a leader must not stop.
-    const rivals = this.others.rivals.filter((one) => isAlone(this.#member!.replica) || mayHaveLeader(one));
-    return rivals.find((one) => atJoin.includes(one) && relations.includes(one.relation));
+    return this.others.rivals.filter((one) => atJoin.includes(one) && relations.includes(one.relation));
+  }
+
+  /** A member with spares may be production, which an old disk without a leader must not stop. */
+  get #rivalAtJoin(): Sighting | undefined {
+    return this.#rivalsAtJoin.find((one) => isAlone(this.#member!.replica) || mayHaveLeader(one));
   }
 
   /** Decides again for a running member. Without a rival there is nothing to decide. */

@@ -240,19 +240,24 @@ test('a killed sole voter with a spare stops if join leads to an unrelated clust
   expect(String(last.failure)).toContain('join leads to');
 });
 
-test('a sole voter with a spare goes on beside an unrelated member without a leader', async () => {
-  const [world, last] = await soleInstance();
-  world.kill(last);
-  world.bucket.files.clear();
-  const others = world.start(3);
-  await world.cluster.run(world.found(await world.founder()));
-  await world.ready();
-  for (const other of others.slice(1)) world.kill(other);
-  await world.cluster.advance('10s');
-  world.restart(last);
-  await world.cluster.advance('15s');
-  expect(await orderAt(world, last)).toBe('paid');
-});
+test.each([false, true])(
+  'a sole voter with a spare stops for a leaderless cluster if that elects soon: %s',
+  async (elects) => {
+    const [world, last] = await soleInstance();
+    world.kill(last);
+    world.bucket.files.clear();
+    const others = world.start(3);
+    await world.cluster.run(world.found(await world.founder()));
+    await world.ready();
+    for (const other of others.slice(1)) world.kill(other);
+    await world.cluster.advance('10s');
+    world.restart(last);
+    await world.cluster.advance('500ms');
+    if (elects) world.restart(others[1]!);
+    await world.cluster.advance('15s');
+    expect(last.failure?.message ?? (await orderAt(world, last))).toContain(elects ? 'join leads to' : 'paid');
+  },
+);
 
 test.each(['its mark', 'all its files'])('a disk that returns stops for a successor, even without %s', async (lost) => {
   const [world, last] = await stoppedFleet();
