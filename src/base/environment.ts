@@ -71,10 +71,17 @@ interface OwnerGlobals {
   readonly Deno?: { readonly permissions: { querySync(permission: object): { readonly state: string } } };
 }
 
+interface TimerGlobals {
+  readonly process?: { getBuiltinModule?(name: 'node:timers'): Pick<typeof globalThis, 'setTimeout'> | undefined };
+}
+
 export const REAL_ENVIRONMENT: ClientEnvironment = {
   owner: processOwner(),
   realNow: performance.now.bind(performance),
-  realTimeout: setTimeout.bind(globalThis),
+  // Jest may have faked the global function before this import.
+  realTimeout: ((globalThis as TimerGlobals).process?.getBuiltinModule?.('node:timers') ?? globalThis).setTimeout.bind(
+    globalThis,
+  ),
   now: () => performance.now(),
   leaseNow: sleepAwareClock(
     () => performance.now(),

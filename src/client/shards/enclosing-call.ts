@@ -11,6 +11,8 @@ import type { Shard } from './shard.ts';
 
 /** Shortest wait. A caller that does not await its route has mostly ended by then. */
 const MIN_WAIT_MS = 1000;
+/** Outer calls that count. Each call copies them, and a recursion may be thousands deep. */
+const MAX_DEPTH = 16;
 
 /** The drain of a shard in this process. */
 interface DrainingShard extends Pick<Shard, 'space' | 'number'> {
@@ -33,7 +35,11 @@ export function admittingShards(client: object): Set<DrainingShard> {
 /** Runs a call of `ShardInstance.run`. */
 export async function asCallOf<S extends DrainingShard, T>(shard: S, call: (shard: S) => T | Promise<T>): Promise<T> {
   const store: { shard: S | null } = { shard };
-  const outer = enclosing?.getStore()?.filter((each) => each.shard !== null) ?? [];
+  const outer =
+    enclosing
+      ?.getStore()
+      ?.filter((each) => each.shard !== null)
+      .slice(-MAX_DEPTH) ?? [];
   try {
     return await (enclosing === undefined ? call(shard) : enclosing.run([...outer, store], call, shard));
   } finally {
@@ -49,9 +55,10 @@ export function isCallOf(shard: DrainingShard): boolean {
 /** Whether a route of `client` that has waited `waitedMs` for a draining shard should give up. */
 export function blocksDrain(client: object, target: Pick<Shard, 'space' | 'number'>, waitedMs: number): boolean {
   if (waitedMs < MIN_WAIT_MS) return false;
-  const own = enclosing?.getStore()?.at(-1)?.shard ?? null;
-  if (own === null) return [...admittingShards(client)].some(({ drainedPart }) => drainedPart >= 0.5);
-  const isSame = own.space === target.space && own.number === target.number;
+  const own = enclosing?.getStore()?.flatMap(({ shard }) => shard ?? []) ?? [];
+  if (own.length === 0) return [...admittingShards(client)].some(({ drainedPart }) => drainedPart >= 0.5);
   // Another drain may be only slow, or may wait for a call that waits for this shard.
-  return own.drainedPart >= 0.5 || (isSame && own.drainedPart > 0);
+  return own.some(({ space, number, drainedPart }) =>
+    space === target.space && number === target.number ? drainedPart > 0 : drainedPart >= 0.5,
+  );
 }
