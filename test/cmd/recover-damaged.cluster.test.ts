@@ -10,12 +10,12 @@ import { loadMachine } from '../../src/node/replica/load-machine.ts';
 import type { Mark } from '../../src/node/replica/repair/state-trust.ts';
 import { openLevelStore } from '../../src/storage/leveldb/level-store.ts';
 import { Random } from '../../src/testing/random.ts';
-import { TEST_SEED } from '../support/seed.ts';
+import { IS_THOROUGH, TEST_SEED } from '../support/seed.ts';
 import { suiteDirectory } from '../support/temporary-directory.ts';
 import { DAMAGES, buildDirectory, flipValue, type Model, type Shape } from './damaged-directories.ts';
 import { inProcess, type Ended } from './in-process.ts';
 
-const CASES = 2;
+const CASES = IS_THOROUGH ? 2 : 1;
 const PATIENT = { timeoutMs: 30_000 };
 
 const directory = suiteDirectory();

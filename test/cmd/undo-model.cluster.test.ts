@@ -12,10 +12,10 @@ import { bytes, connect } from '../../src/client/index.ts';
 import { startNode } from '../../src/index.ts';
 import { bytesToKey, keyToBytes, prefixEnd } from '../../src/kv/keys.ts';
 import { Random } from '../../src/testing/random.ts';
-import { TEST_SEED } from '../support/seed.ts';
+import { IS_THOROUGH, TEST_SEED } from '../support/seed.ts';
 import { inProcess } from './in-process.ts';
 
-const CASES = 30;
+const CASES = IS_THOROUGH ? 30 : 12;
 const PREFIXES = ['', 'a', 'a\0', 'a/', '\xff', 'kit/', 'kit'];
 const LETTERS = ['a', '/', '\0', '\x80', '\xff'];
 const TYPES = ['application/octet-stream', 'text/plain', 'application/json'];

@@ -15,9 +15,9 @@ import { seededRandom } from './random.ts';
 import { report } from './report.ts';
 import { until } from './until.ts';
 import { builtCommand } from '../support/processes/built-command.ts';
-import { TEST_SEED } from '../support/seed.ts';
+import { IS_THOROUGH, TEST_SEED } from '../support/seed.ts';
 
-const ROUNDS = Number(process.env['KVORUM_TEST_ROUNDS'] ?? 5);
+const ROUNDS = Number(process.env['KVORUM_TEST_ROUNDS'] ?? (IS_THOROUGH ? 5 : 2));
 /** Acknowledged writes of all rounds; 0: a few hundred in each round. */
 const WRITES = Number(process.env['KVORUM_TEST_WRITES'] ?? 0);
 const WRITERS = WRITES === 0 ? 16 : 64;

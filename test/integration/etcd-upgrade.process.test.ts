@@ -16,7 +16,7 @@ import { RevisionLog } from '../suites/jepsen/revision-log.ts';
 import { chooseWorkloads } from '../suites/jepsen/workloads.ts';
 import { needs } from '../support/needs.ts';
 import { history, releasedVersion } from '../support/processes/released-version.ts';
-import { TEST_SEED } from '../support/seed.ts';
+import { IS_THOROUGH, TEST_SEED } from '../support/seed.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
 import { report } from './report.ts';
 import { retryingKvorum } from './retries.ts';
@@ -48,7 +48,7 @@ const NEW_CALLS: Calls = [
   ['Lease.LeaseGrant', { ID: -7, TTL: 60 }],
 ];
 
-for (const commit of ['637b3d1', '2c618b9']) {
+for (const commit of IS_THOROUGH ? ['637b3d1', '2c618b9'] : ['2c618b9']) {
   test(
     `etcd's API during and after an upgrade from ${commit}`,
     { ...needs(history(commit)), timeout: 240_000 },

@@ -11,9 +11,9 @@ import { run } from '../suites/jepsen/run.ts';
 import { WORKLOADS } from '../suites/jepsen/workloads.ts';
 import { builtCommand } from '../support/processes/built-command.ts';
 import { report } from './report.ts';
-import { TEST_SEED } from '../support/seed.ts';
+import { IS_THOROUGH, TEST_SEED } from '../support/seed.ts';
 
-const SECONDS = 40;
+const SECONDS = IS_THOROUGH ? 40 : 25;
 const RATE = 160;
 
 test('three nodes under partitions, kills and pauses keep every promise', async () => {

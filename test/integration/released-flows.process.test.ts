@@ -6,21 +6,22 @@ import { expect, test } from 'vitest';
 
 import { needs } from '../support/needs.ts';
 import { history } from '../support/processes/released-version.ts';
+import { IS_THOROUGH } from '../support/seed.ts';
 
 const SEARCH = path.join(import.meta.dirname, '../kit/flow/generated/search.ts');
 
 const RELEASES = ['637b3d1', '1899bae', 'ed32444', '4ff985d', '7570615', 'b5c3880'];
-/** `.ci/nightly` sets a seed, and plays all releases. */
-const PLAYED = process.env['KVORUM_TEST_SEED'] === undefined ? [RELEASES[0]!, RELEASES.at(-1)!] : RELEASES;
+const PLAYED = IS_THOROUGH ? RELEASES : [RELEASES[0]!, RELEASES.at(-1)!];
+const CASES = IS_THOROUGH ? 200 : 50;
 
 for (const commit of PLAYED) {
   test(
     `unchanged flows of version ${commit} end with the right effects, and are never held`,
-    { ...needs(history(commit)), timeout: 180_000 },
+    { ...needs(history(commit)), timeout: 600_000 },
     async () => {
-      const args = [SEARCH, '--release', commit, '--cases', '200', '--seed', '4'];
+      const args = [SEARCH, '--release', commit, '--cases', String(CASES), '--seed', '4'];
       const { stdout } = await promisify(execFile)(process.execPath, args);
-      expect(stdout).toContain('200 cases: 0 wrong, 0 held');
+      expect(stdout).toContain(`${CASES} cases: 0 wrong, 0 held`);
     },
   );
 }

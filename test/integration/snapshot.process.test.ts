@@ -4,14 +4,19 @@
  */
 import { expect, test } from 'vitest';
 
+import { IS_THOROUGH } from '../support/seed.ts';
 import { Cluster, NO_ELECTION } from './cluster.ts';
 import { inParallel, Load } from './load.ts';
 import { until } from './until.ts';
 
-const WRITES = 100_000;
+const WRITES = IS_THOROUGH ? 100_000 : 10_000;
+/** Each is written five times, so that a snapshot is smaller than the log that it replaces. */
+const KEYS = WRITES / 5;
+/** All writes together exceed the kept log many times. */
+const PADDING = 'x'.repeat(8_000_000 / WRITES);
 
 test(
-  'a follower that has missed 100,000 writes installs a snapshot during further writes, without a new term',
+  `a follower that has missed ${WRITES} writes installs a snapshot during further writes, without a new term`,
   { timeout: 300_000 },
   async () => {
     const cluster = await Cluster.start({ args: ['--log-keep-bytes', '1MiB', ...NO_ELECTION] });
@@ -23,12 +28,10 @@ test(
     const lastIndex = await away.api.metric('kvorum_raft_last_index');
     await away.kill('SIGKILL');
 
-    // 20,000 keys, each written five times, so that a snapshot is smaller than the log that it
-    // replaces.
     const numbers = Array.from({ length: WRITES }, (_, number) => number);
     await inParallel(numbers, 128, async (number) => {
       const through = number % 2 === 0 ? leader : other;
-      const answer = await through.api.put(`key/${number % 20_000}`, `value ${number} ${'x'.repeat(80)}`);
+      const answer = await through.api.put(`key/${number % KEYS}`, `value ${number} ${PADDING}`);
       if (answer.status !== 200) throw new Error(`${number}: ${answer.status} ${answer.body.toString()}`);
     });
     await until(async () => (await leader.api.metric('kvorum_raft_first_index')) > lastIndex + 1, {
@@ -68,7 +71,7 @@ test(
       return found;
     };
     const [mine, theirs] = [await collect(away), await collect(leader)];
-    expect(mine.size).toBe(20_001 + load.acknowledged.size);
+    expect(mine.size).toBe(KEYS + 1 + load.acknowledged.size);
     expect([...mine].filter(([key, value]) => theirs.get(key) !== value)).toEqual([]);
     expect(theirs.size).toBe(mine.size);
   },

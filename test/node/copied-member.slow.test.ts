@@ -7,6 +7,7 @@ import { MAX_STARTS } from '../../src/node/identity/starts.ts';
 import { Random } from '../../src/testing/random.ts';
 import { simCluster, type SimCluster } from '../../src/testing/sim-cluster.ts';
 import type { SimNode } from '../../src/testing/sim-node.ts';
+import { IS_THOROUGH } from '../support/seed.ts';
 
 /**
  * Adds a node with a copy of the data directory, under the same name and at another address. It is
@@ -88,33 +89,36 @@ describe('a copy of a member’s data directory', () => {
     cluster.close();
   });
 
-  test.each([1, 2, 3, 4, 5, 6, 7, 8])('never costs an acknowledged write: seed %i', async (seed) => {
-    const { cluster, member, copy } = await copiedWhileStopped(seed);
-    const random = new Random(seed);
-    await startReady(cluster, member);
-    const [n1, n2] = [cluster.node('n1'), cluster.node('n2')];
-    const client = cluster.client();
-    for (let round = 1; round <= 4; round++) {
-      // The copy is started while some members are down, and is down while the others write.
-      const [writer, other] = random.chance(0.5) ? [n1, n2] : [n2, n1];
-      other.crash();
-      copy.crash();
-      await cluster.run(client.put('round', String(round)));
-      await cluster.advance(random.float() * 50);
-      for (const node of [writer, member]) node.crash();
-      void copy.start();
-      void other.start();
-      await cluster.advance(random.pick([100, 2000, 8000]));
-      const reading = client.get('round');
-      void writer.start();
-      await cluster.advance(random.float() * 3000);
-      void member.start();
-      expect(await cluster.run(reading)).toMatchObject({ value: String(round) });
-      await cluster.until(() => [n1, n2, member].every(isReady), 'all members are ready');
-    }
-    await cluster.run(client.close());
-    cluster.close();
-  });
+  test.each(IS_THOROUGH ? [1, 2, 3, 4, 5, 6, 7, 8] : [1, 2, 3])(
+    'never costs an acknowledged write: seed %i',
+    async (seed) => {
+      const { cluster, member, copy } = await copiedWhileStopped(seed);
+      const random = new Random(seed);
+      await startReady(cluster, member);
+      const [n1, n2] = [cluster.node('n1'), cluster.node('n2')];
+      const client = cluster.client();
+      for (let round = 1; round <= 4; round++) {
+        // The copy is started while some members are down, and is down while the others write.
+        const [writer, other] = random.chance(0.5) ? [n1, n2] : [n2, n1];
+        other.crash();
+        copy.crash();
+        await cluster.run(client.put('round', String(round)));
+        await cluster.advance(random.float() * 50);
+        for (const node of [writer, member]) node.crash();
+        void copy.start();
+        void other.start();
+        await cluster.advance(random.pick([100, 2000, 8000]));
+        const reading = client.get('round');
+        void writer.start();
+        await cluster.advance(random.float() * 3000);
+        void member.start();
+        expect(await cluster.run(reading)).toMatchObject({ value: String(round) });
+        await cluster.until(() => [n1, n2, member].every(isReady), 'all members are ready');
+      }
+      await cluster.run(client.close());
+      cluster.close();
+    },
+  );
 });
 
 describe('a member', () => {
@@ -131,7 +135,7 @@ describe('a member', () => {
     cluster.close();
   });
 
-  test.each([1, 2, 3, 4, 5, 6])(
+  test.each(IS_THOROUGH ? [1, 2, 3, 4, 5, 6] : [1, 2, 3])(
     'is admitted after crashes at any moment, its own and others’: seed %i',
     async (seed) => {
       const cluster = await simCluster({ seed });

@@ -6,11 +6,14 @@ import { noTotals, addTotals, runCluster, runSeed } from './batch.ts';
 import { SimulationFailure } from './cluster-simulation.ts';
 import { cutPlan, drawPlan } from './plan.ts';
 import { cutArguments, shrink } from './shrink.ts';
-import { TEST_SEED } from '../support/seed.ts';
+import { IS_THOROUGH, TEST_SEED } from '../support/seed.ts';
 
-/** The first 64 seeds, and three for rare marks such as "an expiry is overtaken by a renewal". */
-const FIXED_SEEDS = [...Array.from({ length: 64 }, (_, i) => i + 1), 72, 78, 175];
-const MORE_SEEDS = 2;
+/** Few seeds that hit all marks. If a change moves a mark, the others follow until it is hit. */
+const FIRST_SEEDS = [9, 10, 20, 23, 24, 72, 175, 19, 22, 7, 5, 78, 8];
+const FIXED_SEEDS = [...new Set([...FIRST_SEEDS, ...Array.from({ length: 64 }, (_, i) => i + 1)])];
+const FAULTS = ['crash', 'power-out', 'pause', 'wipe', 'disk-flip', 'halves', 'one-way', 'clock-jump'];
+const STATE_FAULTS = ['state-flip', 'state-drop', 'state-alter'];
+const MORE_SEEDS = IS_THOROUGH ? 2 : 1;
 /** Coverage marks that the fixed seeds must hit. */
 const REACHED = [
   'ended before its cluster was formed',
@@ -68,42 +71,41 @@ async function runAll(
   return totals;
 }
 
+/** A fault that is never injected proves nothing, and neither does a mark that is never hit. */
+function gapsOf({ ok, faults, marks, snapshots }: ReturnType<typeof noTotals>): string[] {
+  return [
+    ...(ok > 15_000 ? [] : ['15,000 operations']),
+    ...(snapshots > 0 ? [] : ['a snapshot']),
+    ...(Object.keys(marks).some((what) => what.includes('while a snapshot is')) ? [] : ['an interrupted snapshot']),
+    ...[...FAULTS, ...STATE_FAULTS].filter((kind) => (faults[kind] ?? 0) === 0),
+    ...REACHED.filter((what) => (marks[what] ?? 0) === 0),
+  ];
+}
+
 describe('whole clusters under faults', () => {
   const base = 1000 * TEST_SEED;
 
-  test(`${FIXED_SEEDS.length} known seeds`, async () => {
-    const totals = await runAll(FIXED_SEEDS);
-    expect(totals.ok).toBeGreaterThan(15_000);
-    // A fault that is never injected proves nothing.
-    for (const kind of ['crash', 'power-out', 'pause', 'wipe', 'disk-flip', 'halves', 'one-way', 'clock-jump']) {
-      expect(totals.faults[kind], kind).toBeGreaterThan(0);
-    }
-    for (const kind of ['state-flip', 'state-drop', 'state-alter'])
-      expect(totals.faults[kind], kind).toBeGreaterThan(0);
-    expect(totals.snapshots).toBeGreaterThan(0);
-    // The same is true of a coverage mark that is never hit.
-    for (const what of REACHED) expect(totals.marks[what] ?? 0, what).toBeGreaterThan(0);
-    const interrupted = Object.keys(totals.marks).filter((what) => what.includes('while a snapshot is'));
-    expect(interrupted).not.toEqual([]);
+  test('known seeds reach all faults and marks', async () => {
+    const totals = noTotals();
+    for (const seed of FIXED_SEEDS)
+      if (IS_THOROUGH || gapsOf(totals).length > 0) addTotals(totals, await runAll([seed]));
+    expect(gapsOf(totals)).toEqual([]);
   });
 
   // The seeds above have few repairs, so any change of timing would move these marks.
-  test.for(['a repair is damaged on its way', 'a leader is marked'])(
-    'seeds with damage, until %s',
-    { timeout: 600_000 },
-    async (mark) => {
-      let hits = 0;
-      for (let seed = 1; seed <= 100 && hits === 0; seed++) hits = (await runAll([seed], 'damage')).marks[mark] ?? 0;
-      expect(hits).toBeGreaterThan(0);
-    },
-  );
+  test.for(['a repair is damaged on its way', 'a leader is marked'])('seeds with damage, until %s', async (mark) => {
+    let hits = 0;
+    for (let seed = 1; seed <= 100 && hits === 0; seed++) hits = (await runAll([seed], 'damage')).marks[mark] ?? 0;
+    expect(hits).toBeGreaterThan(0);
+  });
 
   test(`${MORE_SEEDS} more seeds from ${base}`, async () => {
     expect((await runAll(Array.from({ length: MORE_SEEDS }, (_, i) => base + i))).seeds).toBe(MORE_SEEDS);
   });
 
   test('one seed makes one history', async () => {
-    for (const seed of [3, 23, base]) expect(await runCluster(seed), `seed ${seed}`).toEqual(await runCluster(seed));
+    for (const seed of IS_THOROUGH ? [3, 23, base] : [23])
+      expect(await runCluster(seed), `seed ${seed}`).toEqual(await runCluster(seed));
   });
 });
 

@@ -1,4 +1,4 @@
-/** A few seeds of each simulation. The other files of this folder run hundreds. */
+/** A few seeds of each simulation. The other files of this folder run more. */
 import { expect, test } from 'vitest';
 import { runSeed } from './batch.ts';
 import { TEST_SEED } from '../support/seed.ts';

@@ -3,12 +3,13 @@ import { expect, test } from 'vitest';
 
 import { planWorld } from '../kit/flow/generated/cases.ts';
 import { playWorld } from '../kit/flow/generated/world.ts';
+import { IS_THOROUGH } from '../support/seed.ts';
 
 /** This world has two versions side by side, a rollback, a restore and a failover. */
 const SEED = Number(process.env['KVORUM_TEST_SEED'] ?? 4);
 
 test(`generated flows end with the effects of the model (seed ${SEED})`, async () => {
-  const { faults, held } = await playWorld(planWorld(SEED, 400, false));
+  const { faults, held } = await playWorld(planWorld(SEED, IS_THOROUGH ? 400 : 120, false));
   expect(Object.fromEntries(faults)).toEqual({});
   expect(held.size).toBeGreaterThan(0);
 });

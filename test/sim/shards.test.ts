@@ -4,10 +4,10 @@
  */
 import { describe, expect, test } from 'vitest';
 import { addTotals, noTotals, runCluster, runSeed } from './batch.ts';
-import { TEST_SEED } from '../support/seed.ts';
+import { IS_THOROUGH, TEST_SEED } from '../support/seed.ts';
 
-/** 60 seeds, and seed 335 for the mark "a leader is elected before the next owner begins". */
-const FIXED_SEEDS = [...seedsFrom(240, 60), 335];
+/** The first four hit all marks. If a change moves a mark, the others follow until it is hit. */
+const FIXED_SEEDS = [...new Set([248, 249, 257, 263, ...seedsFrom(240, 60), 335])];
 const MORE_SEEDS = 10;
 /** Coverage marks that the fixed seeds must hit. */
 const REACHED = [
@@ -45,10 +45,12 @@ async function runAll(seeds: readonly number[]): Promise<ReturnType<typeof noTot
 describe('owners of shards under faults', () => {
   const base = 1000 * TEST_SEED;
 
-  test(`${FIXED_SEEDS.length} known seeds`, async () => {
-    const { marks } = await runAll(FIXED_SEEDS);
+  test('known seeds reach all marks', async () => {
+    const totals = noTotals();
+    const gaps = (): string[] => REACHED.filter((what) => totals.marks[what] === undefined);
+    for (const seed of FIXED_SEEDS) if (IS_THOROUGH || gaps().length > 0) addTotals(totals, await runAll([seed]));
     // A mark that no seed hits proves nothing.
-    expect(REACHED.filter((what) => marks[what] === undefined)).toEqual([]);
+    expect(gaps()).toEqual([]);
   });
 
   test(`${MORE_SEEDS} more seeds from ${base}`, async () => {
@@ -56,7 +58,7 @@ describe('owners of shards under faults', () => {
   });
 
   test('one seed makes one history', async () => {
-    for (const seed of [2, 8, base]) {
+    for (const seed of IS_THOROUGH ? [2, 8, base] : [2]) {
       expect(await runCluster(seed, 'shards'), `seed ${seed}`).toEqual(await runCluster(seed, 'shards'));
     }
   });

@@ -3,10 +3,10 @@ import { describe, expect, test } from 'vitest';
 import { addTotals, noTotals } from './batch.ts';
 import { RARE } from './membership-marks.ts';
 import { Simulation } from './simulation.ts';
-import { TEST_SEED } from '../support/seed.ts';
+import { IS_THOROUGH, TEST_SEED } from '../support/seed.ts';
 
 const FIXED_SEEDS = 400;
-const MORE_SEEDS = 50;
+const MORE_SEEDS = IS_THOROUGH ? 50 : 10;
 
 function run(seed: number): ReturnType<Simulation['run']> {
   try {
@@ -20,10 +20,11 @@ function run(seed: number): ReturnType<Simulation['run']> {
 describe('simulation', () => {
   const base = 1000 * TEST_SEED;
 
-  test(`${FIXED_SEEDS} known seeds`, () => {
+  test('known seeds reach all marks', () => {
     const totals = noTotals();
     let acknowledged = 0;
-    for (let seed = 1; seed <= FIXED_SEEDS; seed++) {
+    const isCovered = (): boolean => acknowledged > 10_000 && RARE.every((what) => totals.marks[what] !== undefined);
+    for (let seed = 1; seed <= FIXED_SEEDS && (IS_THOROUGH || !isCovered()); seed++) {
       const report = run(seed);
       acknowledged += report.acknowledged;
       addTotals(totals, { ...noTotals(), marks: { ...report.marks } });

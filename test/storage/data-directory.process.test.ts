@@ -8,6 +8,7 @@ import { beforeEach, describe, expect, it, vi } from 'vitest';
 import { openLevelStore } from '../../src/storage/leveldb/level-store.ts';
 import { needs } from '../support/needs.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
+import { IS_THOROUGH } from '../support/seed.ts';
 import { commit, makeFirstFormat } from './harness.ts';
 
 // Starts processes, which takes seconds on a busy machine.
@@ -304,7 +305,7 @@ describe('data directory', () => {
   it('opened by many at once goes to one of them', async () => {
     // Repeated, because a directory that one process is just creating must never look damaged to
     // another.
-    for (let round = 0; round < 25; round++) {
+    for (let round = 0; round < (IS_THOROUGH ? 25 : 8); round++) {
       const fresh = join(directory, String(round));
       const results = await Promise.allSettled(Array.from({ length: 8 }, () => openLevelStore({ directory: fresh })));
       const opened = results.filter((result) => result.status === 'fulfilled');

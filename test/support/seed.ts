@@ -4,6 +4,9 @@
  */
 export const TEST_SEED = read(process.env['KVORUM_TEST_SEED']);
 
+/** A run with a seed, as each night, also has all repetitions. Each change gets fewer. */
+export const IS_THOROUGH = (process.env['KVORUM_TEST_SEED'] ?? '').trim() !== '';
+
 function read(text: string | undefined): number {
   if (text === undefined || text.trim() === '') return 1;
   const seed = Number(text);

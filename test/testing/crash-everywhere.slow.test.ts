@@ -8,10 +8,9 @@ import type { SimCluster, SimProcessMain } from '../../src/testing/index.ts';
 import { SimBank, startOrders, statesOf } from './orders.ts';
 import type { Order } from './orders.ts';
 
-const TIMEOUT = { timeout: 120_000 };
 const order = { id: '42', total: 900 };
 
-test('an order is charged once, wherever its process crashes', TIMEOUT, async () => {
+test('an order is charged once, wherever its process crashes', async () => {
   const points = await crashEverywhere(async (cluster) => {
     const bank = new SimBank(cluster);
     const db = cluster.database();
@@ -27,7 +26,7 @@ test('an order is charged once, wherever its process crashes', TIMEOUT, async ()
   expect(points).toBeLessThan(50);
 });
 
-test('a call to another service takes effect once, wherever one of the two crashes', TIMEOUT, async () => {
+test('a call to another service takes effect once, wherever one of the two crashes', async () => {
   const crashed = new Set<string>();
   const points = await crashEverywhere(async (cluster) => {
     const db = cluster.database();
@@ -81,7 +80,7 @@ async function failureOf(
   return error as CrashPointError;
 }
 
-test('a charge without the idempotency key is found, and fails again at the same point', TIMEOUT, async () => {
+test('a charge without the idempotency key is found, and fails again at the same point', async () => {
   const main: Parameters<typeof failureOf>[0] = async (options, { fetch }) => {
     const orders = service('orders', options);
     const checkout = orders.flow('checkout', async (run) => {
@@ -97,7 +96,7 @@ test('a charge without the idempotency key is found, and fails again at the same
   expect((await failureOf(main, { seed, crashPoint })).message).toBe(message);
 });
 
-test('work that continues after the answer to its caller is found', TIMEOUT, async () => {
+test('work that continues after the answer to its caller is found', async () => {
   const { message } = await failureOf(async (options) => {
     const orders = service('orders', options);
     const bank = orders.httpClient('bank', { url: 'https://bank.example' });
@@ -112,7 +111,7 @@ test('work that continues after the answer to its caller is found', TIMEOUT, asy
   expect(message).toContain('after the answer to a call');
 });
 
-test('a crash between two writes that are sent at once leaves the first one only', TIMEOUT, async () => {
+test('a crash between two writes that are sent at once leaves the first one only', async () => {
   const left = new Set<string>();
   await crashEverywhere(async (cluster) => {
     const app = await cluster.startProcess(({ cluster: client }) => client as Client);
@@ -125,7 +124,7 @@ test('a crash between two writes that are sent at once leaves the first one only
   expect(left).toContain('a');
 });
 
-test('a counter that a repeated call adds to again is found', TIMEOUT, async () => {
+test('a counter that a repeated call adds to again is found', async () => {
   const failure = crashEverywhere(async (cluster) => {
     const app = await cluster.startProcess(({ cluster: client }) => client as Client);
     await app.run((client) => client.counter('visits').add(1));
@@ -134,7 +133,7 @@ test('a counter that a repeated call adds to again is found', TIMEOUT, async () 
   await expect(failure).rejects.toThrow('with a crash of process 1, after a write to the cluster, of visits');
 });
 
-test.each(['claims', 'a read'])('a repeated insert is found, although it runs beside %s', TIMEOUT, async (beside) => {
+test.each(['claims', 'a read'])('a repeated insert is found, although it runs beside %s', async (beside) => {
   const failure = crashEverywhere(async (cluster) => {
     const file = cluster.database();
     file.exec('create table visits (id int) strict');
@@ -156,7 +155,7 @@ test.each(['claims', 'a read'])('a repeated insert is found, although it runs be
   await expect(failure).rejects.toThrow('with a crash of process 1, after a commit of its database');
 });
 
-test('a process that the scenario crashes stays down', TIMEOUT, async () => {
+test('a process that the scenario crashes stays down', async () => {
   await crashEverywhere(async (cluster) => {
     const app = await cluster.startProcess(({ cluster: client }) => client as Client);
     const written = app.call((client) => client.put('a', ''), { repeat: false }).catch(() => undefined);

@@ -16,6 +16,7 @@ import type { ServiceInstance } from '../../../src/client/services/instance.ts';
 import type { Registration } from '../../../src/client/services/registration.ts';
 import { Random, simCluster, type SimCluster } from '../../../src/testing/index.ts';
 import { failure } from '../fake-time.ts';
+import { IS_THOROUGH } from '../../support/seed.ts';
 
 let cluster: SimCluster;
 
@@ -239,7 +240,7 @@ describe('use', () => {
 });
 
 describe('after any faults every picker has the passing instances of the registry', () => {
-  test.each([11, 12, 13])('seed %d', async (seed) => {
+  test.each(IS_THOROUGH ? [11, 12, 13] : [11])('seed %d', async (seed) => {
     const client = await started(seed);
     const rng = new Random(seed);
     const clients = [client, cluster.client(), cluster.client()];

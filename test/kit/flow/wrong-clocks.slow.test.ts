@@ -7,7 +7,7 @@ import type { ServiceOptions } from '../../../src/kit/index.ts';
 import { simCluster } from '../../../src/testing/index.ts';
 import type { SimCluster, SimProcess } from '../../../src/testing/index.ts';
 import { Random } from '../../../src/testing/random.ts';
-import { TEST_SEED } from '../../support/seed.ts';
+import { IS_THOROUGH, TEST_SEED } from '../../support/seed.ts';
 
 const DAY_MS = 86_400_000;
 /** Wall clock of the simulation at virtual time 0. */
@@ -119,7 +119,7 @@ test.each([
   },
 );
 
-test.each([1, 2].map((i) => TEST_SEED * 10 + i))(
+test.each((IS_THOROUGH ? [1, 2] : [1]).map((i) => TEST_SEED * 10 + i))(
   'orders keep their times while clocks jump, instances restart and leaders change: seed %i',
   async (seed) => {
     await begin(seed, 3);

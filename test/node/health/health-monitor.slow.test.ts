@@ -10,7 +10,7 @@ import { FRAME, packFrame } from '../../../src/node/peers/frame-kinds.ts';
 import { StateTrust } from '../../../src/node/replica/repair/state-trust.ts';
 import { openMemoryStore } from '../../../src/storage/memory/memory-store.ts';
 import { Random, simCluster, type SimCluster, type SimNode } from '../../../src/testing/index.ts';
-import { TEST_SEED } from '../../support/seed.ts';
+import { IS_THOROUGH, TEST_SEED } from '../../support/seed.ts';
 import { hostCluster } from '../hosts/host-cluster.ts';
 import { SILENT } from '../trusted.ts';
 
@@ -37,7 +37,7 @@ async function confirmAt(cluster: SimCluster, member: SimNode): Promise<void> {
   await cluster.run(member.call(async (node) => takesSnapshots(node) && (await node.confirmBackup())));
 }
 
-const SEEDS = [1, 2, 3].map((at) => TEST_SEED * 3 + at);
+const SEEDS = (IS_THOROUGH ? [1, 2, 3] : [1]).map((at) => TEST_SEED * 3 + at);
 
 test.each(SEEDS)(
   'each member names exactly the alerts that are due, in findings and metric (seed %i)',

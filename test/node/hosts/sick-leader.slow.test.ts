@@ -10,7 +10,7 @@ import type { SimNode } from '../../../src/testing/sim-node.ts';
 import { SimTransport } from '../../../src/testing/sim-transport.ts';
 import { kitEnvironment } from '../../kit/sim.ts';
 import { SICKNESS_KINDS } from '../../sim/sick-hosts.ts';
-import { TEST_SEED } from '../../support/seed.ts';
+import { IS_THOROUGH, TEST_SEED } from '../../support/seed.ts';
 import { hostCluster } from './host-cluster.ts';
 
 /** A put at a follower crosses four links of 1 ms, and waits for a disk of 2 ms. */
@@ -424,7 +424,7 @@ test('a sickness that follows the lead doubles the wait for each handover', asyn
 });
 
 test.each([3, 5])('the followers of a vanished leader elect one of %i members within 1.2 s', async (nodes) => {
-  for (let seed = 1; seed <= 4; seed++) {
+  for (let seed = 1; seed <= (IS_THOROUGH ? 4 : 2); seed++) {
     const { cluster } = await hostCluster({ nodes, seed });
     await cluster.advance(1000 + 23 * seed);
     const others = followersOf(cluster);

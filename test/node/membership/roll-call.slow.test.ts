@@ -5,7 +5,7 @@ import type { KvorumError } from '../../../src/errors.ts';
 import { Random } from '../../../src/testing/random.ts';
 import { simCluster, type SimCluster } from '../../../src/testing/sim-cluster.ts';
 import type { SimNode } from '../../../src/testing/sim-node.ts';
-import { TEST_SEED } from '../../support/seed.ts';
+import { IS_THOROUGH, TEST_SEED } from '../../support/seed.ts';
 
 const PATIENT = { timeoutMs: 10_000 };
 const REFUSED = { code: 'ERR_VOTERS_UNREACHABLE', outcome: 'none', retryable: true };
@@ -48,7 +48,7 @@ async function writes(): Promise<boolean> {
   return revision > 0;
 }
 
-test.each(Array.from({ length: 60 }, (_, at) => TEST_SEED * 1000 + at))(
+test.each(Array.from({ length: IS_THOROUGH ? 60 : 20 }, (_, at) => TEST_SEED * 1000 + at))(
   'a change is refused exactly if its voters have no live majority, seed %i',
   async (seed) => {
     const random = new Random(seed);
@@ -161,7 +161,7 @@ test('the only voter does not promote a learner by itself that has died after it
   await cluster.until(() => votersAt(cluster.node('n1')).length === 2, 'n2 votes');
 });
 
-test.each(Array.from({ length: 20 }, (_, at) => TEST_SEED * 1000 + at))(
+test.each(Array.from({ length: IS_THOROUGH ? 20 : 10 }, (_, at) => TEST_SEED * 1000 + at))(
   'a removal is refused exactly if too many disks of its voters hang, at rest or not, seed %i',
   async (seed) => {
     const random = new Random(seed);

@@ -2,10 +2,10 @@
 import { describe, expect, test } from 'vitest';
 import { playEpisode } from './episode.ts';
 import { playHandshakes } from './handshakes.ts';
-import { TEST_SEED } from '../../support/seed.ts';
+import { IS_THOROUGH, TEST_SEED } from '../../support/seed.ts';
 
 const FRAMES = 2000;
-const BATCH = 20;
+const BATCH = IS_THOROUGH ? 20 : 6;
 const KNOWN = [0, 1].map((batch) => batch * BATCH + 1);
 
 /**

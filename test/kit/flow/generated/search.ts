@@ -19,6 +19,8 @@ import { playWorld } from './world.ts';
 
 /** Cases that share a cluster, and with it the cost of its processes and its idle time. */
 const WORLD_CASES = 2500;
+/** A search with fewer cases also plays fewer rounds of payouts. */
+const FEW_CASES = 60;
 const SHOWN_FAULTS = 8;
 
 const { values } = parseArgs({
@@ -65,7 +67,7 @@ try {
     }
     if (shown !== null) console.log(JSON.stringify(plan.cases.find(({ flow }) => flow === shown)));
     if (shown === null && judgedKit === undefined && (oldKit === undefined || 'oneAtATime' in oldKit)) {
-      const loops = await playLoops(seed, { oldKit, isStrict: values.strict });
+      const loops = await playLoops(seed, { oldKit, isStrict: values.strict, ...(total < FEW_CASES && { rounds: 8 }) });
       for (const fault of loops.faults.slice(0, SHOWN_FAULTS)) console.log(`  oneAtATime: ${fault}`);
       sums.wrong += loops.faults.length;
     }
