@@ -78,7 +78,7 @@ export default defineConfig(({ mode }) => {
       expect: { poll: { timeout: 10_000 } },
       // These limits end a hang. They say nothing about speed: the workers share the machine.
       testTimeout: 300_000,
-      hookTimeout: 30_000,
+      hookTimeout: 300_000,
       projects: [
         project('unit', { isolate: false }),
         project('isolated', {}),

@@ -10,6 +10,7 @@ import { bytes, connect, del, get, put, range, value, type Client, type Codec } 
 import { startNode, type EmbeddedNode, type KvorumError } from '../../src/index.ts';
 import { simCluster } from '../../src/testing/index.ts';
 import { Random } from '../../src/testing/random.ts';
+import { freePorts } from '../support/processes/ports.ts';
 import { TEST_SEED } from '../support/seed.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
 
@@ -236,7 +237,9 @@ test('no caller on any path changes the store or the bytes of another caller', {
   for (const steps of [56, 24]) {
     const member = await start('n1', { http: { port: 0 } });
     const isolated = await start('n2', { join: [member.address], role: 'learner', isolate: true });
-    const agent = await start('a1', { join: [member.address], role: 'agent' });
+    // If a member dialled the agent too, its link could replace the agent's own and fail a call.
+    const advertise = `127.0.0.1:${(await freePorts(1))[0]}`;
+    const agent = await start('a1', { join: [member.address], role: 'agent', listen: '127.0.0.1:0', advertise });
     const options = { timeout: '30s', attemptTimeout: '30s' } as const;
     const callers = Object.entries({ member, isolated, agent }).flatMap(([name, node]) => [
       callerOfNode(name, node),

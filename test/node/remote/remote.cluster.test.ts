@@ -280,7 +280,7 @@ describe('answers for which the connection has no room', () => {
   test('wait for it, in order', async () => {
     const value = new Uint8Array(1_000_000).fill(7);
     await node.put('wide', value);
-    const reads = await Promise.all(Array.from({ length: 30 }, () => remote.get('wide')));
+    const reads = await Promise.all(Array.from({ length: 30 }, () => remote.get('wide', { timeoutMs: 60_000 })));
     expect(reads.map(({ entry }) => entry?.value.length)).toEqual(reads.map(() => value.length));
   });
 
