@@ -79,9 +79,9 @@ export const REAL_ENVIRONMENT: ClientEnvironment = {
   owner: processOwner(),
   realNow: performance.now.bind(performance),
   // Jest may have faked the global function before this import.
-  realTimeout: ((globalThis as TimerGlobals).process?.getBuiltinModule?.('node:timers') ?? globalThis).setTimeout.bind(
-    globalThis,
-  ),
+  realTimeout: (
+    (globalThis as TimerGlobals).process?.getBuiltinModule?.('node:timers') ?? { setTimeout }
+  ).setTimeout.bind(globalThis),
   now: () => performance.now(),
   leaseNow: sleepAwareClock(
     () => performance.now(),
