@@ -190,7 +190,7 @@ export class HttpClient {
     const answer = await sendTracked(method === 'GET' ? null : id, () =>
       this.#within(this.#timeoutMs, late, [signal, context.signal], (ends) =>
         this.#repeat({ isRepeatable, isRead: method === 'GET' }, ends, (ended) =>
-          this.#attempt(path, late, { ...request, signal: ended }),
+          this.#attempt(path, late, { ...request, isRepeatable, signal: ended }),
         ),
       ),
     );
@@ -307,7 +307,7 @@ export class HttpClient {
       // An answer must not lead the request and its credentials to any other host.
       const isKnown =
         typeof named === 'string' && picker.instances.some(({ address }) => baseOf(address) === baseOf(named));
-      if (isKnown) return sendTo(named);
+      if (isKnown && request.isRepeatable) return sendTo(named);
       throw error;
     });
   }
@@ -337,6 +337,8 @@ export class HttpClient {
 }
 
 interface CallRequest extends HttpRequest {
+  /** A GET, or a request with an idempotency key. No other request is sent twice. */
+  readonly isRepeatable: boolean;
   /** Shards that the refusals of this call have named. */
   readonly refusedShards: Set<string>;
 }

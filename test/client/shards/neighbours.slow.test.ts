@@ -104,9 +104,15 @@ test('httpClient follows a refusal to the owner, but only if that is registered'
   await cluster.run(client.services.register('carts', { address: owner }));
   await cluster.advance('1s');
   for (let left = 8; left > 0; left--) {
-    expect(await app.run((carts) => carts.post('/42'))).toMatchObject({ body: 'paid' });
+    expect(await app.run((carts) => carts.post('/42', {}, { idempotencyKey: 'k' }))).toMatchObject({ body: 'paid' });
     expect(called.splice(0).length).toBeLessThanOrEqual(2);
   }
+  const outcomes: unknown[] = [];
+  for (let i = 0; i < 20; i++) {
+    outcomes.push(await app.run((carts) => carts.post('/42')).catch((error: unknown) => error));
+    expect(called.splice(0), 'a POST without a key is sent once').toHaveLength(1);
+  }
+  expect(outcomes).toContainEqual(expect.objectContaining({ code: 'ERR_NOT_OWNER' }));
 });
 
 test('httpClient stops at a handler that needs two owners', async () => {
