@@ -1,4 +1,6 @@
 /** A statement of `withFence` runs inside the fenced transaction or not at all, on each driver. */
+import { once } from 'node:events';
+import { connect, createServer, type AddressInfo } from 'node:net';
 import { DatabaseSync } from 'node:sqlite';
 import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
@@ -174,6 +176,33 @@ describe('PostgreSQL', needs('postgres'), () => {
       expect(() => void late.query.execute()).toThrow('has ended');
       await expect(late.db.savepoint(() => null)).rejects.toThrow('has ended');
       expect((await pool.query('select n from book')).rows).toEqual([{ n: 1 }]);
+    },
+  );
+
+  test.for([postgres3 as unknown as typeof postgres, postgres])(
+    'a connection of postgres that is reset returns to the pool',
+    async (driver) => {
+      await openPool();
+      const url = new URL(server.url);
+      const target = Number(url.port);
+      const proxy = createServer((near) => {
+        const far = connect(target, url.hostname).on('error', () => near.destroy());
+        near.on('data', (data) => (data.includes('cut here') ? near.resetAndDestroy() : far.write(data)));
+        far.pipe(near.on('error', () => far.destroy()).on('close', () => far.destroy()));
+      });
+      await once(proxy.listen(0, url.hostname), 'listening');
+      url.port = String((proxy.address() as AddressInfo).port);
+      const sql = driver(url.href, { max: 1, backoff: () => 0 });
+      onTestFinished(() => sql.end({ timeout: 0 }).then(() => void proxy.close()));
+      for (const reaction of ['throws', 'writes', 'returns']) {
+        const call = withFence(sql, holder(), async (db) => {
+          await db.unsafe(WRITE);
+          const cut = db`select 'cut here'`;
+          await (reaction === 'throws' ? cut : cut.catch(() => reaction === 'writes' && db.unsafe(WRITE)));
+        });
+        await expect(call).rejects.toMatchObject({ code: 'CONNECTION_CLOSED' });
+        expect(await withFence(sql, holder(), (db) => db`select from book`)).toHaveLength(0);
+      }
     },
   );
 

@@ -21,10 +21,28 @@ type Scope = Call & { unsafe(text: string, ...more: unknown[]): Promise<unknown[
 /** Methods that send a query. Until then it may be a fragment, or wait through a pause. */
 const SENDING = ['then', 'catch', 'finally', 'execute', 'forEach'] as const;
 
+/**
+ * If its socket is reset, version 3 rejects the statements before it gives up the connection. A
+ * statement or rollback that follows at once is never answered, and the pool loses that connection
+ * for good. So a reset ends the gate.
+ */
+class SocketGate extends StatementGate {
+  isReset = false;
+
+  /** Learns of a failure before the function does, and without sending the query. */
+  watch(query: Promise<unknown>): void {
+    void Promise.prototype.then.call(query, undefined, (error: { readonly syscall?: string } | null) => {
+      if (error?.syscall !== 'read' && error?.syscall !== 'write') return;
+      this.isReset = true;
+      this.end();
+    });
+  }
+}
+
 export async function inPostgresJs(sql: Sql, fenced: FencedWork, work: Work): Promise<unknown> {
   refuseOpenTransaction(sql);
   await fenced.claim(sql);
-  const gate = new StatementGate('postgres', {});
+  const gate = new SocketGate('postgres', {});
   let isCommitOpen = false;
   let hasFailed = false;
   try {
@@ -35,11 +53,11 @@ export async function inPostgresJs(sql: Sql, fenced: FencedWork, work: Work): Pr
         isCommitOpen = true;
         return result;
       } finally {
-        if (hasFailed) await forever();
+        if (hasFailed || gate.isReset) await forever();
       }
     });
   } catch (error) {
-    const isBroken = !gate.hasEnded || isIdleTimeout(error);
+    const isBroken = !gate.hasEnded || gate.isReset || isIdleTimeout(error);
     hasFailed = true;
     gate.end();
     if (isBroken) fenced.explainBreak(error);
@@ -48,7 +66,7 @@ export async function inPostgresJs(sql: Sql, fenced: FencedWork, work: Work): Pr
   }
 }
 
-function scopeHandle(scope: Scope, gate: StatementGate): Scope {
+function scopeHandle(scope: Scope, gate: SocketGate): Scope {
   const unsafe = (text: string, ...more: unknown[]): unknown => gated(scope.unsafe(text, ...more), text, scope, gate);
   // The driver would read the file later, and send a text that the gate has not seen.
   const file = (path: string, ...more: unknown[]): unknown =>
@@ -68,7 +86,7 @@ function scopeHandle(scope: Scope, gate: StatementGate): Scope {
   });
 }
 
-function inSavepoint(savepoint: Call, args: unknown[], gate: StatementGate): Promise<unknown> {
+function inSavepoint(savepoint: Call, args: unknown[], gate: SocketGate): Promise<unknown> {
   const work = (typeof args.at(-1) === 'function' ? args.pop() : null) as Call | null;
   const result = new Promise((resolve, reject) => {
     gate.admit();
@@ -92,13 +110,14 @@ function inSavepoint(savepoint: Call, args: unknown[], gate: StatementGate): Pro
 }
 
 /** Makes a query pass the gate when it is first sent. */
-function gated(query: Promise<unknown>, text: string, scope: Scope, gate: StatementGate): unknown {
+function gated(query: Promise<unknown>, text: string, scope: Scope, gate: SocketGate): unknown {
   const methods = query as unknown as Record<string, Call>;
   let sent: Promise<unknown> | null = null;
   let isCursor = false;
   const send = (): Promise<unknown> => {
     const admitted = gate.admit(text);
     sent = admitted === text ? query : scope.unsafe(admitted);
+    gate.watch(sent);
     // The promise of a cursor never settles.
     if (!isCursor) gate.track(sent);
     return sent;
