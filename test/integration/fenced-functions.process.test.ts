@@ -262,9 +262,21 @@ describe('SQLite', () => {
       await expect(late).rejects.toMatchObject({ code: 'ERR_CLOSED' });
       statement.run();
     });
-    const query = await withFence(db, holder(), (own) => own.prepare('select * from book'));
-    expect(query.all()).toHaveLength(1);
+    expect(db.prepare('select * from book').all()).toHaveLength(1);
   });
+
+  test.for(['', '-- select\n', "/* update */ WITH a AS (select replace('delete', 'd', '')) "])(
+    'outside of a transaction, a kept statement that begins with %j may only read',
+    async (start) => {
+      const db = open();
+      const keep = (text: string) => withFence(db, holder(), (own) => own.prepare(start + text));
+      expect((await keep('select * from book')).all()).toEqual([]);
+      for (const text of [WRITE, 'replace\ninto book select 0, 0', 'update book set n = 1', 'delete from book']) {
+        const statement = await keep(text);
+        expect(() => statement.run()).toThrow('has ended');
+      }
+    },
+  );
 
   test('a driver with promises or callbacks is refused', async () => {
     for (const prepare of [() => sleep(0), () => ({ all: () => sleep(0) }), () => ({ all: () => ({}) })]) {

@@ -1,4 +1,5 @@
 /** Runs the transaction of `withFence` on `node:sqlite`, `better-sqlite3` and `bun:sqlite`. */
+import { statementsOf } from '../../base/sql-statements.ts';
 import { handleOf, withGate, type Call, type Work } from './connection-handle.ts';
 import { isInTransaction, type SqliteDatabase } from './sql-drivers.ts';
 import { refuseOpenTransaction, type FencedWork } from './fenced-work.ts';
@@ -8,6 +9,8 @@ export type Sqlite = SqliteDatabase & { exec(text: string): unknown };
 
 /** Methods that execute a prepared statement, or a template of a tag store. */
 const EXECUTING: ReadonlySet<PropertyKey> = new Set(['run', 'get', 'all', 'values', 'iterate']);
+const QUERY = /^(?:values|with)\b/u;
+const WRITE = /\b(?:insert|update|delete|replace into)\b/u;
 
 export async function inSqlite(db: Sqlite, fenced: FencedWork, work: Work): Promise<unknown> {
   refuseOpenTransaction(db);
@@ -46,7 +49,7 @@ function sqliteHandle(db: Sqlite, gateOf: () => StatementGate): never {
       if (!EXECUTING.has(name)) return method(...args);
       const text = prepared ?? (args[0] as readonly string[]).join('?');
       // A program may keep a query, and read with it outside of any transaction.
-      if (gateOf().hasEnded && /^\s*select\b/iu.test(text)) return method(...args);
+      if (gateOf().hasEnded && onlyReads(text)) return method(...args);
       const admitted = gateOf().admit(text);
       const result = admitted === text ? method(...args) : (db.prepare(admitted) as Record<PropertyKey, Call>)[name]!();
       return name === 'iterate' ? rowsHandle(result) : result;
@@ -58,4 +61,9 @@ function sqliteHandle(db: Sqlite, gateOf: () => StatementGate): never {
     if (name === 'prepare' || name === 'query') return statementHandle(method(...args), text);
     return name === 'createTagStore' ? statementHandle(method(...args), null) : method(...args);
   });
+}
+
+function onlyReads(text: string): boolean {
+  const { words } = statementsOf(text, 'sqlite')[0]!;
+  return words.startsWith('select') || (QUERY.test(words) && !WRITE.test(words));
 }
