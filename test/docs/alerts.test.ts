@@ -37,6 +37,6 @@ test('each alert that a check names has a rule on its finding, and no rule waits
 });
 
 test('the tests for promtool try each alert', () => {
-  const tests = readPage('ops/prometheus/alerts.test.yml') + readPage('ops/prometheus/cell-alerts.test.yml');
+  const tests = ['', 'quick-', 'cell-'].map((kind) => readPage(`ops/prometheus/${kind}alerts.test.yml`)).join('');
   expect(new Set(tests.match(/(?<=alertname: )\w+/gu))).toEqual(new Set(RULES.map(({ alert }) => alert)));
 });

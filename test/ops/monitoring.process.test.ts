@@ -26,9 +26,11 @@ test.each(['ops/prometheus/alerts.yml', 'ops/grafana/dashboard.json'])('%s uses 
 });
 
 test('the alerts fire as their tests say', needs(program('promtool')), () => {
-  const files = ['alerts.test.yml', 'cell-alerts.test.yml'].map((file) => join(ROOT, 'ops/prometheus', file));
+  const files = ['alerts.test.yml', 'quick-alerts.test.yml', 'cell-alerts.test.yml'].map((file) =>
+    join(ROOT, 'ops/prometheus', file),
+  );
   const output = execFileSync('promtool', ['test', 'rules', ...files], { encoding: 'utf8' });
-  expect(output.match(/SUCCESS/gu)).toHaveLength(2);
+  expect(output.match(/SUCCESS/gu)).toHaveLength(files.length);
 });
 
 test('each panel of the dashboard shows the chosen cell, or all cells side by side', () => {
