@@ -125,6 +125,20 @@ test('without the option backup, the last voter says that all data ends, and the
   await expect(resume(world)).rejects.toThrow('lacks the option backup');
 });
 
+test.for([false, true])('a stop during a restart is a loss unless the backup is final (%s)', async (isFinal) => {
+  const [world, last] = await (isFinal ? stoppedFleet() : soleInstance());
+  if (!isFinal) world.kill(last);
+  world.bucket.isDown = true;
+  // A sole voter first waits for the addresses behind its name, and this one is silent.
+  world.start();
+  await world.cluster.advance('1s');
+  world.restart(last);
+  world.isolate([last]);
+  await world.cluster.advance(500);
+  await world.cluster.run(world.close(last));
+  expect(world.lines.some((line) => line.includes('stopped during its start'))).toBe(!isFinal);
+});
+
 test('the command refuses an empty place, and instances with different places', async () => {
   const world = emptyFleet(OPTIONS);
   await expect(resume(world)).rejects.toThrow('has no backup');
