@@ -46,8 +46,8 @@ function isSelected(file: string, mode: string): boolean {
  *   files, with the loader of Node.js, so a test must restore every global that it changes.
  * - isolated: unit tests that observe the heap or the warnings. Each file gets its own worker.
  * - mocked: unit tests that replace modules. They also need the slower loader of Vite.
- * - sim: whole clusters on simulated time, disk and network; seeded.
- * - integration: real node processes on loopback.
+ * - sim: whole clusters on simulated time, disk and network; seeded. Workers are shared as in unit.
+ * - integration: real node processes on loopback. Workers are shared too.
  * - shop: the example shop, last and alone. Each of its processes has its own session, and Linux
  *   divides the CPU between sessions. All other tests together would get a tenth.
  */
@@ -83,8 +83,8 @@ export default defineConfig(({ mode }) => {
         project('unit', { isolate: false }),
         project('isolated', {}),
         project('mocked', { experimental: { viteModuleRunner: true } }),
-        project('sim', { testTimeout: 600_000 }),
-        project('integration', { testTimeout: 120_000, hookTimeout: 60_000 }),
+        project('sim', { isolate: false, testTimeout: 600_000 }),
+        project('integration', { isolate: false, testTimeout: 120_000, hookTimeout: 60_000 }),
         project('shop', { testTimeout: 120_000, hookTimeout: 60_000, maxWorkers: 1, sequence: { groupOrder: 1 } }),
       ],
     },

@@ -22,10 +22,10 @@ import { MemoryTracer } from '../support/memory-tracer.ts';
 import { needs, program } from '../support/needs.ts';
 import { NGINX, Nginx } from '../support/processes/nginx.ts';
 import { freePorts } from '../support/processes/ports.ts';
-import { TEST_SEED } from '../support/seed.ts';
+import { IS_THOROUGH, TEST_SEED } from '../support/seed.ts';
 import { suiteDirectory } from '../support/temporary-directory.ts';
 
-const ROUNDS = 20;
+const ROUNDS = IS_THOROUGH ? 20 : 10;
 /** A round has one call for each name, so the order of its calls does not matter. */
 const NAMES = ['own/a', 'own/b', 'own//c', 'own/../d', 'own/ö ?#', 'own/~1%2F', 'own/e/', 'own/f', 'read/a', 'other/a'];
 const VALUES = ['', 'text', 'é"\n\0', 'x'.repeat(4000), 'x'.repeat(20_000)];

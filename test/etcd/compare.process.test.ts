@@ -2,14 +2,14 @@
 import { beforeAll, describe, expect, it } from 'vitest';
 
 import { needs } from '../support/needs.ts';
-import { TEST_SEED } from '../support/seed.ts';
+import { IS_THOROUGH, TEST_SEED } from '../support/seed.ts';
 import { CASES } from './compare/all-cases.ts';
 import { randomCase } from './compare/cases/random-cases.ts';
 import { Comparison, judge } from './compare/comparison.ts';
 import { findReference, referenceNeed } from './etcd-server.ts';
 
 const TIMEOUT_MS = 120_000;
-const cases = [...CASES.filter(({ isSlow }) => isSlow !== true), randomCase(TEST_SEED, 200)];
+const cases = [...CASES.filter(({ isSlow }) => isSlow !== true), randomCase(TEST_SEED, IS_THOROUGH ? 200 : 80)];
 
 describe('the verdict on a case', () => {
   const stepsOf = (...outcomes: unknown[]) => outcomes.map((outcome) => ({ what: 'a call', outcome }));

@@ -50,7 +50,7 @@ test('a watch continues when its node dies: each event once, in order, and Ctrl-
 });
 
 test('a watch as text, from history, filtered, with previous values, compacted', async () => {
-  const shell = await Shell.start();
+  const shell = await Shell.start(1);
   const bytesKey = Buffer.from([0xff, 0x01]).toString('base64url');
   await shell.run('put', 'a', '1');
   await shell.run('put', 'a', 'two\nlines');
@@ -98,7 +98,7 @@ test('a watch as text, from history, filtered, with previous values, compacted',
 });
 
 test('transactions: from standard input and a file, under conditions, fenced by a lock', async () => {
-  const shell = await Shell.start();
+  const shell = await Shell.start(1);
   const txn = async (transaction: object, ...args: string[]) =>
     await retryingKvorum(['txn', ...args], {
       env: { KVORUM_ENDPOINTS: shell.endpoints },
@@ -143,7 +143,7 @@ test('transactions: from standard input and a file, under conditions, fenced by 
 });
 
 test('leases: keys end with them, keep renews them, a missing one is 3', async () => {
-  const shell = await Shell.start();
+  const shell = await Shell.start(1);
   // On a busy machine a command takes seconds to start.
   const granted = await shell.run('lease', 'grant', '--ttl', '6s', '--owner', '{"who":"me"}');
   const id = granted.stdout.trim();
@@ -185,7 +185,7 @@ test('leases: keys end with them, keep renews them, a missing one is 3', async (
 });
 
 test('barriers and counters', async () => {
-  const shell = await Shell.start();
+  const shell = await Shell.start(1);
   const [first, second] = [0, 1].map(() => shell.begin('barrier', 'b/1', '--parties', '3'));
   await until(async () => (await shell.run('barrier', 'b/1', '--inspect')).stdout === '2 of 3 have arrived\n', {
     what: 'two are there',

@@ -62,7 +62,7 @@ test('competing commands run one after the other, with growing tokens, also when
 });
 
 test('a process that was stopped for longer than its time to live finds the lock lost: the command is stopped, exit code 70', async () => {
-  const shell = await Shell.start();
+  const shell = await Shell.start(1);
   const notes = await Notes.create();
   const first = shell.begin('lock', 'paused', '--ttl', TTL, '--', ...patient(notes));
   await notes.says('it started');
@@ -91,7 +91,7 @@ test('a process that was stopped for longer than its time to live finds the lock
 });
 
 test('a command that is cut off gets SIGTERM, and is dead before its lock expires', async () => {
-  const shell = await Shell.start();
+  const shell = await Shell.start(1);
   const notes = await Notes.create();
   const stubborn = `trap 'echo asked >> ${notes.file}' TERM; echo started >> ${notes.file}; while :; do sleep 0.05; done`;
   // Only the deadline of the lock can end this command within the time of the test.
@@ -104,7 +104,7 @@ test('a command that is cut off gets SIGTERM, and is dead before its lock expire
 });
 
 test('a command that will not stop is killed', async () => {
-  const shell = await Shell.start();
+  const shell = await Shell.start(1);
   const notes = await Notes.create();
   const stubborn = `trap '' TERM; echo started >> ${notes.file}; while :; do sleep 0.05; done`;
   const held = shell.begin(
@@ -129,7 +129,7 @@ test('a command that will not stop is killed', async () => {
 });
 
 test('exit codes: of the command, of a signal, of a held lock, of an unreachable cluster', async () => {
-  const shell = await Shell.start();
+  const shell = await Shell.start(1);
   expect((await shell.run('lock', 'a', '--', 'sh', '-c', 'exit 7')).code).toBe(7);
   expect((await shell.run('lock', 'a', '--', 'sh', '-c', 'kill -9 $$')).code).toBe(137);
   expect(await shell.run('lock', 'a', '--', '/does/not/exist')).toMatchObject({
@@ -190,7 +190,7 @@ test('exit codes: of the command, of a signal, of a held lock, of an unreachable
 });
 
 test('signals are forwarded, and the exit of the command counts', async () => {
-  const shell = await Shell.start();
+  const shell = await Shell.start(1);
   for (const [signal, code] of [
     ['SIGTERM', 3],
     ['SIGINT', 4],
@@ -213,7 +213,7 @@ test('signals are forwarded, and the exit of the command counts', async () => {
 });
 
 test('a semaphore admits as many holders as it has permits, and readers share a lock', async () => {
-  const shell = await Shell.start();
+  const shell = await Shell.start(1);
   const notes = await Notes.create();
   const script = `echo in >> ${notes.file}; sleep 0.3; echo out >> ${notes.file}`;
   const all = [0, 1, 2, 3, 4].map(() =>

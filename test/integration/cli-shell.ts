@@ -14,8 +14,8 @@ export class Shell {
     this.endpoints = cluster.nodes.map(({ url }) => url).join(',');
   }
 
-  static async start(): Promise<Shell> {
-    return new Shell(await Cluster.start());
+  static async start(nodes = 3): Promise<Shell> {
+    return new Shell(await Cluster.start({ nodes }));
   }
 
   run(...args: string[]): Promise<Finished> {

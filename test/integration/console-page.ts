@@ -75,6 +75,6 @@ export async function violations(page: Page): Promise<string[]> {
   await page.evaluate(
     'Promise.allSettled(document.getAnimations().filter((each) => each instanceof CSSTransition).map((each) => each.finished))',
   );
-  const { violations: found } = await page.evaluate<axe.AxeResults>('axe.run()');
+  const { violations: found } = await page.evaluate<axe.AxeResults>("axe.run({ resultTypes: ['violations'] })");
   return found.flatMap(({ id, nodes }) => nodes.map(({ html }) => `${id}: ${html.slice(0, 200)}`));
 }

@@ -14,7 +14,7 @@ import { Load } from '../../src/lab/run/load.ts';
 import { becomeNew } from '../suites/jepsen/members.ts';
 import { RevisionLog } from '../suites/jepsen/revision-log.ts';
 import { chooseWorkloads } from '../suites/jepsen/workloads.ts';
-import { TEST_SEED } from '../support/seed.ts';
+import { IS_THOROUGH, TEST_SEED } from '../support/seed.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
 import { report } from './report.ts';
 import { retryingFetch } from './retries.ts';
@@ -26,7 +26,7 @@ import { expectWholeHistory } from './whole-history.ts';
  * if its write may not have been committed.
  */
 const WORKLOADS = ['put-get', 'increments'];
-const RATE = 200;
+const RATE = IS_THOROUGH ? 200 : 100;
 
 interface Inspected {
   readonly clusterId: string;

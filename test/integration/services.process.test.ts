@@ -98,7 +98,7 @@ test('a program is registered while it runs, is checked, is visible on all nodes
 });
 
 test('an id that another registers: the command before is stopped, exit code 70', async () => {
-  const shell = await Shell.start();
+  const shell = await Shell.start(1);
   const notes = await Notes.create();
   const script = `trap 'echo stopped >> ${notes.file}; exit 0' TERM; echo started >> ${notes.file}; while :; do sleep 0.05; done`;
   const register = ['service', 'register', 'payments', '--address', 'h:1', '--instance', 'a', '--ttl', '5s'];

@@ -6,7 +6,7 @@ import { expect, test } from 'vitest';
 
 import { runScenario, type ScenarioOptions, type ScenarioResult } from '../suites/jepsen/scenarios/index.ts';
 import { report } from './report.ts';
-import { TEST_SEED } from '../support/seed.ts';
+import { IS_THOROUGH, TEST_SEED } from '../support/seed.ts';
 
 /**
  * On a busy machine, a run takes several times as long. The scenario has time limits of its own.
@@ -29,7 +29,7 @@ test(
   'workers share the shards of an order service while workers and nodes are killed, paused and updated',
   { timeout: TIMEOUT_MS },
   async ({ signal }) => {
-    await play({ seconds: 25, signal }, 'ok');
+    await play({ seconds: IS_THOROUGH ? 25 : 12, signal }, 'ok');
   },
 );
 

@@ -5,7 +5,7 @@
 #
 # Everything stays in these namespaces: the root file system is an overlay in memory, and the only
 # network is loopback. Exits with 77 if the machine does not allow that. With `--probe` after the
-# directory, it only finds that out.
+# directory, it only finds that out. BUNDLED_KVORUM is the path of a built cmd/kvorum.js.
 set -euo pipefail
 directory=$1
 repository=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
@@ -39,9 +39,12 @@ if [ "${2-}" = --probe ]; then exit; fi
 # The service cannot see home directories, where the repository may be.
 mkdir -p "$root/opt/kvorum"
 mount --rbind "$repository" "$root/opt/kvorum"
+mkdir "$root/opt/built"
+cp -r "$(dirname "$BUNDLED_KVORUM")" "$repository"/{package.json,ops} "$root/opt/built"
+ln -s /opt/kvorum/node_modules "$root/opt/built"
 cat > "$root/usr/local/bin/kvorum" <<'END'
 #!/bin/sh
-exec /opt/kvorum/node_modules/node/bin/node /opt/kvorum/cmd/kvorum.ts "$@"
+exec /opt/kvorum/node_modules/node/bin/node /opt/built/cmd/kvorum.js "$@"
 END
 chmod 755 "$root/usr/local/bin/kvorum"
 
@@ -81,7 +84,7 @@ systemctl daemon-reload && systemctl start kvorum
 
 shown() { systemctl show kvorum --value --property "$1"; }
 ready() {
-  until curl -sf http://127.0.0.1:7101/readyz > /dev/null; do
+  until curl -sf http://127.0.0.1:7101/readyz > /dev/null && [ "$(shown SubState)" != start-post ]; do
     if [ "$(shown SubState)" = auto-restart ]; then echo "ended with status $(shown ExecMainStatus)" && exit; fi
     sleep 0.2
   done

@@ -3,9 +3,10 @@ import { spawnSync, type SpawnSyncReturns } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 
 import { needs, program } from '../support/needs.ts';
+import { builtCommand } from '../support/processes/built-command.ts';
 
 const NAMESPACES = ['--mount', '--net', '--pid', '--cgroup', '--ipc', '--uts', '--fork', '--kill-child'];
 const SCRIPT = join(import.meta.dirname, 'systemd-machine.sh');
@@ -26,7 +27,8 @@ const SYSTEMD = needs(program('systemctl'), program('ip'), { name: 'kernel', obs
 test(
   'systemd runs the service on 0.0.0.0, on a host name and from install.sh, and lets it write only to its directories',
   { ...SYSTEMD, timeout: 150_000 },
-  () => {
+  async () => {
+    vi.stubEnv('BUNDLED_KVORUM', await builtCommand());
     const { stdout } = runMachine();
     expect(stdout.trimEnd().split('\n')).toEqual([
       'started on 0.0.0.0: active',

@@ -122,7 +122,7 @@ describe('a plan', () => {
   });
 
   test('that does not fail is not shrunk', async () => {
-    const plan = { ...drawPlan(1), faultPhaseMs: 500 };
+    const plan = cutPlan(drawPlan(1), { faultPhaseMs: 500, nodes: 1, clients: 2, kinds: [] });
     const failure = new SimulationFailure(1, 0, [], new Error('made up'));
     expect((await shrink(plan, failure, () => false)).cut).toEqual({});
   });

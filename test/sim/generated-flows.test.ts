@@ -9,7 +9,7 @@ import { IS_THOROUGH } from '../support/seed.ts';
 const SEED = Number(process.env['KVORUM_TEST_SEED'] ?? 4);
 
 test(`generated flows end with the effects of the model (seed ${SEED})`, async () => {
-  const { faults, held } = await playWorld(planWorld(SEED, IS_THOROUGH ? 400 : 120, false));
+  const { faults, held } = await playWorld(planWorld(SEED, IS_THOROUGH ? 400 : 60, false));
   expect(Object.fromEntries(faults)).toEqual({});
   expect(held.size).toBeGreaterThan(0);
 });

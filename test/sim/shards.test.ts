@@ -8,7 +8,7 @@ import { IS_THOROUGH, TEST_SEED } from '../support/seed.ts';
 
 /** The first four hit all marks. If a change moves a mark, the others follow until it is hit. */
 const FIXED_SEEDS = [...new Set([248, 249, 257, 263, ...seedsFrom(240, 60), 335])];
-const MORE_SEEDS = 10;
+const MORE_SEEDS = IS_THOROUGH ? 10 : 3;
 /** Coverage marks that the fixed seeds must hit. */
 const REACHED = [
   'a space is balanced',

@@ -1,4 +1,7 @@
-/** Runs the example of docs/kit.md: it passes, and finds the defect that the text names. */
+/**
+ * The test in docs/kit.md finds the defect that its text names. Without the defect it runs in
+ * test/integration/docs.process.test.ts.
+ */
 import { spawnSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
@@ -24,11 +27,7 @@ function run(charge: string): string {
   return spawnSync(process.execPath, [file], { encoding: 'utf8' }).stdout;
 }
 
-test('the example passes', { timeout: 60_000 }, () => {
-  expect(run(CHARGE)).toMatch(/^(?:ℹ|#) fail 0$/mu);
-});
-
-test('the example finds a charge without the idempotency key', { timeout: 60_000 }, () => {
+test('the example finds a charge without the idempotency key', () => {
   const charge = `options.environment!.fetch!('https://bank.example/charges', { method: 'POST' }).then(({ ok }) => ok)`;
   expect(run(charge)).toMatch(/with a crash of process 1, after POST .* \(seed 1, crashPoint \d+\)/u);
 });

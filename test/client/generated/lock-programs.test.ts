@@ -1,6 +1,7 @@
 /** A few seeds of `npm run sim -- --layer owners`. */
 import { expect, test } from 'vitest';
 
+import { IS_THOROUGH } from '../../support/seed.ts';
 import { playLocks } from './lock-programs.ts';
 import { playOutages } from './outage-programs.ts';
 
@@ -11,5 +12,6 @@ test('no more functions work than there are permits, and no call hangs', async (
 });
 
 test('after an outage each name has its holders, and no waiter has ended', async () => {
-  for (let seed = 1; seed <= 15; seed++) expect(await playOutages(seed), `seed ${seed}`).toEqual([]);
+  for (let seed = 1; seed <= (IS_THOROUGH ? 15 : 6); seed++)
+    expect(await playOutages(seed), `seed ${seed}`).toEqual([]);
 });

@@ -10,6 +10,7 @@ import { Random } from '../../../src/testing/random.ts';
 import { playShards } from '../generated/shard-case.ts';
 import { ShardProgram, ShardWorld, SPACE } from '../generated/shard-program.ts';
 import type { ProgramStyle } from '../generated/shard-program.ts';
+import { IS_THOROUGH } from '../../support/seed.ts';
 
 let cluster: SimCluster;
 let world: ShardWorld;
@@ -357,5 +358,5 @@ test.each([[null], [{}], [{ ttl: '5s' }], [{ run: 1 }], [{ tcp: true }], [{ http
 );
 
 test('generated programs are served, and nothing moves without a reason', async () => {
-  for (let seed = 1; seed <= 15; seed++) expect(await playShards(seed), `seed ${seed}`).toEqual([]);
+  for (let seed = 1; seed <= (IS_THOROUGH ? 15 : 6); seed++) expect(await playShards(seed), `seed ${seed}`).toEqual([]);
 });

@@ -1,9 +1,10 @@
 import { expect, test } from 'vitest';
 
+import { IS_THOROUGH } from '../../support/seed.ts';
 import { RelayModel } from './relay-model.ts';
 
 /** Runs of each test. Together, they would take too long for one test on a busy machine. */
-const RUNS = 10;
+const RUNS = IS_THOROUGH ? 10 : 4;
 const STEPS = 80;
 
 test.for([1, 11, 21, 31, 41, 51])('no event is lost, doubled or out of order: seeds from %i', async (first) => {

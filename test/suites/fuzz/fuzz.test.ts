@@ -6,7 +6,7 @@ import { IS_THOROUGH, TEST_SEED } from '../../support/seed.ts';
 
 const FRAMES = 2000;
 const BATCH = IS_THOROUGH ? 20 : 6;
-const KNOWN = [0, 1].map((batch) => batch * BATCH + 1);
+const KNOWN = IS_THOROUGH ? [1, BATCH + 1] : [1];
 
 /**
  * Error codes for a peer's mistake. They are reported only to the transport, which closes the link.

@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest';
 
 import { simCluster } from '../../../../src/testing/index.ts';
-import { TEST_SEED } from '../../../support/seed.ts';
+import { IS_THOROUGH, TEST_SEED } from '../../../support/seed.ts';
 import { DeployModel } from './deploy-model.ts';
 
-const SEEDS = Array.from({ length: 3 }, (_, i) => 100 * TEST_SEED + i);
+const SEEDS = Array.from({ length: IS_THOROUGH ? 3 : 1 }, (_, i) => 100 * TEST_SEED + i);
 
 test.each(SEEDS)(
   'each wanted event takes effect once while handlers come and go, seed %i',

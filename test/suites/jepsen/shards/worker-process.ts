@@ -70,7 +70,9 @@ export class WorkerProcess {
     this.#settings = settings;
     this.#child = startBoundChild(FILE, [JSON.stringify(settings)], {
       logFile,
-      env: { NODE_COMPILE_CACHE: path.join(path.dirname(logFile), 'compile-cache') },
+      env: {
+        NODE_COMPILE_CACHE: process.env['NODE_COMPILE_CACHE'] ?? path.join(path.dirname(logFile), 'compile-cache'),
+      },
     });
     this.#child.on('message', (message) => this.#receive(message as FromWorker));
     this.#joined.promise.catch(() => undefined);
