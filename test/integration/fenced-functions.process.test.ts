@@ -198,7 +198,9 @@ describe('PostgreSQL', needs('postgres'), () => {
         const call = withFence(sql, holder(), async (db) => {
           await db.unsafe(WRITE);
           const cut = db`select 'cut here'`;
-          await (reaction === 'throws' ? cut : cut.catch(() => reaction === 'writes' && db.unsafe(WRITE)));
+          await (reaction === 'throws'
+            ? cut
+            : cut.catch(async () => reaction === 'writes' && (await db.unsafe(WRITE))));
         });
         await expect(call).rejects.toMatchObject({ code: 'CONNECTION_CLOSED' });
         expect(await withFence(sql, holder(), (db) => db`select from book`)).toHaveLength(0);
