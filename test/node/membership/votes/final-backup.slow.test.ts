@@ -182,6 +182,18 @@ test.each(Object.entries(WAYS_TO_GO_ON))('after %s and a kill, the command refus
   await expect(resume(world)).rejects.toThrow('has gone on after it');
 });
 
+test('a disk that returns admits no member before its mark has ended', async () => {
+  const [world, last] = await stoppedFleet();
+  world.bucket.isDown = true;
+  world.restart(last);
+  const [next] = world.start();
+  await world.cluster.advance('15s');
+  expect(next!.node.clusterId).toBe('');
+  world.bucket.isDown = false;
+  await world.ready();
+  expect(world.bucket.isFinal).toBe(false);
+});
+
 test('a disk that returns takes no write while the bucket is down, even if its mark arrives late', async () => {
   const [world, last] = await soleInstance();
   const { bucket, cluster } = world;
