@@ -10,7 +10,7 @@ export type Change<V, Next> = (value: V | null) => Next & Synchronous<Next>;
 type Synchronous<Next> = Next extends PromiseLike<unknown> | void ? never : unknown;
 
 /** Result of `update`. It can be null only if the change can return null. */
-export type Updated<V, Next> = null extends Next ? V | null : V;
+export type Updated<V, Next> = V | (Next & null);
 
 export interface StoredValue {
   /** Null if there is no value. */
