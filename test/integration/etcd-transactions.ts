@@ -9,11 +9,12 @@ import { expect } from 'vitest';
 
 import { GrpcClient, type Message } from '../etcd/compare/grpc-client.ts';
 import { until } from './until.ts';
+import { IS_THOROUGH } from '../support/seed.ts';
 
 const ALL_KEYS = { key: 'etcd/', range_end: 'etcd0' };
 const KEYS_OF_A_CLIENT = 4;
 const VALUE_BYTES = 1000;
-const PAUSE_MS = 50;
+const PAUSE_MS = IS_THOROUGH ? 50 : 200;
 /** Codes of gRPC for a member that is down, busy or without a leader. */
 const NO_ANSWER = new Set([/* DEADLINE_EXCEEDED */ 4, /* RESOURCE_EXHAUSTED */ 8, /* UNAVAILABLE */ 14]);
 

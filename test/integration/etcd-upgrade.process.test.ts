@@ -75,7 +75,7 @@ for (const commit of IS_THOROUGH ? ['637b3d1', '2c618b9'] : ['2c618b9']) {
         workloads: chooseWorkloads(client, ['register', 'locks']),
         nodes: lab.nodes,
         clients: 2,
-        rate: 60,
+        rate: IS_THOROUGH ? 60 : 30,
         seed: TEST_SEED,
         fileOf: ({ name }) => path.join(directory, `${name}.jsonl`),
         failed: (error) => failures.push(error),

@@ -21,6 +21,8 @@ export interface LoadOptions {
   /** Prefix of every key. */
   readonly prefix: string;
   readonly valueBytes?: number;
+  /** Wait of a writer after each answer. Default: none. */
+  readonly pauseMs?: number;
   /** Query of every write. */
   readonly query?: Readonly<Record<string, string>>;
 }
@@ -65,6 +67,7 @@ export class Load {
           await new Promise((resolve) => setImmediate(resolve));
         }
         this.statuses.set(status, (this.statuses.get(status) ?? 0) + 1);
+        if (options.pauseMs !== undefined) await new Promise((resolve) => setTimeout(resolve, options.pauseMs));
       }
     };
     this.#done = Promise.all(Array.from({ length: options.writers }, (_, number) => writer(number))).then(

@@ -9,6 +9,7 @@ import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
 import { joinArguments, startArguments } from '../support/processes/node-process.ts';
+import { IS_THOROUGH } from '../support/seed.ts';
 import { freePorts, NodeProcess } from './cluster.ts';
 import { Load } from './load.ts';
 import { report } from './report.ts';
@@ -108,6 +109,7 @@ test('one, three, five, three, one under load: nothing acknowledged is lost', { 
   const load = new Load({
     target: (writer) => (cluster.living[writer % cluster.living.length] ?? cluster.node('n1')).api,
     writers: 4,
+    ...(!IS_THOROUGH && { pauseMs: 80 }),
     prefix: 'growing/',
   });
   const more = async (): Promise<void> => {

@@ -20,13 +20,13 @@ import { freePorts } from '../support/processes/ports.ts';
 import { FIRST_RELEASE, history, releasedVersion } from '../support/processes/released-version.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
 import { report } from './report.ts';
-import { TEST_SEED } from '../support/seed.ts';
+import { IS_THOROUGH, TEST_SEED } from '../support/seed.ts';
 import { retryingKvorum } from './retries.ts';
 import { until } from './until.ts';
 import { expectWholeHistory } from './whole-history.ts';
 
 const WORKLOADS = ['register', 'put-get', 'increments', 'locks'];
-const RATE = 120;
+const RATE = IS_THOROUGH ? 120 : 50;
 
 test(
   'a cluster of the first release is upgraded node by node under load, and loses nothing',

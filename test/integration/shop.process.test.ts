@@ -1,10 +1,12 @@
 /** The example shop: real processes are killed while customers order. */
 import { expect, test } from 'vitest';
 
+import { IS_THOROUGH } from '../support/seed.ts';
 import { shop } from './run-shop.ts';
 
-test('the books are consistent after six processes were killed', { timeout: 300_000 }, () => {
-  const { status, output } = shop('--orders', '120', '--kill', '6', '--seed', '7');
+test('the books are consistent after processes were killed', { timeout: 300_000 }, () => {
+  const [orders, kills] = IS_THOROUGH ? ['120', '6'] : ['60', '3'];
+  const { status, output } = shop('--orders', orders, '--kill', kills, '--seed', '7');
   expect(output).toContain('The books are consistent.');
   expect(output).toMatch(/\n\d+ orders paid, \d+ cancelled, 0 open\n/u);
   expect(status).toBe(0);

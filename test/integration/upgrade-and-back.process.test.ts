@@ -18,7 +18,7 @@ import { chooseWorkloads } from '../suites/jepsen/workloads.ts';
 import { needs } from '../support/needs.ts';
 import { builtCommand } from '../support/processes/built-command.ts';
 import { history, releasedVersion } from '../support/processes/released-version.ts';
-import { TEST_SEED } from '../support/seed.ts';
+import { IS_THOROUGH, TEST_SEED } from '../support/seed.ts';
 import { EtcdTransactions } from './etcd-transactions.ts';
 import { MixedHints } from './mixed-hints.ts';
 import { report } from './report.ts';
@@ -29,7 +29,7 @@ import { expectWholeHistory } from './whole-history.ts';
 const LAST_RELEASE = { commit: 'b5c3880', version: '0.6.0' };
 const WORKLOADS = ['register', 'txn', 'list', 'increments', 'locks'];
 /** Work under each leader: operations of Kvorum's API, and etcd's transactions on each member. */
-const OPERATIONS = 60;
+const OPERATIONS = IS_THOROUGH ? 60 : 30;
 const TRANSACTIONS = 6;
 
 test(
@@ -59,7 +59,7 @@ test(
       workloads: chooseWorkloads(client, WORKLOADS),
       nodes: lab.nodes,
       clients: 3,
-      rate: 150,
+      rate: IS_THOROUGH ? 150 : 40,
       seed,
       fileOf: ({ name }) => path.join(lab.directory, `${name}.jsonl`),
       failed,

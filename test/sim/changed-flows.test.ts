@@ -4,10 +4,10 @@
  */
 import { expect, test } from 'vitest';
 
-import { crashEverywhere } from '../../src/testing/index.ts';
 import { CHANGED_CODE } from '../kit/flow/replay/changed-code-cases.ts';
 import { Bank, faultsOf, openRuns, startOrders } from '../kit/flow/replay/flow-versions.ts';
 import { SAME_CODE } from '../kit/flow/replay/same-code-cases.ts';
+import { crashAtPoints } from '../support/crash-points.ts';
 
 const CASES = { ...SAME_CODE, ...CHANGED_CODE };
 const USUAL = [
@@ -26,7 +26,7 @@ test.each(process.env['KVORUM_ALL_REPLAYS'] === '1' ? ALL : USUAL)(
   async (name) => {
     const first = CASES[name]!;
     const { next = first, messages = [], books, halts } = first;
-    await crashEverywhere(async (cluster) => {
+    await crashAtPoints(async (cluster) => {
       const bank = new Bank(cluster);
       let starts = 0;
       const app = await cluster.startProcess(

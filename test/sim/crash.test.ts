@@ -8,6 +8,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import type { NodeId } from '../../src/raft/types.ts';
+import { IS_THOROUGH } from '../support/seed.ts';
 import { Cluster } from './cluster.ts';
 import { parseScenario, Scenario } from '../raft/scenario.ts';
 
@@ -59,7 +60,7 @@ describe('a crash at every step', () => {
       let runs = 0;
       up.forEach((ids, at) => {
         for (const victim of ids) {
-          for (const survivors of [0, 1]) {
+          for (const survivors of IS_THOROUGH ? [0, 1] : [at % 2]) {
             try {
               runWithCrash(commands, at, victim, survivors);
               runs += 1;

@@ -2,12 +2,13 @@
 import { expect, test } from 'vitest';
 
 import { KvorumError, NonRetryableError } from '../../src/kit/index.ts';
-import { crashEverywhere, simCluster } from '../../src/testing/index.ts';
+import { simCluster } from '../../src/testing/index.ts';
 import type { SimCluster } from '../../src/testing/index.ts';
 import { keysOf } from '../kit/flow/flow-app.ts';
 import type { FlowApp } from '../kit/flow/flow-app.ts';
 import { RepairWorld } from '../kit/flow/repair/repair-world.ts';
 import type { OrderCode } from '../kit/flow/repair/repair-world.ts';
+import { crashAtPoints } from '../support/crash-points.ts';
 
 const LIMIT_MS = 120_000;
 const SETTLE = { action: 'settle', step: 'charge', note: 'by phone' } as const;
@@ -80,7 +81,7 @@ test(
 test(
   'a cancel survives a crash at each point',
   async () => {
-    await crashEverywhere((cluster) => cancelAfter(cluster, 0));
+    await crashAtPoints((cluster) => cancelAfter(cluster, 0));
   },
   LIMIT_MS,
 );
@@ -88,7 +89,7 @@ test(
 test(
   'settle beside a step that succeeds late has one outcome, with a crash at each point',
   async () => {
-    await crashEverywhere(async (cluster) => {
+    await crashAtPoints(async (cluster) => {
       const world = new RepairWorld(cluster, ({ book }) => book('charge'));
       world.answers.set('charge', { afterMs: 300 });
       await start(world);
@@ -105,7 +106,7 @@ test(
 test(
   'retry, settle of an undo and restart each take effect once, with a crash at each point',
   async () => {
-    await crashEverywhere(async (cluster) => {
+    await crashAtPoints(async (cluster) => {
       const world = new RepairWorld(cluster, soldOut);
       world.answers.set('undo charge', 'refused');
       await start(world);

@@ -5,7 +5,9 @@ import { RARE } from './membership-marks.ts';
 import { Simulation } from './simulation.ts';
 import { IS_THOROUGH, TEST_SEED } from '../support/seed.ts';
 
-const FIXED_SEEDS = 400;
+/** Few seeds that hit all marks. If a change moves a mark, the others follow until it is hit. */
+const FIRST_SEEDS = [1, 2, 3, 6, 9, 13, 22, 26, 51, 84, 150];
+const FIXED_SEEDS = new Set([...FIRST_SEEDS, ...Array.from({ length: 400 }, (_, i) => i + 1)]);
 const MORE_SEEDS = IS_THOROUGH ? 50 : 10;
 
 function run(seed: number): ReturnType<Simulation['run']> {
@@ -24,7 +26,8 @@ describe('simulation', () => {
     const totals = noTotals();
     let acknowledged = 0;
     const isCovered = (): boolean => acknowledged > 10_000 && RARE.every((what) => totals.marks[what] !== undefined);
-    for (let seed = 1; seed <= FIXED_SEEDS && (IS_THOROUGH || !isCovered()); seed++) {
+    for (const seed of FIXED_SEEDS) {
+      if (!IS_THOROUGH && isCovered()) break;
       const report = run(seed);
       acknowledged += report.acknowledged;
       addTotals(totals, { ...noTotals(), marks: { ...report.marks } });

@@ -4,8 +4,9 @@ import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 
 import { NonRetryableError } from '../../../src/kit/index.ts';
 import type { Run, Transaction } from '../../../src/kit/index.ts';
-import { crashEverywhere, simCluster } from '../../../src/testing/index.ts';
+import { simCluster } from '../../../src/testing/index.ts';
 import type { SimCluster } from '../../../src/testing/index.ts';
+import { crashAtPoints } from '../../support/crash-points.ts';
 import { outcomeOf, restart, startFlow } from './flow-app.ts';
 import type { FlowApp } from './flow-app.ts';
 
@@ -22,7 +23,7 @@ const book = (what: string) => (tx: Transaction) => tx.query('insert into books 
 const RELEASE = { undo: book('release') };
 
 test('transactions and their undos take effect once and in order, wherever the process crashes', async () => {
-  await crashEverywhere(async (cluster) => {
+  await crashAtPoints(async (cluster) => {
     const { db, booked } = books(cluster);
     const refused = async (tx: Transaction): Promise<never> => {
       await book('ship')(tx);

@@ -6,13 +6,14 @@ import { delPrefix } from '../../../../src/client/index.ts';
 import { insertRuns, selectRun } from '../../../../src/kit/flow/record/runs-table.ts';
 import { sqlite } from '../../../../src/kit/index.ts';
 import type { Database, Flow, Service, ServiceOptions, Sql } from '../../../../src/kit/index.ts';
-import { crashEverywhere, simCluster } from '../../../../src/testing/index.ts';
+import { simCluster } from '../../../../src/testing/index.ts';
 import type { SimCluster } from '../../../../src/testing/index.ts';
 import { kitEnvironment, simService } from '../../sim.ts';
 import { keysOf, outcomeOf, startFlow } from '../flow-app.ts';
+import { crashAtPoints } from '../../../support/crash-points.ts';
 
 test('a run has one row with its outcome, wherever the process crashes', async () => {
-  await crashEverywhere(async (cluster) => {
+  await crashAtPoints(async (cluster) => {
     const db = cluster.database();
     let calls = 0;
     // A repetition of the last step gives the run another outcome.
