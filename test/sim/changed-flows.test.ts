@@ -1,5 +1,5 @@
 /**
- * Crashes a process at each point of a run, and continues the run with the second version of its
+ * Crashes a process at the points of a run, and continues the run with the second version of its
  * flow. `KVORUM_ALL_REPLAYS=1` takes all cases, which needs some minutes.
  */
 import { expect, test } from 'vitest';

@@ -1,4 +1,4 @@
-/** Repairs a run at each of its points, and crashes its owner at each point of each repair. */
+/** Repairs a run at each of its points, and crashes its owner during each repair. */
 import { expect, test } from 'vitest';
 
 import { KvorumError, NonRetryableError } from '../../src/kit/index.ts';
@@ -79,7 +79,7 @@ test(
 );
 
 test(
-  'a cancel survives a crash at each point',
+  'a cancel survives crashes',
   async () => {
     await crashAtPoints((cluster) => cancelAfter(cluster, 0));
   },
@@ -87,7 +87,7 @@ test(
 );
 
 test(
-  'settle beside a step that succeeds late has one outcome, with a crash at each point',
+  'settle beside a step that succeeds late has one outcome, with crashes',
   async () => {
     await crashAtPoints(async (cluster) => {
       const world = new RepairWorld(cluster, ({ book }) => book('charge'));
@@ -104,7 +104,7 @@ test(
 );
 
 test(
-  'retry, settle of an undo and restart each take effect once, with a crash at each point',
+  'retry, settle of an undo and restart each take effect once, with crashes',
   async () => {
     await crashAtPoints(async (cluster) => {
       const world = new RepairWorld(cluster, soldOut);
