@@ -1,4 +1,5 @@
 /** A statement of `withFence` runs inside the fenced transaction or not at all, on each driver. */
+import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
 import { connect, createServer, type AddressInfo } from 'node:net';
 import { DatabaseSync } from 'node:sqlite';
@@ -19,6 +20,13 @@ const TABLES = `drop table if exists kvorum_fence; drop table if exists book; ${
 const CASES = 120;
 const MISUSE = { code: 'ERR_INVALID_ARGUMENT' };
 const WRITE = 'insert into book values (0, 0)';
+/** SQLSTATEs with which these tests make the server end a session. */
+const SESSION_ENDS = new Set(['57P01', '25P03']);
+const IDLE = "select from pg_stat_activity where state like 'idle in transaction%'";
+/** Program that ends when no transaction is idle. */
+const WAIT = `const sql = (await import('postgres')).default(process.argv[1]);
+  while ((await sql.unsafe("${IDLE}")).length > 0);
+  await sql.end();`;
 const holder = (): { name: string; token: number } => ({ name: 'a', token: 1 });
 const shard = () => ({ ...holder(), space: 's', number: 3, release: vi.fn<() => void>() });
 
@@ -100,13 +108,13 @@ describe('PostgreSQL', needs('postgres'), () => {
     const sql = (driver as typeof postgres)(server.url, { max: 2, onnotice: () => undefined, backoff: () => 0 });
     /** Version 3 gives the error that closed a connection to the first query of the next one. */
     const anew = <T>(call: () => PromiseLike<T>, hasBegun = () => false): Promise<T> =>
-      Promise.resolve(call()).catch((error: Error & { code?: string }) =>
-        driver === postgres3 && error.code === '57P01' && !hasBegun() ? anew(call, hasBegun) : Promise.reject(error),
+      Promise.resolve(call()).catch((error: Error & { code: string }) =>
+        driver === postgres3 && SESSION_ENDS.has(error.code) && !hasBegun()
+          ? anew(call, hasBegun)
+          : Promise.reject(error),
       );
     onTestFinished(async () => {
-      expect(await anew(() => sql`select from pg_stat_activity where state like 'idle in transaction%'`)).toHaveLength(
-        0,
-      );
+      expect(await anew(() => sql.unsafe(IDLE))).toHaveLength(0);
       // Hangs if a connection has not returned to the pool.
       await anew(() => sql.begin(() => sql.begin(() => null)));
       await sql.end({ timeout: 0 });
@@ -138,15 +146,20 @@ describe('PostgreSQL', needs('postgres'), () => {
   ] as const)('%s', ([, open]) => {
     testDriver(open);
 
-    test('the error of an idle transaction names the limit', async () => {
-      const { fenced, prepare } = await open();
-      const call = fenced(holder(), async (inside) => {
-        await inside('set local idle_in_transaction_session_timeout = 20')();
-        await expect.poll(() => prepare("select from pg_stat_activity where state like 'idle in%'")()).toHaveLength(0);
-        await inside(WRITE)();
-      });
-      await expect(call).rejects.toThrow('set local idle_in_transaction_session_timeout');
-    });
+    test.for(['waits', 'is paused'])(
+      'the error of an idle transaction names the limit, if its holder %s',
+      async (how) => {
+        const { fenced, prepare } = await open();
+        const call = fenced(holder(), async (inside) => {
+          await inside('set local idle_in_transaction_session_timeout = 20')();
+          // A paused holder sends its write before it has read the end of its session.
+          if (how === 'is paused') execFileSync(process.execPath, ['-e', WAIT, server.url]);
+          else await expect.poll(() => prepare(IDLE)()).toHaveLength(0);
+          await inside(WRITE)();
+        });
+        await expect(call).rejects.toThrow('set local idle_in_transaction_session_timeout');
+      },
+    );
 
     test.for([
       { action: 'perform pg_terminate_backend(pg_backend_pid()), pg_sleep(1)', releases: 1 },
@@ -185,9 +198,10 @@ describe('PostgreSQL', needs('postgres'), () => {
       await openPool();
       const url = new URL(server.url);
       const target = Number(url.port);
+      let cutAt = 'cut here';
       const proxy = createServer((near) => {
         const far = connect(target, url.hostname).on('error', () => near.destroy());
-        near.on('data', (data) => (data.includes('cut here') ? near.resetAndDestroy() : far.write(data)));
+        near.on('data', (data) => (data.includes(cutAt) ? near.resetAndDestroy() : far.write(data)));
         far.pipe(near.on('error', () => far.destroy()).on('close', () => far.destroy()));
       });
       await once(proxy.listen(0, url.hostname), 'listening');
@@ -205,6 +219,15 @@ describe('PostgreSQL', needs('postgres'), () => {
         await expect(call).rejects.toMatchObject({ code: 'CONNECTION_CLOSED' });
         expect(await withFence(sql, holder(), (db) => db`select from book`)).toHaveLength(0);
       }
+      // The error of another socket says nothing about this connection.
+      const foreign = Object.assign(new Error('read ECONNRESET'), { syscall: 'read' });
+      const undo = () => withFence(sql, holder(), (db) => db.savepoint(() => Promise.reject(foreign)));
+      for (cutAt of ['savepoint', 'rollback to']) {
+        await expect(undo()).rejects.toBeInstanceOf(Error);
+        expect(await withFence(sql, holder(), (db) => db`select from book`)).toHaveLength(0);
+      }
+      cutAt = 'cut here';
+      await expect(undo()).rejects.toBe(foreign);
     },
   );
 
@@ -279,6 +302,18 @@ describe('SQLite', () => {
       }
     },
   );
+
+  test('a statement leads back to the handle, not to the connection', async () => {
+    const db = open();
+    const prepare = db.prepare.bind(db);
+    // As in `better-sqlite3`.
+    db.prepare = (text) => Object.defineProperty(prepare(text), 'database', { value: db });
+    const kept = await withFence(db, holder(), (own) => [
+      own.createTagStore().db,
+      Reflect.get(own.prepare(WRITE), 'database') as DatabaseSync,
+    ]);
+    for (const each of kept) expect(() => each.exec(WRITE)).toThrow('has ended');
+  });
 
   test('a driver with promises or callbacks is refused', async () => {
     for (const prepare of [() => sleep(0), () => ({ all: () => sleep(0) }), () => ({ all: () => ({}) })]) {

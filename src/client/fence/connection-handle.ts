@@ -12,15 +12,23 @@ export type Work = (connection: never) => unknown;
 /** Gates of the running functions, by connection. Undefined before the first use. */
 let running: AsyncLocalStorage<ReadonlyMap<object, StatementGate>> | undefined;
 
-/** Returns an object that ORMs take for `target`. Each call of a method goes to `intercept`. */
+/**
+ * Returns an object that ORMs take for `target`. Each call of a method goes to `intercept`, and the
+ * value of each other property through `reveal`.
+ */
 export function handleOf(
   target: object,
   intercept: (name: PropertyKey, method: Call, args: unknown[]) => unknown,
+  reveal?: (value: unknown) => unknown,
 ): never {
-  const handle: object = new Proxy(target, {
+  // A proxy cannot replace a frozen property of its own target, and `better-sqlite3` has some.
+  const shell = reveal ? (Object.create(Reflect.getPrototypeOf(target)) as object) : target;
+  const handle: object = new Proxy(shell, {
+    has: (_, name) => name in target,
+    set: (_, name, value) => Reflect.set(target, name, value),
     get(_, name): unknown {
       const value: unknown = Reflect.get(target, name);
-      if (typeof value !== 'function' || name === 'constructor') return value;
+      if (typeof value !== 'function' || name === 'constructor') return reveal ? reveal(value) : value;
       return (...args: unknown[]) => {
         const result = intercept(name, (value as Call).bind(target), args);
         return result === target ? handle : result;

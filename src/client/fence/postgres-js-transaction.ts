@@ -31,11 +31,14 @@ class SocketGate extends StatementGate {
 
   /** Learns of a failure before the function does, and without sending the query. */
   watch(query: Promise<unknown>): void {
-    void Promise.prototype.then.call(query, undefined, (error: { readonly syscall?: string } | null) => {
-      if (error?.syscall !== 'read' && error?.syscall !== 'write') return;
-      this.isReset = true;
-      this.end();
-    });
+    void Promise.prototype.then.call(query, undefined, (error: Error) => this.failed(error));
+  }
+
+  /** A statement on this connection has failed. */
+  failed(error: (Error & { readonly syscall?: string }) | null): void {
+    if (error?.syscall !== 'read' && error?.syscall !== 'write') return;
+    this.isReset = true;
+    this.end();
   }
 }
 
@@ -90,11 +93,15 @@ function inSavepoint(savepoint: Call, args: unknown[], gate: SocketGate): Promis
   const work = (typeof args.at(-1) === 'function' ? args.pop() : null) as Call | null;
   const result = new Promise((resolve, reject) => {
     gate.admit();
+    let thrown: unknown;
     const call = async (scope: Scope): Promise<unknown> => {
       const handle = scopeHandle(scope, gate);
       try {
         // Without a function, the arguments are a template.
         return await awaitAll(work === null ? handle(...args) : work(handle));
+      } catch (error) {
+        thrown = error;
+        throw error;
       } finally {
         if (gate.hasEnded) {
           reject(transactionEnded());
@@ -102,7 +109,11 @@ function inSavepoint(savepoint: Call, args: unknown[], gate: SocketGate): Promis
         }
       }
     };
-    (savepoint(...(work === null ? [] : args), call) as Promise<unknown>).then(resolve, reject);
+    (savepoint(...(work === null ? [] : args), call) as Promise<unknown>).then(resolve, (error: Error) => {
+      // The driver sends statements of its own. The function's error may be of another socket.
+      if (error !== thrown) gate.failed(error);
+      reject(error);
+    });
   });
   if (!gate.hasEnded) gate.track(result);
   // The failure of a savepoint does not fail the transaction, so it must not count as handled.

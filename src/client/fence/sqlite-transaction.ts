@@ -38,6 +38,8 @@ export async function inSqlite(db: Sqlite, fenced: FencedWork, work: Work): Prom
 }
 
 function sqliteHandle(db: Sqlite, gateOf: () => StatementGate): never {
+  /** A statement has its connection as a property. */
+  const reveal = (value: unknown): unknown => (value === db ? sqliteHandle(db, gateOf) : value);
   /** An iterator executes its statement only when it is read. */
   const rowsHandle = (rows: unknown): unknown =>
     handleOf(rows as object, (name, method, args) => {
@@ -45,15 +47,20 @@ function sqliteHandle(db: Sqlite, gateOf: () => StatementGate): never {
       return method(...args);
     });
   const statementHandle = (statement: unknown, prepared: string | null): unknown =>
-    handleOf(statement as object, (name, method, args) => {
-      if (!EXECUTING.has(name)) return method(...args);
-      const text = prepared ?? (args[0] as readonly string[]).join('?');
-      // A program may keep a query, and read with it outside of any transaction.
-      if (gateOf().hasEnded && onlyReads(text)) return method(...args);
-      const admitted = gateOf().admit(text);
-      const result = admitted === text ? method(...args) : (db.prepare(admitted) as Record<PropertyKey, Call>)[name]!();
-      return name === 'iterate' ? rowsHandle(result) : result;
-    });
+    handleOf(
+      statement as object,
+      (name, method, args) => {
+        if (!EXECUTING.has(name)) return method(...args);
+        const text = prepared ?? (args[0] as readonly string[]).join('?');
+        // A program may keep a query, and read with it outside of any transaction.
+        if (gateOf().hasEnded && onlyReads(text)) return method(...args);
+        const admitted = gateOf().admit(text);
+        const result =
+          admitted === text ? method(...args) : (db.prepare(admitted) as Record<PropertyKey, Call>)[name]!();
+        return name === 'iterate' ? rowsHandle(result) : result;
+      },
+      reveal,
+    );
   return handleOf(db, (name, method, args) => {
     const [text, ...values] = args as [string];
     if (name === 'exec' || name === 'run') return method(gateOf().admit(text), ...values);
