@@ -121,14 +121,17 @@ function* recovery({ shards, instances }: TroublePlan, { before, after, ...state
 
 /** No case is clearly worse than without reactions: by half, and by more than chance explains. */
 function* harm(
-  { clients, shards }: TroublePlan,
+  { clients, shards, ttlMs }: TroublePlan,
   on: Measurements,
   off: Measurements,
   isAtLimit: boolean,
 ): Iterable<string> {
+  const unluckyClients = Math.max(2, 0.1 * clients);
   const compared: readonly (readonly [what: string, count: (run: Measurements) => number, chance: number])[] = [
     ['failed calls', ({ trouble }) => trouble.failedCalls, 0.02 * off.trouble.calls],
-    ['lost leases', ({ trouble }) => trouble.lostLeases, Math.max(2, 0.1 * clients)],
+    // The number of lost leases would favour a cluster that grants no new ones.
+    ['clients have lost a lease', ({ trouble }) => trouble.leaseLosers, unluckyClients],
+    ['seconds without a lease', ({ leaselessSeconds }) => leaselessSeconds, (unluckyClients * ttlMs) / 1000],
     ['idle seconds of shards', ({ idleShardSeconds }) => idleShardSeconds, 5 * shards],
   ];
   for (const [what, count, chance] of compared) {
