@@ -199,7 +199,7 @@ export interface RacedCall<R extends RaceTarget, T> extends RaceTiming {
    * Called when an attempt has ended, also after the race, unless it was cancelled. `error` is null
    * for an answer.
    */
-  ended(target: R, error: Error | null): void;
+  ended(target: R, error: Error | null, sentAt: number): void;
   /** Called for a node that is still silent on a late attempt when `winner` ends the race. */
   overtaken(target: R, winner: R, sentAt: number): void;
   /** Cleans up after an answer that arrives when the race is over, such as an open stream. */
@@ -290,7 +290,7 @@ export class Race<R extends RaceTarget, T> {
         if (this.isOver) this.#call.discard?.(answer);
         const wasCancelled = run.state === 'cancelled';
         this.#answered(run);
-        if (!wasCancelled) this.#call.ended(target, null);
+        if (!wasCancelled) this.#call.ended(target, null, sentAt);
         this.#resolve(answer);
       },
       (error: Error) => this.#failed(run, error),
@@ -333,7 +333,7 @@ export class Race<R extends RaceTarget, T> {
     run.state = 'ended';
     if (isAnswer) this.#answered(run);
     else if (isForgotten) run.target.overtakenAt = Infinity;
-    this.#call.ended(run.target, error);
+    this.#call.ended(run.target, error, run.sentAt);
     if (isAnswer) return this.#reject(error);
     if (this.isOver) {
       // The first attempt has failed after all, so the hedge has only replaced a retry: refund it.

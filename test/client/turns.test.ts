@@ -65,6 +65,37 @@ describe('the turns of an endpoint', () => {
   });
 });
 
+describe('the turns of all endpoints together', () => {
+  test('stay bounded while a client goes from one slow node to the next', async () => {
+    const made = scene(8);
+    const random = new Random(1);
+    let [pending, most] = [0, 0];
+    for (const node of made.nodes) {
+      node.always('put', async (asked) => {
+        most = Math.max(most, ++pending);
+        await delayed(made.time, random.between(1000, 2800))(asked);
+        pending--;
+        return PUT;
+      });
+    }
+    void Promise.allSettled(times(500, () => made.client.put('a', '1')));
+    await made.time.pass(8000);
+    expect(most).toBeGreaterThan(64);
+    expect(most).toBeLessThanOrEqual(128);
+  });
+
+  test.each([20, 300])('do not keep the calls of a hung node from one that is %i ms away', async (delayMs) => {
+    const { client, node, nodes, time } = scene(2);
+    const write = (count: number): Promise<unknown> => Promise.all(times(count, () => client.put('a', '1')));
+    node.always('put', delayed(time, 20, gives(PUT)));
+    await time.until(write(500));
+    node.always('put', never);
+    nodes[1]!.always('put', delayed(time, delayMs, gives(PUT)));
+    await time.until(write(100), 450 + 2 * delayMs);
+    expect(nodes[1]!.of('put')).toHaveLength(100);
+  });
+});
+
 describe('a call that waits for its turn', () => {
   async function behindSilence(): Promise<Scene> {
     const made = scene();

@@ -24,7 +24,7 @@ import type { Endpoints } from '../transport/endpoints.ts';
 import type { Endpoint } from '../transport/endpoints.ts';
 import { SessionPool } from './session-pool.ts';
 import type { SessionCalls, SequenceSlot } from './session-pool.ts';
-import { needsTurns, Turns } from './turns.ts';
+import { needsTurns, Turns, type CallClass } from './turns.ts';
 
 export interface CallerOptions {
   /** Time limit of a call, including all retries. */
@@ -146,7 +146,7 @@ export class Caller {
   hasAnswered = false;
   readonly #hedging: Hedging;
   /** Each class of calls has its own turns, so that it never waits behind another class. */
-  readonly #turns: Readonly<Record<'short' | 'stream' | 'release', Turns>>;
+  readonly #turns: Readonly<Record<CallClass, Turns>>;
   readonly #quick: SessionPool;
   readonly #waiting: SessionPool;
   /** In any order. A Set would keep ended attempts alive: see src/base/transient-map.ts. */
@@ -163,8 +163,8 @@ export class Caller {
     this.endpoints = endpoints;
     this.options = options;
     this.#hedging = new Hedging(environment);
-    const turns = (): Turns => new Turns(endpoints, this.#hedging);
-    this.#turns = { short: turns(), stream: turns(), release: turns() };
+    const turns = (callClass: CallClass): Turns => new Turns(endpoints, this.#hedging, callClass);
+    this.#turns = { short: turns('short'), stream: turns('stream'), release: turns('release') };
     const pool = (maxSessions: number): SessionPool =>
       new SessionPool(environment, this.#sessionCalls(), {
         ttlMs: options.sessionTtlMs,
@@ -221,7 +221,7 @@ export class Caller {
         if (turns?.isFree(endpoint) === true) {
           const taken = endpoint;
           turns.take(taken);
-          leave = () => turns.end(taken, false);
+          leave = () => turns.end(taken, null);
         } else if (turns !== null) {
           const waiter = turns.wait(failed, deadline);
           leave = waiter.leave;
@@ -276,7 +276,7 @@ export class Caller {
               if (kind === 'read') {
                 raced.cancel = () => {
                   attempt.abort(new Error('another node has answered'));
-                  turns?.end(to, false);
+                  turns?.end(to, null);
                 };
               }
               return this.#within(
@@ -289,9 +289,9 @@ export class Caller {
               );
             },
             choose: (tried) => this.#chooseOther(tried, deadline, options),
-            ended: (at, error) => {
+            ended: (at, error, sentAt) => {
               this.#attemptEnded(at, error, options, race.isOver);
-              turns?.end(at, error === null || (KvorumError.is(error) && isAnswer(error)));
+              turns?.end(at, error === null || (KvorumError.is(error) && isAnswer(error)) ? sentAt : null);
             },
             overtaken: (slow, _, sentAt) => this.#overtaken(slow, kind, sentAt),
           },
@@ -361,11 +361,13 @@ export class Caller {
   }
 
   /** Returns an endpoint for the second attempt of a late call, or null. */
-  #chooseOther(tried: readonly Endpoint[], deadline: number, { isPriority = false }: RunOptions): Endpoint | null {
+  #chooseOther(tried: readonly Endpoint[], deadline: number, options: RunOptions): Endpoint | null {
     const now = this.environment.now();
     if (now >= deadline) return null;
     if (this.endpoints.size === 1) this.endpoints.lookUp(now);
-    return this.endpoints.best(now, (each) => !tried.includes(each) && (isPriority || each.restUntil <= now));
+    const turns = this.#turnsOf(options);
+    const isOpen = (each: Endpoint): boolean => each.restUntil <= now && turns?.isWithinCommonLimit(each) !== false;
+    return this.endpoints.best(now, (each) => !tried.includes(each) && (options.isPriority === true || isOpen(each)));
   }
 
   /**

@@ -3,6 +3,9 @@
  * has a connection, and a process with little CPU that dials hundreds at once finishes no handshake
  * in time. So connections grow with answers, not with demand, as in the slow start of TCP.
  *
+ * If all nodes are slow, a client goes from one to the next, and would fill the turns of each. So
+ * the attempts at all endpoints have a common limit too.
+ *
  * A waiting call belongs to no endpoint: it goes where a new call would go when its turn comes.
  */
 import { KvorumError } from '../../errors.ts';
@@ -13,9 +16,13 @@ import type { Endpoint, Endpoints } from '../transport/endpoints.ts';
 const FIRST_TURNS = 16;
 /** Most turns of an endpoint. At a round trip of 40 ms, they carry more calls than a core makes. */
 const MAX_TURNS = 256;
+/** Turns that all endpoints have together, unless one has earned more by its answers. */
+const COMMON_TURNS = { short: 64, release: 64, stream: FIRST_TURNS } as const;
 /** Time after which an idle connection may be closed. */
 const IDLE_MS = 4000;
 const MAX_WAITING = 65_536;
+
+export type CallClass = keyof typeof COMMON_TURNS;
 
 interface Window {
   /** Number of pending attempts. */
@@ -24,6 +31,8 @@ interface Window {
   /** Last time at which half of the turns were in use. */
   usedAt: number;
   answeredAt: number;
+  /** Time at which the newest of the answered attempts was sent. */
+  askedAt: number;
   /** Time of the last answer, or at which the endpoint has become busy since. */
   silentSince: number;
 }
@@ -53,13 +62,17 @@ export function needsTurns({ transport: { endpoint } }: Endpoint): boolean {
 export class Turns {
   readonly #endpoints: Endpoints;
   readonly #hedging: Hedging;
+  readonly #commonLimit: number;
   readonly #windows = new WeakMap<Endpoint, Window>();
+  /** Windows with pending attempts. */
+  readonly #busyWindows = new Set<Window>();
   readonly #queue: QueuedCall[] = [];
   #cancelCheck: (() => void) | null = null;
 
-  constructor(endpoints: Endpoints, hedging: Hedging) {
+  constructor(endpoints: Endpoints, hedging: Hedging, callClass: CallClass) {
     this.#endpoints = endpoints;
     this.#hedging = hedging;
+    this.#commonLimit = COMMON_TURNS[callClass];
   }
 
   /** True if a new call may take a turn at once. */
@@ -67,19 +80,42 @@ export class Turns {
     return this.#queue.length === 0 && this.#hasRoom(endpoint);
   }
 
-  /** Takes a turn, also beyond the limit: the second attempt of a late call does not wait. */
+  /**
+   * True if the common limit permits one more attempt at the endpoint. A node that hangs must not
+   * keep calls from the others. So an endpoint always gets one call, and late attempts do not count
+   * if their node was silent from that call to its answer.
+   */
+  isWithinCommonLimit(endpoint: Endpoint): boolean {
+    const window = this.#windowOf(endpoint);
+    if (window.busy === 0 || !needsTurns(endpoint)) return true;
+    const hungAt = Math.min(window.askedAt, this.#hedging.clock.now() - this.#hedging.lateMs);
+    let elsewhere = 0;
+    for (const other of this.#busyWindows) {
+      if (other !== window && other.silentSince > hungAt) elsewhere += other.busy;
+    }
+    return elsewhere === 0 || window.busy + elsewhere + 1 <= Math.max(this.#commonLimit, window.limit);
+  }
+
+  /** Takes a turn. The second attempt of a late call may exceed the limit of its endpoint. */
   take(endpoint: Endpoint): void {
     const window = this.#windowOf(endpoint);
     const now = this.#hedging.clock.now();
-    if (window.busy++ === 0) window.silentSince = now;
+    if (window.busy++ === 0) {
+      window.silentSince = now;
+      this.#busyWindows.add(window);
+    }
     if (2 * window.busy >= window.limit) window.usedAt = now;
   }
 
-  /** Returns a turn. An attempt without an answer has probably cost its connection. */
-  end(endpoint: Endpoint, isAnswered: boolean): void {
+  /**
+   * Returns a turn. `askedAt` is the time at which the attempt was sent, or null if it has got no
+   * answer. Then it has probably cost its connection.
+   */
+  end(endpoint: Endpoint, askedAt: number | null): void {
     const window = this.#windowOf(endpoint);
-    window.busy--;
-    if (isAnswered) {
+    if (--window.busy === 0) this.#busyWindows.delete(window);
+    if (askedAt !== null) {
+      window.askedAt = Math.max(window.askedAt, askedAt);
       window.silentSince = window.answeredAt = this.#hedging.clock.now();
       // Each round of answers doubles the turns. If it is late, it adds only as many as at first.
       const growth = this.#hedging.isSlow(endpoint) ? FIRST_TURNS / window.limit : 1;
@@ -105,7 +141,7 @@ export class Turns {
     const leave = (): void => {
       queued.hasLeft = true;
       if (granted === null) this.#serve();
-      else this.end(granted, false);
+      else this.end(granted, null);
     };
     return { turn, leave };
   }
@@ -159,13 +195,20 @@ export class Turns {
     if (this.#hedging.clock.now() - window.usedAt > IDLE_MS) {
       window.limit = Math.max(FIRST_TURNS, Math.min(window.limit, 2 * window.busy));
     }
-    return window.busy + 1 <= window.limit || !needsTurns(endpoint);
+    return (window.busy + 1 <= window.limit && this.isWithinCommonLimit(endpoint)) || !needsTurns(endpoint);
   }
 
   #windowOf(endpoint: Endpoint): Window {
     let window = this.#windows.get(endpoint);
     if (window === undefined) {
-      window = { busy: 0, limit: FIRST_TURNS, usedAt: -Infinity, answeredAt: -Infinity, silentSince: 0 };
+      window = {
+        busy: 0,
+        limit: FIRST_TURNS,
+        usedAt: -Infinity,
+        answeredAt: -Infinity,
+        askedAt: -Infinity,
+        silentSince: 0,
+      };
       this.#windows.set(endpoint, window);
     }
     return window;

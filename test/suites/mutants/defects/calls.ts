@@ -35,6 +35,20 @@ export const calls = inArea('replica', [
     replace: 'window.limit + growth',
   },
   {
+    name: 'each-slow-node-gets-all-turns',
+    file: TURNS,
+    about: 'The attempts at all endpoints have a common limit.',
+    find: 'elsewhere += other.busy',
+    replace: 'elsewhere += 0',
+  },
+  {
+    name: 'hung-node-holds-common-turns',
+    file: TURNS,
+    about: 'The attempts at a node that hangs do not count against the others.',
+    find: 'other.silentSince > hungAt',
+    replace: 'hungAt < Infinity',
+  },
+  {
     name: 'oldest-call-always-first',
     file: TURNS,
     about: 'An overloaded client sends calls that still have time for their answer.',
