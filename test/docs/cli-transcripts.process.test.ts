@@ -1,8 +1,10 @@
+import { execFile } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import path from 'node:path';
+import { promisify } from 'node:util';
 import { expect, onTestFinished, test } from 'vitest';
 
 import { NonRetryableError, service } from '../../src/kit/index.ts';
@@ -139,6 +141,35 @@ test(
     expect(await terminal.follow(PAGE, stagesOf(terminal)), ADVICE).toEqual([]);
   },
 );
+
+test('two callers lose and double nothing in the scripts of docs/cli.md', needs('posix'), async () => {
+  const terminal = await Terminal.open();
+  await install(terminal);
+  const { directory: cwd, first } = terminal.cluster;
+  const twice = async (script: string): Promise<string[]> => {
+    const run = (name: string) =>
+      promisify(execFile)('sh', ['-c', script], {
+        cwd,
+        env: { ...terminal.environment, KVORUM_ENDPOINTS: first.url!, new: name },
+      });
+    return (await Promise.all([run('a'), run('b')])).map(({ stdout }) => stdout);
+  };
+
+  writeFileSync(path.join(cwd, 'report'), '#!/bin/sh\necho reported\n', { mode: 0o755 });
+  const reports = await twice(`date() { echo 2026-12-24; }\n${blockWith('bash', 'report/day')}`);
+  expect(reports.filter((output) => output.includes('reported'))).toHaveLength(1);
+
+  await first.put('config', 'old');
+  // Stands for jq, and returns only when both callers have read.
+  const jq = `jq() {
+    '${process.execPath}' -p "String(JSON.parse(fs.readFileSync(0))$1)"
+    touch "$new"
+    until [ -e a ] && [ -e b ]; do sleep 0.05; done
+  }`;
+  const outputs = await twice(`${jq}\n${blockWith('sh', '--if-revision')}`);
+  const winners = ['a', 'b'].filter((_, at) => !outputs[at]!.includes('somebody was faster'));
+  expect(winners).toEqual([(await first.client().get('config'))?.value]);
+});
 
 test(
   'the built command gives the output of docs/kit-operation.md',
