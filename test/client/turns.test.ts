@@ -73,15 +73,15 @@ describe('the turns of all endpoints together', () => {
     for (const node of made.nodes) {
       node.always('put', async (asked) => {
         most = Math.max(most, ++pending);
-        await delayed(made.time, random.between(1000, 2800))(asked);
+        await delayed(made.time, random.between(300, 1500))(asked);
         pending--;
-        return PUT;
+        return random.chance(0.1) ? fails('ERR_UNAVAILABLE')(asked) : PUT;
       });
     }
-    void Promise.allSettled(times(500, () => made.client.put('a', '1')));
-    await made.time.pass(8000);
+    void Promise.allSettled(times(1000, () => made.client.put('a', '1')));
+    await made.time.pass(5000);
     expect(most).toBeGreaterThan(64);
-    expect(most).toBeLessThanOrEqual(128);
+    expect(most).toBeLessThanOrEqual(64 + made.nodes.length);
   });
 
   test.each([20, 300])('do not keep the calls of a hung node from one that is %i ms away', async (delayMs) => {
