@@ -29,12 +29,6 @@ export interface ClientEnvironment {
 export const MAX_DELAY_MS = 2 ** 31 - 1;
 
 /**
- * Interval at which the lease clock is read while a task waits. Timers stand still while the
- * machine sleeps, so one long timer would fire too late.
- */
-const SLEEP_CHECK_MS = 2000;
-
-/**
  * Adds the time asleep to a monotonic clock, which stands still meanwhile on Linux. It detects
  * sleep when the wall clock advances by more than the monotonic clock between two calls. A wall
  * clock that is set forward looks the same: leases then end early, never late.
@@ -107,22 +101,6 @@ function canUnref(timer: unknown): timer is { unref(): void } {
 /** Returns the time of the lease clock, which includes the time asleep. */
 export function leaseNow(environment: ClientEnvironment): number {
   return environment.leaseNow?.() ?? environment.now();
-}
-
-/**
- * Runs `task` in the background when `leaseNow` has reached `time`, never before. A timer alone may
- * fire early, because Node counts its delay from the beginning of the event loop's turn. Returns a
- * function that cancels the task.
- */
-export function runAt(environment: ClientEnvironment, time: number, task: () => void): () => void {
-  const mostMs = environment.leaseNow === undefined ? Infinity : SLEEP_CHECK_MS;
-  let cancel: () => void;
-  const wait = (atLeastMs: number): void => {
-    const delayMs = Math.min(mostMs, Math.max(atLeastMs, time - leaseNow(environment)));
-    cancel = environment.after(delayMs, () => (leaseNow(environment) >= time ? task() : wait(1)), true);
-  };
-  wait(0);
-  return () => cancel();
 }
 
 /** Resolves after `delayMs`. Rejects with the reason of the signal if it aborts before. */

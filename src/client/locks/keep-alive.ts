@@ -9,7 +9,8 @@
  * So every method first reads a clock that includes the time asleep (`leaseNow`). No clock can stop
  * code that has already checked it; fencing tokens protect against that.
  */
-import { leaseNow, runAt } from '../../base/environment.ts';
+import { leaseNow } from '../../base/environment.ts';
+import { runAt } from './lease-timer.ts';
 import type { ClientEnvironment } from '../../base/environment.ts';
 import { KvorumError } from '../../errors.ts';
 import type { ErrorCode } from '../../errors.ts';

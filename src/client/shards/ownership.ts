@@ -10,7 +10,8 @@
  * finish, with `signal` aborted. Invariant: each successful `onAcquire` has exactly one end.
  */
 import { Backoff } from '../../base/backoff.ts';
-import { leaseNow, pause, runAt } from '../../base/environment.ts';
+import { leaseNow, pause } from '../../base/environment.ts';
+import { runAt } from '../locks/lease-timer.ts';
 import type { ClientEnvironment } from '../../base/environment.ts';
 import { KvorumError } from '../../errors.ts';
 import type { RateMeter } from '../calls/rate-meter.ts';
