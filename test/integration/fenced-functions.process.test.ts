@@ -312,7 +312,8 @@ describe('SQLite', () => {
       own.createTagStore().db,
       Reflect.get(own.prepare(WRITE), 'database') as DatabaseSync,
     ]);
-    for (const each of kept) expect(() => each.exec(WRITE)).toThrow('has ended');
+    expect(kept[0] === kept[1]).toBe(true);
+    expect(() => kept[0]!.exec(WRITE)).toThrow('has ended');
   });
 
   test('a driver with promises or callbacks is refused', async () => {

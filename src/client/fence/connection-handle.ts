@@ -6,6 +6,8 @@ import type { StatementGate } from './statement-gate.ts';
 
 export type Call = (...args: unknown[]) => unknown;
 
+export type Intercept = (name: PropertyKey, method: Call, args: unknown[]) => unknown;
+
 /** The function of `withFence`. */
 export type Work = (connection: never) => unknown;
 
@@ -13,22 +15,22 @@ export type Work = (connection: never) => unknown;
 let running: AsyncLocalStorage<ReadonlyMap<object, StatementGate>> | undefined;
 
 /**
- * Returns an object that ORMs take for `target`. Each call of a method goes to `intercept`, and the
- * value of each other property through `reveal`.
+ * Returns an object that ORMs take for `target`. Each call of a method goes to `intercept`.
+ * `parent` replaces a property that would lead back to the bare connection.
  */
 export function handleOf(
   target: object,
-  intercept: (name: PropertyKey, method: Call, args: unknown[]) => unknown,
-  reveal?: (value: unknown) => unknown,
+  intercept: Intercept,
+  parent?: { readonly name: string; readonly handle: unknown },
 ): never {
-  // A proxy cannot replace a frozen property of its own target, and `better-sqlite3` has some.
-  const shell = reveal ? (Object.create(Reflect.getPrototypeOf(target)) as object) : target;
+  // A proxy cannot replace a frozen property of its own target, as `better-sqlite3` has them.
+  const shell = parent && Object.hasOwn(target, parent.name) ? (Object.create(target) as object) : target;
   const handle: object = new Proxy(shell, {
-    has: (_, name) => name in target,
     set: (_, name, value) => Reflect.set(target, name, value),
     get(_, name): unknown {
       const value: unknown = Reflect.get(target, name);
-      if (typeof value !== 'function' || name === 'constructor') return reveal ? reveal(value) : value;
+      if (name === parent?.name && value !== undefined) return parent.handle;
+      if (typeof value !== 'function' || name === 'constructor') return value;
       return (...args: unknown[]) => {
         const result = intercept(name, (value as Call).bind(target), args);
         return result === target ? handle : result;

@@ -1,6 +1,6 @@
 /** Runs the transaction of `withFence` on `node:sqlite`, `better-sqlite3` and `bun:sqlite`. */
 import { statementsOf } from '../../base/sql-statements.ts';
-import { handleOf, withGate, type Call, type Work } from './connection-handle.ts';
+import { handleOf, withGate, type Call, type Intercept, type Work } from './connection-handle.ts';
 import { isInTransaction, type SqliteDatabase } from './sql-drivers.ts';
 import { refuseOpenTransaction, type FencedWork } from './fenced-work.ts';
 import { StatementGate } from './statement-gate.ts';
@@ -38,36 +38,33 @@ export async function inSqlite(db: Sqlite, fenced: FencedWork, work: Work): Prom
 }
 
 function sqliteHandle(db: Sqlite, gateOf: () => StatementGate): never {
-  /** A statement has its connection as a property. */
-  const reveal = (value: unknown): unknown => (value === db ? sqliteHandle(db, gateOf) : value);
   /** An iterator executes its statement only when it is read. */
-  const rowsHandle = (rows: unknown): unknown =>
-    handleOf(rows as object, (name, method, args) => {
-      if (name === 'next') gateOf().admit();
-      return method(...args);
-    });
-  const statementHandle = (statement: unknown, prepared: string | null): unknown =>
-    handleOf(
-      statement as object,
-      (name, method, args) => {
-        if (!EXECUTING.has(name)) return method(...args);
-        const text = prepared ?? (args[0] as readonly string[]).join('?');
-        // A program may keep a query, and read with it outside of any transaction.
-        if (gateOf().hasEnded && onlyReads(text)) return method(...args);
-        const admitted = gateOf().admit(text);
-        const result =
-          admitted === text ? method(...args) : (db.prepare(admitted) as Record<PropertyKey, Call>)[name]!();
-        return name === 'iterate' ? rowsHandle(result) : result;
-      },
-      reveal,
-    );
-  return handleOf(db, (name, method, args) => {
+  const onRows: Intercept = (name, method, args) => {
+    if (name === 'next') gateOf().admit();
+    return method(...args);
+  };
+  const statementHandle = (statement: unknown, prepared: string | null): unknown => {
+    const onCall: Intercept = (name, method, args) => {
+      if (!EXECUTING.has(name)) return method(...args);
+      const text = prepared ?? (args[0] as readonly string[]).join('?');
+      // A program may keep a query, and read with it outside of any transaction.
+      if (gateOf().hasEnded && onlyReads(text)) return method(...args);
+      const admitted = gateOf().admit(text);
+      const result = admitted === text ? method(...args) : (db.prepare(admitted) as Record<PropertyKey, Call>)[name]!();
+      return name === 'iterate' ? handleOf(result as object, onRows, { name: 'statement', handle }) : result;
+    };
+    const parent = { name: prepared === null ? 'db' : 'database', handle: connection };
+    const handle: unknown = handleOf(statement as object, onCall, parent);
+    return handle;
+  };
+  const connection: unknown = handleOf(db, (name, method, args) => {
     const [text, ...values] = args as [string];
     if (name === 'exec' || name === 'run') return method(gateOf().admit(text), ...values);
     gateOf().admit();
     if (name === 'prepare' || name === 'query') return statementHandle(method(...args), text);
     return name === 'createTagStore' ? statementHandle(method(...args), null) : method(...args);
   });
+  return connection as never;
 }
 
 function onlyReads(text: string): boolean {
