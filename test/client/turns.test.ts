@@ -94,6 +94,17 @@ describe('the turns of all endpoints together', () => {
     await time.until(write(100), 450 + 2 * delayMs);
     expect(nodes[1]!.of('put')).toHaveLength(100);
   });
+
+  test('do not keep calls from a healthy node while another answers one call now and then', async () => {
+    const { client, node, nodes, time } = scene(2);
+    node.always('put', delayed(time, 20, gives(PUT)));
+    await time.until(Promise.all(times(500, () => client.put('a', '1'))));
+    let backlogMs = 0;
+    node.always('put', (asked) => delayed(time, (backlogMs += 200), gives(PUT))(asked));
+    nodes[1]!.always('put', delayed(time, 40, gives(PUT)));
+    await time.until(Promise.all(times(200, () => client.put('a', '1'))), 500);
+    expect(nodes[1]!.of('put').length).toBeGreaterThan(190);
+  });
 });
 
 describe('a call that waits for its turn', () => {

@@ -24,7 +24,7 @@ import type { Endpoints } from '../transport/endpoints.ts';
 import type { Endpoint } from '../transport/endpoints.ts';
 import { SessionPool } from './session-pool.ts';
 import type { SessionCalls, SequenceSlot } from './session-pool.ts';
-import { needsTurns, Turns, type CallClass } from './turns.ts';
+import { FIRST_TURNS, needsTurns, Turns } from './turns.ts';
 
 export interface CallerOptions {
   /** Time limit of a call, including all retries. */
@@ -146,7 +146,7 @@ export class Caller {
   hasAnswered = false;
   readonly #hedging: Hedging;
   /** Each class of calls has its own turns, so that it never waits behind another class. */
-  readonly #turns: Readonly<Record<CallClass, Turns>>;
+  readonly #turns: Readonly<Record<'short' | 'stream' | 'release', Turns>>;
   readonly #quick: SessionPool;
   readonly #waiting: SessionPool;
   /** In any order. A Set would keep ended attempts alive: see src/base/transient-map.ts. */
@@ -163,8 +163,8 @@ export class Caller {
     this.endpoints = endpoints;
     this.options = options;
     this.#hedging = new Hedging(environment);
-    const turns = (callClass: CallClass): Turns => new Turns(endpoints, this.#hedging, callClass);
-    this.#turns = { short: turns('short'), stream: turns('stream'), release: turns('release') };
+    const turns = (commonLimit?: number): Turns => new Turns(endpoints, this.#hedging, commonLimit);
+    this.#turns = { short: turns(), stream: turns(FIRST_TURNS), release: turns() };
     const pool = (maxSessions: number): SessionPool =>
       new SessionPool(environment, this.#sessionCalls(), {
         ttlMs: options.sessionTtlMs,
@@ -365,8 +365,8 @@ export class Caller {
     const now = this.environment.now();
     if (now >= deadline) return null;
     if (this.endpoints.size === 1) this.endpoints.lookUp(now);
-    const turns = this.#turnsOf(options);
-    const isOpen = (each: Endpoint): boolean => each.restUntil <= now && turns?.isWithinCommonLimit(each) !== false;
+    const isOpen = (each: Endpoint): boolean =>
+      each.restUntil <= now && this.#turnsOf(options)?.isWithinCommonLimit(each) !== false;
     return this.endpoints.best(now, (each) => !tried.includes(each) && (options.isPriority === true || isOpen(each)));
   }
 

@@ -13,16 +13,14 @@ import type { Hedging } from '../../base/race.ts';
 import type { Endpoint, Endpoints } from '../transport/endpoints.ts';
 
 /** Turns of an endpoint without connections. Dialling 16 takes a second on a tenth of a core. */
-const FIRST_TURNS = 16;
+export const FIRST_TURNS = 16;
 /** Most turns of an endpoint. At a round trip of 40 ms, they carry more calls than a core makes. */
 const MAX_TURNS = 256;
 /** Turns that all endpoints have together, unless one has earned more by its answers. */
-const COMMON_TURNS = { short: 64, release: 64, stream: FIRST_TURNS } as const;
+const COMMON_TURNS = 64;
 /** Time after which an idle connection may be closed. */
 const IDLE_MS = 4000;
 const MAX_WAITING = 65_536;
-
-export type CallClass = keyof typeof COMMON_TURNS;
 
 interface Window {
   /** Number of pending attempts. */
@@ -64,15 +62,13 @@ export class Turns {
   readonly #hedging: Hedging;
   readonly #commonLimit: number;
   readonly #windows = new WeakMap<Endpoint, Window>();
-  /** Windows with pending attempts. */
-  readonly #busyWindows = new Set<Window>();
   readonly #queue: QueuedCall[] = [];
   #cancelCheck: (() => void) | null = null;
 
-  constructor(endpoints: Endpoints, hedging: Hedging, callClass: CallClass) {
+  constructor(endpoints: Endpoints, hedging: Hedging, commonLimit = COMMON_TURNS) {
     this.#endpoints = endpoints;
     this.#hedging = hedging;
-    this.#commonLimit = COMMON_TURNS[callClass];
+    this.#commonLimit = commonLimit;
   }
 
   /** True if a new call may take a turn at once. */
@@ -81,17 +77,18 @@ export class Turns {
   }
 
   /**
-   * True if the common limit permits one more attempt at the endpoint. A node that hangs must not
-   * keep calls from the others. So an endpoint always gets one call, and late attempts do not count
-   * if their node was silent from that call to its answer.
+   * True if the common limit permits one more attempt at the endpoint. A sick node must not keep
+   * calls from the others. So an endpoint always gets one call, and is exempt if it answers in
+   * time. If it is far away, the attempts at a node that was silent meanwhile do not count.
    */
   isWithinCommonLimit(endpoint: Endpoint): boolean {
     const window = this.#windowOf(endpoint);
-    if (window.busy === 0 || !needsTurns(endpoint)) return true;
-    const hungAt = Math.min(window.askedAt, this.#hedging.clock.now() - this.#hedging.lateMs);
+    const isPrompt = this.#hedging.clock.now() - window.askedAt < this.#hedging.lateMs;
+    if (window.busy === 0 || isPrompt) return true;
     let elsewhere = 0;
-    for (const other of this.#busyWindows) {
-      if (other !== window && other.silentSince > hungAt) elsewhere += other.busy;
+    for (const each of this.#endpoints.all) {
+      const other = this.#windowOf(each);
+      if (other !== window && other.silentSince > window.askedAt) elsewhere += other.busy;
     }
     return elsewhere === 0 || window.busy + elsewhere + 1 <= Math.max(this.#commonLimit, window.limit);
   }
@@ -100,10 +97,7 @@ export class Turns {
   take(endpoint: Endpoint): void {
     const window = this.#windowOf(endpoint);
     const now = this.#hedging.clock.now();
-    if (window.busy++ === 0) {
-      window.silentSince = now;
-      this.#busyWindows.add(window);
-    }
+    if (window.busy++ === 0) window.silentSince = now;
     if (2 * window.busy >= window.limit) window.usedAt = now;
   }
 
@@ -113,7 +107,7 @@ export class Turns {
    */
   end(endpoint: Endpoint, askedAt: number | null): void {
     const window = this.#windowOf(endpoint);
-    if (--window.busy === 0) this.#busyWindows.delete(window);
+    window.busy--;
     if (askedAt !== null) {
       window.askedAt = Math.max(window.askedAt, askedAt);
       window.silentSince = window.answeredAt = this.#hedging.clock.now();

@@ -45,8 +45,8 @@ export const calls = inArea('replica', [
     name: 'hung-node-holds-common-turns',
     file: TURNS,
     about: 'The attempts at a node that hangs do not count against the others.',
-    find: 'other.silentSince > hungAt',
-    replace: 'hungAt < Infinity',
+    find: 'other.silentSince > window.askedAt',
+    replace: 'other.busy > 0',
   },
   {
     name: 'oldest-call-always-first',
