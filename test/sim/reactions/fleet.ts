@@ -21,8 +21,6 @@ export interface Tally {
   /** Writes without a number that ended as `unknown` although they had time left. */
   abandonedWrites: number;
   lostLeases: number;
-  /** Clients that have lost a lease at least once. */
-  leaseLosers: number;
   /** Grants of a shard to another instance than its last owner. */
   movedShards: number;
   /** Errors that the instances have reported, apart from those of their checks. */
@@ -45,7 +43,6 @@ export class Fleet {
     failedCalls: 0,
     abandonedWrites: 0,
     lostLeases: 0,
-    leaseLosers: 0,
     movedShards: 0,
     shardErrors: 0,
   };
@@ -53,8 +50,6 @@ export class Fleet {
   /** Shards whose `onAcquire` has returned, and whose work has not ended. */
   readonly #working = new Set<Shard>();
   #notifiedWatches = 0;
-  /** Number of clients that have lost their lease, and have no new one yet. */
-  leaseless = 0;
   /** First error of a loop that must never end. */
   failure: unknown = null;
 
@@ -121,13 +116,10 @@ export class Fleet {
   }
 
   async #holdLease(host: ClientHost): Promise<void> {
-    for (let isFirst = true; ; isFirst = false) {
+    for (;;) {
       const { signal } = await this.#persist(host, () => host.client.lease({ ttl: this.#plan.ttlMs }));
-      if (!isFirst) this.leaseless--;
       await new Promise((resolve) => signal.addEventListener('abort', resolve));
-      this.leaseless++;
       this.#tally.lostLeases++;
-      if (isFirst) this.#tally.leaseLosers++;
     }
   }
 

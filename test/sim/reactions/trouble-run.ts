@@ -28,8 +28,6 @@ export interface Measurements {
   readonly leaderChanges: number;
   /** Sum over the seconds: shards on which no instance without trouble works. */
   readonly idleShardSeconds: number;
-  /** Sum over the seconds: clients that wait for a new lease. */
-  readonly leaselessSeconds: number;
   /** State after the recovery. */
   readonly withdrawn: number;
   readonly shares: readonly number[];
@@ -49,7 +47,6 @@ export class TroubleRun {
   #leader: string | null = null;
   #leaderChanges = 0;
   #idleShardSeconds = 0;
-  #leaselessSeconds = 0;
 
   /** Without reactions, no call is hedged, no instance has a check, and no leader hands over. */
   constructor(plan: TroublePlan, hasReactions: boolean, write: ((line: string) => void) | null) {
@@ -117,7 +114,6 @@ export class TroubleRun {
       mostConnections: Math.max(...fleet.hosts.map(({ mostConnections }) => mostConnections)),
       leaderChanges: this.#leaderChanges,
       idleShardSeconds: this.#idleShardSeconds,
-      leaselessSeconds: this.#leaselessSeconds,
       withdrawn,
       shares,
       deafWatches: deafWatches(),
@@ -176,7 +172,6 @@ export class TroubleRun {
       if (leader !== this.#leader) this.#leaderChanges++;
       this.#leader = leader;
       this.#idleShardSeconds += this.#plan.shards - fleet.workingShards;
-      this.#leaselessSeconds += fleet.leaseless;
       const at = this.#tallies.push(fleet.tally) - 1;
       if (this.#write === null) continue;
       const counts = Object.entries(this.#between(at - 1, at)).filter(([, count]) => count > 0);
