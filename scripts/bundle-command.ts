@@ -90,6 +90,8 @@ async function bundleNode(): Promise<RolldownOutput['output']> {
     ...common,
     input: { start: ENTRY },
     plugins: [nodeScript()],
+    // No comment around each module: a node keeps the text of this script in memory.
+    experimental: { attachDebugInfo: 'none' },
     output: {
       dir: folder,
       format: 'cjs',
