@@ -158,7 +158,9 @@ async function runOn(
     if (!signal.aborted) {
       say(`whole again after ${((load.nowMs() - healedAt) / 1000).toFixed(1)} s`);
       const enough = load.timeline.total('ok') + AFTER_OPERATIONS;
-      await new Promise((resolve) => setTimeout(resolve, AFTER_MS));
+      // Otherwise the only seconds without a fault may be the first ones, when all code is cold.
+      const warmMs = options.acceptsAnyRate === true ? 0 : Math.min(2 * MAX_QUIET_MS, (options.seconds * 1000) / 6);
+      await new Promise((resolve) => setTimeout(resolve, AFTER_MS + warmMs));
       await until(() => signal.aborted || load.timeline.total('ok') >= enough, {
         what: `${AFTER_OPERATIONS} operations after the last fault`,
       });
