@@ -93,7 +93,7 @@ export class Turns {
     return elsewhere === 0 || window.busy + elsewhere + 1 <= Math.max(this.#commonLimit, window.limit);
   }
 
-  /** Takes a turn. The second attempt of a late call may exceed the limit of its endpoint. */
+  /** Takes a turn. A hedged request may exceed the limit of its endpoint. */
   take(endpoint: Endpoint): void {
     const window = this.#windowOf(endpoint);
     const now = this.#hedging.clock.now();
