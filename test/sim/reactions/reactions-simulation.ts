@@ -41,7 +41,6 @@ export async function simulateReactions(
     ...bounds(plan, on),
     ...recovery(plan, on),
     ...harm(plan, on, off, isAtLimit),
-    ...(isAtLimit ? [] : await harmToLeases(plan, on, off)),
   ];
   if (violations.length > 0) {
     throw new ReactionsFailure([`seed ${seed}: ${describePlan(plan)}`, ...violations].join('\n  '));
@@ -68,7 +67,7 @@ function isStatedLimit({ kind, hit, parts, clients, ttlMs }: TroublePlan): boole
 
 /**
  * Trouble that hits all alike moves no shard and no lead. Elections and expired leases are no
- * reactions: if they happen without reactions too, their numbers are compared.
+ * reactions: if they happen without reactions too, `harm` compares their numbers.
  */
 function* stillness(
   { hit, parts, kind }: TroublePlan,
@@ -120,36 +119,20 @@ function* recovery({ shards, instances }: TroublePlan, { before, after, ...state
   }
 }
 
-/** More by half, and by more than chance explains. */
-function isClearlyMore(on: number, off: number, chance: number): boolean {
-  return on > 1.5 * off + chance;
-}
-
-/** No case is clearly worse than without reactions. */
-function* harm({ shards }: TroublePlan, on: Measurements, off: Measurements, isAtLimit: boolean): Iterable<string> {
+/** No case is clearly worse than without reactions: by half, and by more than chance explains. */
+function* harm(
+  { clients, shards }: TroublePlan,
+  on: Measurements,
+  off: Measurements,
+  isAtLimit: boolean,
+): Iterable<string> {
   const compared: readonly (readonly [what: string, count: (run: Measurements) => number, chance: number])[] = [
     ['failed calls', ({ trouble }) => trouble.failedCalls, 0.02 * off.trouble.calls],
+    ['lost leases', ({ trouble }) => trouble.lostLeases, Math.max(2, 0.1 * clients)],
     ['idle seconds of shards', ({ idleShardSeconds }) => idleShardSeconds, 5 * shards],
   ];
   for (const [what, count, chance] of compared) {
     if (isAtLimit && what !== 'failed calls') continue;
-    if (isClearlyMore(count(on), count(off), chance))
-      yield `${count(on)} ${what}, and only ${count(off)} without reactions`;
+    if (count(on) > 1.5 * count(off) + chance) yield `${count(on)} ${what}, and only ${count(off)} without reactions`;
   }
-}
-
-/**
- * If a trouble costs every client its lease even without reactions, the new leases expire in waves,
- * and one wave more or less is chance. Then the sums of three pairs of runs decide.
- */
-async function harmToLeases(plan: TroublePlan, first: Measurements, firstOff: Measurements): Promise<string[]> {
-  const chance = Math.max(2, 0.1 * plan.clients);
-  let [on, off] = [first.trouble.lostLeases, firstOff.trouble.lostLeases];
-  if (off >= plan.clients && isClearlyMore(on, off, chance)) {
-    for (const seed of [plan.seed + 1, plan.seed + 2]) {
-      on += (await new TroubleRun({ ...plan, seed }, true, null).run()).trouble.lostLeases;
-      off += (await new TroubleRun({ ...plan, seed }, false, null).run()).trouble.lostLeases;
-    }
-  }
-  return isClearlyMore(on, off, chance) ? [`${on} lost leases, and only ${off} without reactions`] : [];
 }
