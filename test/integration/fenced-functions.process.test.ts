@@ -316,6 +316,39 @@ describe('SQLite', () => {
     expect(() => kept[0]!.exec(WRITE)).toThrow('has ended');
   });
 
+  test('after the transaction, an iterator and its helpers may only read', async () => {
+    const db = open();
+    type Rows = Iterable<unknown> & { toArray(): unknown[]; take(count: number): Iterator<unknown> };
+    const keep = (text: string) => withFence(db, holder(), (own) => own.prepare(text).iterate() as unknown as Rows);
+    const rows = await keep(`${WRITE} returning n`);
+    for (const read of [() => [...rows], () => rows.toArray(), () => rows.take(1).next()]) {
+      expect(read).toThrow('has ended');
+    }
+    expect((await keep('select count(*) as n from book')).toArray()).toEqual([{ n: 0 }]);
+  });
+
+  test('an error beside an open iterator rolls back', async () => {
+    const db = open();
+    const prepare = db.prepare.bind(db);
+    // As in `better-sqlite3`.
+    function* iterate(): Generator<number> {
+      db.exec = () => expect.unreachable('the connection is busy');
+      try {
+        yield 1;
+      } finally {
+        Reflect.deleteProperty(db, 'exec');
+      }
+    }
+    db.prepare = (text) => Object.assign(prepare(text), { iterate });
+    const failed = withFence(db, holder(), (own) => {
+      own.exec(WRITE);
+      own.prepare('select 1').iterate().next();
+      throw new Error('declined');
+    });
+    await expect(failed).rejects.toThrow('declined');
+    expect(db.prepare('select * from book').all()).toEqual([]);
+  });
+
   test('a driver with promises or callbacks is refused', async () => {
     for (const prepare of [() => sleep(0), () => ({ all: () => sleep(0) }), () => ({ all: () => ({}) })]) {
       await expect(withFence({ exec: String, prepare } as never, holder(), () => null)).rejects.toMatchObject(MISUSE);

@@ -12,10 +12,14 @@ const EXECUTING: ReadonlySet<PropertyKey> = new Set(['run', 'get', 'all', 'value
 const QUERY = /^(?:values|with)\b/u;
 const WRITE = /\b(?:insert|update|delete|replace into)\b/u;
 
+/** Iterators that the function of each transaction has opened. */
+const ITERATORS = new WeakMap<StatementGate, Iterator<unknown>[]>();
+
 export async function inSqlite(db: Sqlite, fenced: FencedWork, work: Work): Promise<unknown> {
   refuseOpenTransaction(db);
   fenced.claimInSqlite(db);
   const gate = new StatementGate('sqlite', db);
+  ITERATORS.set(gate, []);
   db.exec('begin immediate');
   try {
     fenced.checkInSqlite(db);
@@ -32,26 +36,44 @@ export async function inSqlite(db: Sqlite, fenced: FencedWork, work: Work): Prom
   } catch (error) {
     gate.end();
     // After some errors, SQLite has rolled back by itself.
-    if (isInTransaction(db) !== false) db.exec('rollback');
+    if (isInTransaction(db) !== false) rollBack(db, gate);
     throw error;
   }
 }
 
+function rollBack(db: Sqlite, gate: StatementGate): void {
+  try {
+    db.exec('rollback');
+  } catch {
+    // `better-sqlite3` refuses even a rollback beside an iterator that was not read to its end.
+    for (const iterator of ITERATORS.get(gate)!) iterator.return?.();
+    db.exec('rollback');
+  }
+}
+
 function sqliteHandle(db: Sqlite, gateOf: () => StatementGate): never {
+  /** A program may keep a query, and read with it outside of any transaction. */
+  const isKeptQuery = (text: string): boolean => gateOf().hasEnded && onlyReads(text);
   /** An iterator executes its statement only when it is read. */
-  const onRows: Intercept = (name, method, args) => {
-    if (name === 'next') gateOf().admit();
-    return method(...args);
+  const rowsHandle = (rows: Iterator<unknown>, text: string, statement: unknown): unknown => {
+    ITERATORS.get(gateOf())!.push(rows);
+    const onCall: Intercept = (name, method, args) => {
+      if (name === 'next' && !isKeptQuery(text)) gateOf().admit();
+      if (name === 'next' || name === 'return' || typeof name === 'symbol') return method(...args);
+      // Helpers such as `map` and `toArray` must call the `next` of the handle.
+      return (Reflect.get(rows, name) as Call).apply(handle, args);
+    };
+    const handle: unknown = handleOf(rows, onCall, { name: 'statement', handle: statement });
+    return handle;
   };
   const statementHandle = (statement: unknown, prepared: string | null): unknown => {
     const onCall: Intercept = (name, method, args) => {
       if (!EXECUTING.has(name)) return method(...args);
       const text = prepared ?? (args[0] as readonly string[]).join('?');
-      // A program may keep a query, and read with it outside of any transaction.
-      if (gateOf().hasEnded && onlyReads(text)) return method(...args);
+      if (isKeptQuery(text)) return method(...args);
       const admitted = gateOf().admit(text);
       const result = admitted === text ? method(...args) : (db.prepare(admitted) as Record<PropertyKey, Call>)[name]!();
-      return name === 'iterate' ? handleOf(result as object, onRows, { name: 'statement', handle }) : result;
+      return name === 'iterate' ? rowsHandle(result as Iterator<unknown>, text, handle) : result;
     };
     const parent = { name: prepared === null ? 'db' : 'database', handle: connection };
     const handle: unknown = handleOf(statement as object, onCall, parent);
