@@ -375,10 +375,11 @@ export class Client<V = string, I = V> implements AsyncDisposable {
 
   /**
    * Grants a lease and renews it until it is closed or lost. Keys and locks that are attached to a
-   * lease end with it. Resolves with the lease.
+   * lease end with it. Rejects with ERR_LEASE_NOT_FOUND if the lease has ended before its grant
+   * arrived, and as every write.
    */
   lease(options: LeaseOptions = {}): Promise<Lease> {
-    return withLockRuntime(({ openLease }) => openLease(this.#context, options));
+    return withLockRuntime(({ openLiveLease }) => openLiveLease(this.#context, options));
   }
 
   /** Reads a lease of any client. Rejects with ERR_LEASE_NOT_FOUND. */

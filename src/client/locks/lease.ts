@@ -3,14 +3,14 @@ import { DEFAULT_TTL_MS } from '../../api/call-table/client-limits.ts';
 import { durationMs } from '../../base/duration-option.ts';
 import type { Duration } from '../../base/duration-option.ts';
 import { within } from '../../base/environment.ts';
-import { isTransient } from '../../base/retry.ts';
+import { isTransient, withOutcome } from '../../base/retry.ts';
 import { KvorumError } from '../../errors.ts';
 import type { LeaseAnswer } from '../transport/api.ts';
 import type { RunOptions, Send } from '../calls/caller.ts';
 import type { ClientContext, AddCleanup } from '../client-context.ts';
 import { sharedState } from '../shared-state.ts';
 import { drainAll } from './holds.ts';
-import { EXPIRY_DELAY_MS, KeepAlive } from './keep-alive.ts';
+import { EXPIRY_DELAY_MS, KeepAlive, safePart, type Renewal } from './keep-alive.ts';
 import { ownerOf } from './owner.ts';
 import type { CallOptions } from '../options.ts';
 import { runOptions } from '../calls/run-options.ts';
@@ -87,10 +87,7 @@ export class LeaseHandle implements Lease {
       what: `lease ${id}`,
       lostCode: 'ERR_LEASE_NOT_FOUND',
       ...life,
-      renew: (deadline, signal) =>
-        context.renew(this.ttlMs, deadline, signal, (transport, attempt) =>
-          transport.call('leases', 'renew', [id], attempt),
-        ),
+      renew: (deadline, signal) => context.renew(this.ttlMs, deadline, signal, renewalOf(id)),
       onEnd: () => {
         if (!this.#isClosing) this.#forget();
       },
@@ -233,22 +230,66 @@ export function undoUnanswered<T>(
   };
 }
 
-/** Grants a lease. Rejects as every write. */
+/**
+ * Grants a lease, and resolves only while it lasts: a signal that has aborted already calls no
+ * listener. A grant that has waited for an outage may have used up its TTL by this clock, and the
+ * answer to an idempotency key may be of any age. Such a lease is renewed first.
+ */
+export function openLiveLease(context: ClientContext, options: LeaseOptions): Promise<LeaseHandle> {
+  return context.runWithCleanup(async (addCleanup) => {
+    const { caller } = context;
+    const { once, signal, timeoutMs = caller.options.timeoutMs } = runOptions(options);
+    const deadline = context.now() + timeoutMs;
+    const { id, ttlMs, sentAt } = await grantLease(context, options, addCleanup);
+    let life: Renewal = { ttlMs, sentAt: once ? -Infinity : sentAt };
+    const ageMs = (): number => context.leaseNow() - life.sentAt;
+    if (ageMs() >= ttlMs / 3) {
+      try {
+        const renewal = context.renew(ttlMs, context.leaseNow() + deadline - context.now(), signal, renewalOf(id));
+        // A renewal goes on while the client closes, but this call must end.
+        life = await caller.waitFor(renewal, { timeoutMs: Infinity });
+      } catch (error) {
+        signal?.throwIfAborted();
+        if (!KvorumError.is(error) || error.code === 'ERR_LEASE_NOT_FOUND') throw error;
+        // While the lease lasts, its handle goes on trying. Otherwise it expires unused.
+        if (caller.closing !== null || ageMs() >= safePart(ttlMs)) throw withOutcome(error, 'unknown');
+      }
+    }
+    const lease = new LeaseHandle(context, id, life);
+    lease.guard();
+    return lease;
+  });
+}
+
+/** Grants a lease, which may be lost already, for a caller that replaces lost leases. */
 export function openLease(context: ClientContext, options: LeaseOptions): Promise<LeaseHandle> {
   return context.runWithCleanup(async (addCleanup) => {
-    const ttlMs = durationMs('ttl', options.ttl ?? DEFAULT_TTL_MS);
-    const owner = ownerOf(context.caller, options);
-    let sentAt = Infinity;
-    const ask: Send<LeaseAnswer> = (transport, attempt) =>
-      transport.call('leases', 'grant', [{ ttlMs, owner }], attempt);
-    const undo = ({ id }: LeaseAnswer, endsBy: number): Promise<void> =>
-      releaseOrExpire(context, endsBy, (transport, attempt) => transport.call('leases', 'revoke', [id], attempt));
-    const run = { ...runOptions(options), ...undoUnanswered(context, addCleanup, { ttlMs, ask, undo }) };
-    const answer = await context.caller.run('write', run, (transport, attempt) => {
-      // An earlier attempt may have granted the lease, so the TTL counts from the first one.
-      sentAt = Math.min(sentAt, context.leaseNow());
-      return ask(transport, attempt);
-    });
-    return new LeaseHandle(context, answer.id, { ttlMs: answer.ttlMs, sentAt });
+    const { id, ...life } = await grantLease(context, options, addCleanup);
+    return new LeaseHandle(context, id, life);
   });
+}
+
+function renewalOf(id: string): Send<LeaseAnswer> {
+  return (transport, attempt) => transport.call('leases', 'renew', [id], attempt);
+}
+
+/** Rejects as every write. */
+async function grantLease(
+  context: ClientContext,
+  options: LeaseOptions,
+  addCleanup: AddCleanup,
+): Promise<Renewal & { readonly id: string }> {
+  const ttlMs = durationMs('ttl', options.ttl ?? DEFAULT_TTL_MS);
+  const owner = ownerOf(context.caller, options);
+  let sentAt = Infinity;
+  const ask: Send<LeaseAnswer> = (transport, attempt) => transport.call('leases', 'grant', [{ ttlMs, owner }], attempt);
+  const undo = ({ id }: LeaseAnswer, endsBy: number): Promise<void> =>
+    releaseOrExpire(context, endsBy, (transport, attempt) => transport.call('leases', 'revoke', [id], attempt));
+  const run = { ...runOptions(options), ...undoUnanswered(context, addCleanup, { ttlMs, ask, undo }) };
+  const answer = await context.caller.run('write', run, (transport, attempt) => {
+    // An earlier attempt may have granted the lease, so the TTL counts from the first one.
+    sentAt = Math.min(sentAt, context.leaseNow());
+    return ask(transport, attempt);
+  });
+  return { id: answer.id, ttlMs: answer.ttlMs, sentAt };
 }

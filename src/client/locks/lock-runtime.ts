@@ -21,7 +21,7 @@ export { runFenced } from '../fence/fenced-transaction.ts';
 export { leadRepeatedly } from './repeated-election.ts';
 export { updateKey } from '../updates/key-place.ts';
 export { keyLeasesOf } from './key-leases.ts';
-export { openLease } from './lease.ts';
+export { openLiveLease } from './lease.ts';
 
 class LockHandle extends HoldHandle implements Lock {
   release(): Promise<void> {

@@ -118,6 +118,7 @@ export class Fleet {
   async #holdLease(host: ClientHost): Promise<void> {
     for (;;) {
       const { signal } = await this.#persist(host, () => host.client.lease({ ttl: this.#plan.ttlMs }));
+      signal.throwIfAborted();
       await new Promise((resolve) => signal.addEventListener('abort', resolve));
       this.#tally.lostLeases++;
     }

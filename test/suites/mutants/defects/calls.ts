@@ -42,6 +42,13 @@ export const calls = inArea('replica', [
     replace: 'elsewhere += 0',
   },
   {
+    name: 'repeated-lease-counts-as-new',
+    file: 'src/client/locks/lease.ts',
+    about: 'The answer to an idempotency key may name a lease of any age.',
+    find: 'once ? -Infinity : sentAt',
+    replace: 'sentAt',
+  },
+  {
     name: 'hung-node-holds-common-turns',
     file: TURNS,
     about: 'The attempts at a node that hangs do not count against the others.',
