@@ -12,14 +12,14 @@ const EXECUTING: ReadonlySet<PropertyKey> = new Set(['run', 'get', 'all', 'value
 const QUERY = /^(?:values|with)\b/u;
 const WRITE = /\b(?:insert|update|delete|replace into)\b/u;
 
-/** Iterators that the function of each transaction has opened. */
-const ITERATORS = new WeakMap<StatementGate, Iterator<unknown>[]>();
+/** Iterators that the function of each transaction has opened, and not finished. */
+const ITERATORS = new WeakMap<StatementGate, Set<Iterator<unknown>>>();
 
 export async function inSqlite(db: Sqlite, fenced: FencedWork, work: Work): Promise<unknown> {
   refuseOpenTransaction(db);
   fenced.claimInSqlite(db);
   const gate = new StatementGate('sqlite', db);
-  ITERATORS.set(gate, []);
+  ITERATORS.set(gate, new Set());
   db.exec('begin immediate');
   try {
     fenced.checkInSqlite(db);
@@ -52,16 +52,18 @@ function rollBack(db: Sqlite, gate: StatementGate): void {
 }
 
 function sqliteHandle(db: Sqlite, gateOf: () => StatementGate): never {
-  /** A program may keep a query, and read with it outside of any transaction. */
-  const isKeptQuery = (text: string): boolean => gateOf().hasEnded && onlyReads(text);
   /** An iterator executes its statement only when it is read. */
   const rowsHandle = (rows: Iterator<unknown>, text: string, statement: unknown): unknown => {
-    ITERATORS.get(gateOf())!.push(rows);
+    const open = ITERATORS.get(gateOf())!.add(rows);
+    let isQuery: boolean | undefined;
     const onCall: Intercept = (name, method, args) => {
-      if (name === 'next' && !isKeptQuery(text)) gateOf().admit();
-      if (name === 'next' || name === 'return' || typeof name === 'symbol') return method(...args);
+      if (typeof name === 'symbol') return method(...args);
       // Helpers such as `map` and `toArray` must call the `next` of the handle.
-      return (Reflect.get(rows, name) as Call).apply(handle, args);
+      if (name !== 'next' && name !== 'return') return (Reflect.get(rows, name) as Call).apply(handle, args);
+      if (name === 'next' && !(gateOf().hasEnded && (isQuery ??= onlyReads(text)))) gateOf().admit();
+      const step = method(...args) as IteratorResult<unknown>;
+      if (step.done === true) open.delete(rows);
+      return step;
     };
     const handle: unknown = handleOf(rows, onCall, { name: 'statement', handle: statement });
     return handle;
@@ -70,7 +72,8 @@ function sqliteHandle(db: Sqlite, gateOf: () => StatementGate): never {
     const onCall: Intercept = (name, method, args) => {
       if (!EXECUTING.has(name)) return method(...args);
       const text = prepared ?? (args[0] as readonly string[]).join('?');
-      if (isKeptQuery(text)) return method(...args);
+      // A program may keep a query, and read with it outside of any transaction.
+      if (gateOf().hasEnded && onlyReads(text)) return method(...args);
       const admitted = gateOf().admit(text);
       const result = admitted === text ? method(...args) : (db.prepare(admitted) as Record<PropertyKey, Call>)[name]!();
       return name === 'iterate' ? rowsHandle(result as Iterator<unknown>, text, handle) : result;
