@@ -3,7 +3,7 @@ import type { Shard } from '../../client/index.ts';
 import { invalidOption, KvorumError } from '../../errors.ts';
 import { Bulkhead } from '../../base/bulkhead.ts';
 import { declaredFlow } from '../flow-name.ts';
-import { lossText } from '../json.ts';
+import { lossText } from '../../base/stored-json.ts';
 import { currentStep } from '../calls/open-requests.ts';
 import { traceOfStart } from '../calls/spans.ts';
 import { checkPart, shardOf } from '../keys.ts';

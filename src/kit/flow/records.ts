@@ -1,7 +1,7 @@
 /** Records of runs in the cluster, as JSON, and their limits. */
 import { KvorumError } from '../../errors.ts';
-import { dataText, lossError } from '../json.ts';
-import type { LostPart } from '../json.ts';
+import { dataText, lossError } from '../../base/stored-json.ts';
+import type { LostPart } from '../../base/stored-json.ts';
 import type { ChildrenDescription, RunRepair, UnreadMessages } from './record/run-description.ts';
 import type { StoredError } from './stored-error.ts';
 import type { StepChanges } from './run/replay/step-changes.ts';

@@ -10,7 +10,7 @@ import type { CellInSet } from '../cells/cell-place.ts';
 import { hasEnded, OpenTransaction } from '../database/open-transaction.ts';
 import type { Database, OrmSql, QueryResult, Sql } from '../database/types.ts';
 import { nameOfFlow, versionOfFlow } from '../flow-name.ts';
-import { jsonText } from '../json.ts';
+import { jsonText } from '../../base/stored-json.ts';
 import { checkPart, shardOf } from '../keys.ts';
 import { outgoingEvent } from '../topic/topic.ts';
 import type { EventType } from '../topic/topic.ts';

@@ -7,7 +7,7 @@ import type { Trace } from '../calls/call-context.ts';
 import { currentStep } from '../calls/open-requests.ts';
 import { checkIsolation } from '../database/open-transaction.ts';
 import type { BeginOptions, Database, IsolationOptions } from '../database/types.ts';
-import { jsonText } from '../json.ts';
+import { jsonText } from '../../base/stored-json.ts';
 import { checkOptions } from '../options.ts';
 import type { OptionNames } from '../options.ts';
 import type { EventType } from '../topic/topic.ts';

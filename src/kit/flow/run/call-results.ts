@@ -1,5 +1,5 @@
 /** Answers that the function of a flow gets for its steps and waits. */
-import { withPlaceholders } from '../../json.ts';
+import { withPlaceholders } from '../../../base/stored-json.ts';
 import { ownCopy } from '../../own-copy.ts';
 import { resultName } from '../records.ts';
 import type { JournalEntry } from '../records.ts';
