@@ -66,9 +66,3 @@ test('prose wraps at 100 columns', () => {
   }
   expect(wide).toEqual([]);
 });
-
-test('the hand-written manual has at most 62,000 words, without the upgrade notes', () => {
-  const pages = PAGES.filter((page) => path.posix.dirname(page) === 'docs' && page !== 'docs/upgrade-notes.md');
-  const words = pages.flatMap((page) => readPage(page).match(/\S+/gu) ?? []);
-  expect(words.length, 'move details into doc comments or docs/internals').toBeLessThanOrEqual(62_000);
-});

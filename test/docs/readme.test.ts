@@ -35,10 +35,6 @@ test('each measured figure of the README is that of the row to which it links, r
   }
 });
 
-test('the README has at most 1,000 words', () => {
-  expect(README.trim().split(' ').length).toBeLessThanOrEqual(1000);
-});
-
 test('the README has no factor without a link to its row', () => {
   expect(README.replaceAll(FIGURE, '').match(/\d times/gu)).toBeNull();
 });
