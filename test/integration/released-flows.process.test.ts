@@ -10,7 +10,7 @@ import { IS_THOROUGH } from '../support/seed.ts';
 
 const SEARCH = path.join(import.meta.dirname, '../kit/flow/generated/search.ts');
 
-const RELEASES = ['637b3d1', '1899bae', 'ed32444', '4ff985d', '7570615', 'b5c3880'];
+const RELEASES = ['637b3d1', '1899bae', 'ed32444', '4ff985d', '7570615', 'b5c3880', '5960ebb'];
 const PLAYED = IS_THOROUGH ? RELEASES : [RELEASES[0]!, RELEASES.at(-1)!];
 const CASES = IS_THOROUGH ? 200 : 25;
 

@@ -26,7 +26,7 @@ import { retryingFetch } from './retries.ts';
 import { until } from './until.ts';
 import { expectWholeHistory } from './whole-history.ts';
 
-const LAST_RELEASE = { commit: 'b5c3880', version: '0.6.0' };
+const LAST_RELEASE = { commit: '5960ebb', version: '0.7.0' };
 const WORKLOADS = ['register', 'txn', 'list', 'increments', 'locks'];
 /** Work under each leader: operations of Kvorum's API, and etcd's transactions on each member. */
 const OPERATIONS = IS_THOROUGH ? 60 : 30;
