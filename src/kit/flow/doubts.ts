@@ -45,6 +45,10 @@ export const UNDECLARED_EFFECT =
   'The flow gets the error, and a strict service holds the run unless the flow catches that. ' +
   'With the option irreversible: true, it repeats the step until the outcome is known';
 export const ABANDONED_EFFECT = 'The run has failed or was cancelled, and nothing undoes that effect';
+/** Sequel for a step with an undo, in a service that is not strict. */
+export const KEYLESS_EFFECT =
+  'It has used no idempotency key, yet it is repeated before its undo, and may then take effect again. ' +
+  'Pass its key to the receiver. With strict: true, the run waits for an operator instead';
 
 export const DOUBT_CAUSES = Object.keys(CAUSES);
 

@@ -95,6 +95,8 @@ export interface ChildrenState extends ChildrenDescription {
   readonly checkAt: number;
 }
 
+export type KeyUse = Pick<JournalEntry, 'hasUsedKey' | 'keylessAttempts'>;
+
 /**
  * Value of a key `…/s/NAME`: a step, or a wait. `order` is absent as long as the flow has not got
  * the result. A step has such an entry unless a result names it in `next`, and also if it fails for
@@ -134,6 +136,10 @@ export interface JournalEntry {
    * or it has no undo and has failed.
    */
   readonly isInDoubt?: true;
+  /** An attempt has used the idempotency key. Stored only for a step that step-doubt.ts watches. */
+  readonly hasUsedKey?: true;
+  /** Number of attempts of such a step, as long as no attempt has used the key. */
+  readonly keylessAttempts?: number;
   /** Number of failed attempts. Older versions remove it when the step ends. */
   readonly attempts?: number;
   /** Time for which an open step with `retryFor` has been tried, in milliseconds. */

@@ -132,6 +132,7 @@ export interface StepOptions<T = unknown> extends StepChanges {
   /**
    * The step has an effect that nothing reverses, such as a payout. A strict service then repeats
    * it until its outcome is known, like a step with an undo, so a `catch` gets only a refusal.
+   * A step that has not used its `key` gets only its `attempts`, and then an operator decides.
    */
   readonly irreversible?: boolean | undefined;
   /**

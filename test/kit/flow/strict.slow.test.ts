@@ -172,6 +172,79 @@ describe('a step with an unknown outcome', () => {
   });
 });
 
+describe('a step that has not used its key', () => {
+  /** The bank pays for each call, and loses its answers. */
+  async function payOut(limits: StepOptions, hasUndo: boolean, options: object = STRICT, result: unknown = 'receipt') {
+    const world = await LedgerWorld.create();
+    const bank = { isDown: result === 'receipt', payments: 0 };
+    const pay = (): unknown => {
+      bank.payments++;
+      return bank.isDown ? Promise.reject(new Error('socket hang up')) : result;
+    };
+    const effect = hasUndo ? { undo: world.effect('refund') } : { irreversible: true };
+    const code: Code = (orders) => orders.flow('checkout', (run) => run.step('pay', pay, { ...limits, ...effect }));
+    await world.up(code, options);
+    await world.start();
+    return { world, bank, code };
+  }
+  const WAITING = { state: 'stuck', reason: expect.stringContaining('no idempotency key') as string };
+
+  test.for([
+    { attempts: 1, hasUndo: false, event: 'nothing' },
+    { attempts: 1, hasUndo: true, event: 'cancel' },
+    { attempts: 6, hasUndo: false, event: 'deploy' },
+    { attempts: 6, hasUndo: true, event: 'crash' },
+    { attempts: 6, hasUndo: true, event: 'cancel' },
+    { attempts: 7, hasUndo: true, event: 'cancel and crash' },
+    { attempts: 6, hasUndo: false, event: 'eviction' },
+  ])('gets $attempts attempts in all, and one for a retry ($event)', async ({ attempts, hasUndo, event }) => {
+    const options = { ...STRICT, ...(event === 'eviction' && { maxIdleBytes: 1 }) };
+    const { world, bank, code } = await payOut({ attempts }, hasUndo, options);
+    if (attempts > 1) expect(bank.payments).toBeLessThan(attempts);
+    if (event.includes('cancel')) await world.cancel().then(() => world.cluster.advance(200));
+    if (event.includes('crash')) world.crash();
+    if (event === 'deploy') await world.down();
+    if (/crash|deploy/u.test(event)) await world.up(code, options);
+    await world.cluster.advance('40s');
+    expect([bank.payments, await world.order()]).toMatchObject([attempts, WAITING]);
+    await world.down();
+    await world.up(code, options);
+    await world.call(({ orders, flow }) => orders.retry(flow, ID));
+    await world.cluster.advance('10s');
+    expect([bank.payments, await world.order()]).toMatchObject([attempts + 1, WAITING]);
+  });
+
+  test('is repeated only for its retryFor, and an operator can settle it', async () => {
+    const { world, bank } = await payOut({ retryFor: '2s' }, false);
+    await world.cluster.advance('2s');
+    const { payments } = bank;
+    bank.isDown = false;
+    await world.cluster.advance('20s');
+    expect(await world.order()).toMatchObject(WAITING);
+    await world.call(({ orders, flow }) => orders.settle(flow, ID, { step: 'pay', result: 'r-1', note: 'booked' }));
+    await world.cluster.advance('1s');
+    expect([bank.payments, await world.order()]).toMatchObject([payments, { state: 'finished', result: 'r-1' }]);
+  });
+
+  test('is not repeated for a result that cannot be stored', async () => {
+    const { world, bank } = await payOut({ attempts: 1 }, true, STRICT, 1n);
+    await world.cancel();
+    await world.cluster.advance('2s');
+    expect([bank.payments, await world.order()]).toMatchObject([1, WAITING]);
+  });
+
+  test('without strict, it is repeated before its undo, and the doubt is reported', async () => {
+    const { world, bank } = await payOut({ attempts: 1 }, true, {});
+    bank.isDown = false;
+    await world.cluster.advance('5s');
+    expect([(await world.order()).state, ...world.effects, ...world.doubts]).toEqual([
+      'failed',
+      'refund',
+      'unknown_outcome',
+    ]);
+  });
+});
+
 describe('a finished id', () => {
   const expire = ({ cluster }: LedgerWorld) => cluster.run(cluster.client().deleteRange({ prefix: 'kit/s/orders/d/' }));
   const execute = (world: LedgerWorld, id: string, input: number) =>

@@ -25,7 +25,7 @@ import type { SpanOptions } from '../../calls/spans.ts';
 import type { StepScope } from '../../calls/step-scope.ts';
 import type { KitContext } from '../../types.ts';
 import { isDeclined, NonRetryableError } from '../../calls/non-retryable-error.ts';
-import type { StoredValue } from '../records.ts';
+import type { KeyUse, StoredValue } from '../records.ts';
 import { CancelledError } from '../repair/cancelled-error.ts';
 import type { StepAttempt, StepContext } from '../types.ts';
 import { withTimeout } from './attempt-timeout.ts';
@@ -94,6 +94,11 @@ export interface OutcomeDoubt {
   readonly isExpired: boolean;
   /** The reason of the run has asked the operator about this step, and not about another. */
   readonly isNamed: boolean;
+  /** Attempts have ended, and none has used the idempotency key. */
+  readonly isKeyless: boolean;
+  /** Fields for the entry of the step, by which the next owner knows that. */
+  readonly keyUse: KeyUse;
+  countAttempt(isKeyUsed: boolean): void;
   show(): void;
 }
 
@@ -259,6 +264,7 @@ export async function attempt(
       const result = await call(earlier + attempts + 1);
       // The function may have caught the error of a request, or not have waited for its end.
       if (untilSettled) await requests.ended(environment);
+      doubt?.countAttempt(isKeyUsed());
       const isSettled = !requests.hasOpen();
       if (isSettled || !untilSettled || ++successes >= MAX_SUCCESSES)
         return { result, isSettled, isAborted: isAborted(), mayHaveEffect: isKeyUsed() };
@@ -275,12 +281,15 @@ export async function attempt(
       if (isRefused) refusals++;
       const isAttempt = !isNoAttempt(context, error);
       if (isAttempt) attempts++;
+      if (isAttempt) doubt?.countAttempt(isKeyUsed());
       const askedMs = retryAfterMs(error, environment.wallNow());
       const leftMs = retryForMs - options.triedMs();
       pauseMs =
         askedMs + Math.min((isAttempt ? backoff : wait).next(), leftMs > 0 ? Math.max(0, leftMs - askedMs) : Infinity);
       const countedAttempts = earlier + attempts;
-      const isLast = (isAttempt && countedAttempts >= options.attempts) || refusals >= MAX_REFUSALS || leftMs <= 0;
+      // The attempts of a step without a key include those of earlier owners.
+      const isSpent = countedAttempts >= options.attempts || (doubt?.isKeyless === true && doubt.isExpired);
+      const isLast = (isAttempt && isSpent) || refusals >= MAX_REFUSALS || leftMs <= 0;
       // The requests that a timeout has aborted end within some turns of the event queue.
       if ((isRefused || isLast || error === timeoutError) && !(await requests.ended(environment))) isUncertain = true;
       const isOpen = requests.isConflict(error) || (untilSettled && requests.hasOpen());

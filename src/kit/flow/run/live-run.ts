@@ -677,9 +677,9 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     this.#owner.context.report(error, { part: `flow ${this.flow.name}`, key: this.id });
   }
 
-  reportUnknown(step: string): void {
+  reportUnknown(step: string, sequel?: string): void {
     const name = { flow: this.flow.name, id: this.id };
-    reportDoubt(this.#owner.context, 'unknown_outcome', name, `the step ${decodeURIComponent(step)}`);
+    reportDoubt(this.#owner.context, 'unknown_outcome', name, `the step ${decodeURIComponent(step)}`, sequel);
   }
 
   attempt(name: string, work: DeclaredStep['work'], options: RunAttemptOptions): Promise<StepOutcome | null> {

@@ -144,6 +144,7 @@ export class RunAttempts {
         ...(hasTimeLimit && { triedMs: Math.floor(triedMs() + (pause?.ms ?? 0)) }),
         ...(pause && { backOff: pause }),
         ...(doubt?.isOpen === true && { isInDoubt: true as const }),
+        ...doubt?.keyUse,
       };
       storeFailure?.({ attempts: last!.attempts, error: { name: type, message }, progress });
     };
@@ -190,7 +191,13 @@ export class RunAttempts {
         observed.failed(failure);
         failingSteps.reports.failed({ flow: run.flow.name, id: run.id, name, purpose, key }, failure, failures);
         onFailure?.(failure);
-        if (purpose !== 'step' || doubt?.isOpen !== true || failure.isLast || control.isEnded || run.hasLeft) return;
+        if (doubt === undefined || failure.isLast || control.isEnded || run.hasLeft) return;
+        if (doubt.isKeyless && failure.isAttempt) {
+          // The next owner continues the count.
+          store();
+          void run.save();
+        }
+        if (purpose !== 'step' || !doubt.isOpen) return;
         if (!wasInDoubt) store();
         wasInDoubt = true;
         doubt.show();

@@ -22,8 +22,8 @@ import type { ChildCall } from '../children/child-call.ts';
 import { bytesOfList } from '../children/child-keys.ts';
 import { undoChildren } from '../children/child-undo.ts';
 import type { RunChildren } from '../children/run-children.ts';
-import { isDeclined, NonRetryableError } from '../../calls/non-retryable-error.ts';
-import { ABANDONED_EFFECT, reportDoubt, UNDECLARED_EFFECT } from '../doubts.ts';
+import { NonRetryableError } from '../../calls/non-retryable-error.ts';
+import { reportDoubt } from '../doubts.ts';
 import { MAX_STEPS } from '../records.ts';
 import type { ChildOutcome, JournalEntry } from '../records.ts';
 import type { RunRepairs } from '../repair/run-repairs.ts';
@@ -41,7 +41,7 @@ import type { SleepMatch } from './replay/stored-sleeps.ts';
 import { RunClock } from './run-clock.ts';
 import type { RunMachine } from './run-machine.ts';
 import type { CalledRun, DeclaredStep, FailedRun, OwnedRun, RunOwner, WaitCall, WaitRequest } from './run-types.ts';
-import { isStuckInDoubt, StepDoubt } from './step-doubt.ts';
+import { isStuckInDoubt, sequelOf, StepDoubt } from './step-doubt.ts';
 import { keyFields, stepKey } from './step-key.ts';
 import type { KeyFields } from './step-key.ts';
 import { DoubtedErrors } from './uncaught-doubts.ts';
@@ -284,7 +284,7 @@ export class RunCalls implements CalledRun {
     const hasEffect = hasUndo || step.isIrreversible === true || (type === 'step' && stored?.isInDoubt === true);
     // In a rolling deploy, a step in doubt may come to an owner that is not strict yet.
     const isStrict = this.#run.isStrict || stored?.isInDoubt === true;
-    const doubt = hasEffect && isStrict ? new StepDoubt(this.#run, name, step.limits) : undefined;
+    const doubt = hasEffect && isStrict ? new StepDoubt(this.#run, name, step) : undefined;
     if (doubt !== undefined) this.#doubts.add(doubt);
     if (doubt?.isOpen === true) doubt.show();
     // Store all earlier results first. The step may use them, so they must survive a crash: a
@@ -327,15 +327,11 @@ export class RunCalls implements CalledRun {
       return forever();
     }
     const isDoubted = type === 'step' && !hasUndo && 'error' in outcome && outcome.mayHaveEffect === true;
-    if (hasEffect && 'error' in outcome && this.#cancelError === null) {
-      const isUnstored = outcome.unstored !== undefined;
-      if (isUnstored || !(outcome.isSettled || isDeclined(outcome.error))) this.#run.reportUnknown(name);
-      if (isUnstored && doubt !== undefined && !isInner) return this.#holdUnstored(name, open, outcome.error);
-    } else if (isDoubted || (step.isIrreversible === true && 'error' in outcome && !outcome.isSettled)) {
-      const sequel = this.#cancelError === null ? UNDECLARED_EFFECT : ABANDONED_EFFECT;
-      const run = { flow: this.#run.flow.name, id: this.id };
-      reportDoubt(this.#owner.context, 'unknown_outcome', run, `the step ${decodeURIComponent(name)}`, sequel);
-    }
+    const isAbandoned = this.#cancelError !== null;
+    const sequel = sequelOf(step, outcome, { hasEffect, hasUndo, isStrict, isDoubted, isAbandoned });
+    if (sequel !== null) this.#run.reportUnknown(name, sequel);
+    if (doubt !== undefined && 'error' in outcome && outcome.unstored !== undefined && !isInner && !isAbandoned)
+      return this.#holdUnstored(name, open, doubt, outcome.error);
     const end = this.#run.now();
     if (fields.isOptional) this.#run.order.insert(name);
     await this.#run.turn(name);
@@ -355,6 +351,7 @@ export class RunCalls implements CalledRun {
       started,
       ...(failures > 0 && { attempts: failures }),
       ...undo,
+      ...((undo.undo === 'unknown' || 'error' in outcome) && doubt?.keyUse),
       ...(isDoubted && !isInner && { isInDoubt: true }),
       ...(undo.undo === 'unknown' && this.#journal.entries.get(name)?.hasChild && { hasChild: true }),
     });
@@ -365,8 +362,9 @@ export class RunCalls implements CalledRun {
   }
 
   /** The step has taken effect, and a `catch` would take the error for a refusal. It stays open. */
-  #holdUnstored(name: string, fields: JournalEntry, error: unknown): Promise<never> {
+  #holdUnstored(name: string, fields: JournalEntry, doubt: StepDoubt, error: unknown): Promise<never> {
     this.#uncertain.set(name, fields);
+    if (doubt.isKeyless) this.#journal.set(name, { ...fields, ...this.#journal.entries.get(name), ...doubt.keyUse });
     this.#owner.distrust(this.#journal.key);
     this.#stepEnded(name);
     this.#run.foundBug(storedError(error).message);

@@ -257,7 +257,7 @@ export interface StepFailure {
 }
 
 /** Progress of the retries that a later load of the run continues. */
-export type RetryProgress = Pick<JournalEntry, 'triedMs' | 'backOff' | 'isInDoubt'>;
+export type RetryProgress = Pick<JournalEntry, 'triedMs' | 'backOff' | 'isInDoubt' | 'hasUsedKey' | 'keylessAttempts'>;
 
 export interface RunAttemptOptions extends Pick<
   AttemptOptions,
@@ -290,8 +290,8 @@ export interface FailedRun {
   /** Writes all results that the function has got. Resolves with false if the shard was lost. */
   save(): Promise<boolean>;
   report(error: unknown): void;
-  /** Reports the doubt whether this step has taken effect. */
-  reportUnknown(step: string): void;
+  /** Reports the doubt whether this step has taken effect. `sequel` replaces the usual advice. */
+  reportUnknown(step: string, sequel?: string): void;
 }
 
 /** The cluster has the messages that were committed before these times. */

@@ -7,18 +7,26 @@
  * repeated with its key, until it succeeds or is refused. Providers forget their keys, and a
  * repetition would then be a second charge. So after `KEY_MS`, an operator decides, whatever
  * has kept the step open for so long.
+ *
+ * If the step has not used its key, the bank cannot recognize a repetition at all. Such a step gets
+ * only the attempts that its options allow, counted over all owners and including the repetition
+ * before its undo. Then an operator decides, too.
  */
 import { KvorumError } from '../../../errors.ts';
-import type { AttemptLimits, OutcomeDoubt } from './attempts.ts';
+import { isDeclined } from '../../calls/non-retryable-error.ts';
+import { ABANDONED_EFFECT, KEYLESS_EFFECT, UNDECLARED_EFFECT } from '../doubts.ts';
+import type { KeyUse } from '../records.ts';
+import type { OutcomeDoubt, StepOutcome } from './attempts.ts';
 import type { Journal } from './journal.ts';
-import type { FailedRun } from './run-types.ts';
+import type { DeclaredStep, FailedRun } from './run-types.ts';
 
 /** Time for which a provider is trusted to know an idempotency key. Many keep it for a day. */
 const KEY_MS = 23 * 3_600_000;
 const UNKNOWN = 'nobody knows whether the step';
 const REPEATED = 'It is repeated until it succeeds or is refused';
-const ASK =
-  'The provider may have forgotten its key, so ask there. Settle the step if it has taken effect, or else retry it';
+const ASK = 'Settle the step if it has taken effect, or else retry it';
+const FORGOTTEN = `The provider may have forgotten its key, so ask there. ${ASK}`;
+const KEYLESS = `It has used no idempotency key, so a repetition may take effect again: ask the provider. ${ASK}`;
 
 type DoubtedRun = Pick<FailedRun, 'earlierReason' | 'journal' | 'now' | 'report' | 'reportUnknown' | 'save'>;
 
@@ -26,20 +34,58 @@ export function isStuckInDoubt({ record }: Journal): boolean {
   return record.stuck?.startsWith(UNKNOWN) === true;
 }
 
+/**
+ * Returns the advice for the warning about a step that has ended with an unknown outcome, or '' for
+ * the usual advice. Null if no warning is due.
+ */
+export function sequelOf(
+  { isIrreversible }: DeclaredStep,
+  outcome: StepOutcome,
+  facts: Readonly<Record<'hasEffect' | 'hasUndo' | 'isStrict' | 'isDoubted' | 'isAbandoned', boolean>>,
+): string | null {
+  if (!('error' in outcome)) return null;
+  const { hasEffect, hasUndo, isStrict, isDoubted, isAbandoned } = facts;
+  if (hasEffect && !isAbandoned) {
+    if (outcome.unstored === undefined && (outcome.isSettled || isDeclined(outcome.error))) return null;
+    return hasUndo && !isStrict && outcome.mayHaveEffect !== true ? KEYLESS_EFFECT : '';
+  }
+  if (!isDoubted && (isIrreversible !== true || outcome.isSettled)) return null;
+  return isAbandoned ? ABANDONED_EFFECT : UNDECLARED_EFFECT;
+}
+
 export class StepDoubt implements OutcomeDoubt {
   isOpen: boolean;
   readonly #run: DoubtedRun;
   readonly #name: string;
-  readonly #keyMs: number;
+  readonly #attempts: number;
+  readonly #retryForMs: number | undefined;
   readonly #createdAt: number;
+  #keyUse: KeyUse;
 
-  constructor(run: DoubtedRun, name: string, limits: AttemptLimits | undefined) {
+  constructor(run: DoubtedRun, name: string, { attempts, limits }: DeclaredStep) {
     const entry = run.journal.entries.get(name);
     this.#run = run;
     this.#name = name;
-    this.#keyMs = Math.max(KEY_MS, limits?.retryForMs ?? 0);
+    this.#attempts = attempts;
+    this.#retryForMs = limits?.retryForMs;
+    const { hasUsedKey, keylessAttempts } = entry ?? {};
+    this.#keyUse = hasUsedKey ? { hasUsedKey } : { ...(keylessAttempts !== undefined && { keylessAttempts }) };
     this.#createdAt = run.now();
     this.isOpen = entry?.isInDoubt === true || entry?.undo === 'unknown';
+  }
+
+  get keyUse(): KeyUse {
+    return this.#keyUse;
+  }
+
+  /** False until an attempt has ended. */
+  get isKeyless(): boolean {
+    return this.#keyUse.keylessAttempts !== undefined;
+  }
+
+  countAttempt(isKeyUsed: boolean): void {
+    const { hasUsedKey = isKeyUsed, keylessAttempts = 0 } = this.#keyUse;
+    this.#keyUse = hasUsedKey ? { hasUsedKey } : { keylessAttempts: keylessAttempts + 1 };
   }
 
   get isExpired(): boolean {
@@ -48,7 +94,9 @@ export class StepDoubt implements OutcomeDoubt {
     const all = [...entries.values()];
     // After a crash, only the result before the step may tell when the step began.
     const { end = at } = all.find(({ next }) => next?.includes(this.#name)) ?? {};
-    if (this.#run.now() < Math.min(at, end) + this.#keyMs) return false;
+    const limitMs = this.isKeyless ? (this.#retryForMs ?? KEY_MS) : Math.max(KEY_MS, this.#retryForMs ?? 0);
+    const hasAttempts = (this.#keyUse.keylessAttempts ?? 0) < this.#attempts;
+    if (hasAttempts && this.#run.now() < Math.min(at, end) + limitMs) return false;
     // A step that waits for a run or a message is meant to take days, and each deploy repeats it.
     return hasChild !== true && !all.some(({ inStep, order }) => inStep === this.#name && order === undefined);
   }
@@ -58,7 +106,8 @@ export class StepDoubt implements OutcomeDoubt {
   }
 
   get #reason(): string {
-    return `${UNKNOWN} ${decodeURIComponent(this.#name)} has taken effect. ${this.isExpired ? ASK : REPEATED}`;
+    const sequel = this.isExpired ? (this.isKeyless ? KEYLESS : FORGOTTEN) : REPEATED;
+    return `${UNKNOWN} ${decodeURIComponent(this.#name)} has taken effect. ${sequel}`;
   }
 
   /** Stores and reports that the run is stuck. */

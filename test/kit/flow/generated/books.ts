@@ -28,6 +28,10 @@ export function receiptOf(effect: string): string {
 export class Books {
   readonly bookings = new Map<string, Booking>();
   readonly reversals = new Map<string, Reversal>();
+  /** Effect → times at which a bank without idempotency keys has paid. */
+  readonly payments = new Map<string, readonly number[]>();
+  /** Number of times that an operator has asked for a repetition. */
+  retries = 0;
   /** Marks and caches that the function has come to. */
   readonly passed = new Set<string>();
   /** Those that the run had passed when all was quiet, so that its journal shows it. */

@@ -8,6 +8,7 @@ export const EXCUSES = [
   'A restore loses a call',
   'An id is older than `keepRuns`',
   'A provider forgets a key',
+  'An owner is lost during a step without a key',
   'A promise takes more than 10 s',
   'A cancel meets a call inside a step',
   'Code changes without a version',

@@ -59,7 +59,7 @@ const JITTER_MS = 20_000;
 const RETURNED = Symbol('returned');
 const CONTINUED = Symbol('continued');
 /** Attempts of a step whose answers are lost. */
-const FEW_ATTEMPTS = 2;
+export const FEW_ATTEMPTS = 2;
 /** Time in which an owner stores the failure of a run, or loses its shard. */
 const GIVE_UP_MS = 60_000;
 
@@ -248,12 +248,15 @@ class Execution {
       throw new Error(`unexpected error: ${name} has not got ${value}`);
   }
 
-  async #call(node: StepNode, { key }: StepAttempt, calls: number): Promise<string> {
-    const { name, effect, form, hasUndo, trouble } = node;
+  async #call(node: StepNode, attempt: StepAttempt, calls: number): Promise<string> {
+    const { name, effect, form, hasUndo, trouble, isKeyless = false } = node;
+    // The payments without a key share a booking, and are counted separately.
+    const key = isKeyless ? effect : attempt.key;
+    if (isKeyless) this.#books.payments.set(effect, [...(this.#books.payments.get(effect) ?? []), this.#now()]);
     this.#surroundings.works(this.#run.id);
     const book = (): string => {
       const isOld = this.#now() > (this.#books.bookings.get(key)?.at ?? Infinity) + 24 * HOUR_MS;
-      const isForgotten = isOld && !excused('A provider forgets a key', trouble !== 'lost answers');
+      const isForgotten = isOld && !isKeyless && !excused('A provider forgets a key', trouble !== 'lost answers');
       return this.#books.book(isForgotten ? `${key} again` : key, { effect, at: this.#now() });
     };
     if (form === 'child') {

@@ -48,6 +48,8 @@ export interface StepNode extends StepChanges {
   readonly hasUndo: boolean;
   /** A payment without an undo. Unless it is declared irreversible, the flow catches no error. */
   readonly payment?: 'irreversible' | 'undeclared' | undefined;
+  /** The bank takes no idempotency key, and pays for each call. */
+  readonly isKeyless?: boolean;
   readonly trouble?: Trouble | undefined;
   /** The first attempts end by their `timeout`, and the provider books after that. */
   readonly hangs?: boolean;
@@ -213,7 +215,8 @@ class ProgramWriter {
     const charge = (trouble: Trouble): StepNode => {
       const payment =
         random.pick([null, 'irreversible', trouble === 'bad card' ? null : 'undeclared'] as const) ?? undefined;
-      return this.#step({ form: 'call', hasUndo: payment === undefined, payment, trouble });
+      const isKeyless = trouble === 'lost answers' && payment !== 'undeclared' && this.#count % 2 === 0;
+      return this.#step({ form: 'call', hasUndo: payment === undefined, payment, trouble, isKeyless });
     };
     if (kind === 'caught' || kind === 'uncaught')
       return [{ ...this.#wait(this.#hours(), true, 'timeout'), isSent: true, invalid: kind }];

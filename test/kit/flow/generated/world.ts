@@ -24,7 +24,7 @@ import type { DatabaseEvent, FlowCase, Way, WorldEvent, WorldPlan } from './case
 import { Costs } from './costs.ts';
 import { EDIT_MARK, keepsDeadlines } from './edits.ts';
 import { excused } from './excuses.ts';
-import { CHILD, childFlow, flowOf, INVALID, RIVAL, VERSIONED_CHILD } from './flow-code.ts';
+import { CHILD, childFlow, FEW_ATTEMPTS, flowOf, INVALID, RIVAL, VERSIONED_CHILD } from './flow-code.ts';
 import type { Order, Surroundings } from './flow-code.ts';
 import { faultsOf, lateBooking } from './model.ts';
 import type { Observed } from './model.ts';
@@ -108,6 +108,8 @@ class World {
   readonly #cancelledAt = new Map<string, number>();
   readonly #faults = new Map<string, string[]>();
   readonly #held = new Set<string>();
+  /** Starts of the hours in which owners may be lost without a handoff. */
+  readonly #losses: number[] = [];
   /** Cases that were held or stuck for their code, and cases that have asked for an operator. */
   readonly #misfits = new Set<string>();
   readonly #doubted = new Set<string>();
@@ -392,6 +394,7 @@ class World {
     const goesBackEarly = databaseEvent === 'goes back' && this.#random.chance(0.5);
     if (goesBackEarly) await this.#database.goBack();
     const began = this.#now;
+    if (/crash|outage|restore|failover/u.test(event) || databaseEvent !== null) this.#losses.push(began);
     await this.#commit(hour);
     if (isSudden) {
       await this.#failDatabase(databaseEvent);
@@ -593,7 +596,10 @@ class World {
   async #resolveDoubt(each: FlowCase): Promise<boolean> {
     const { flow, id } = each;
     const run = await this.#cluster.run(readRun(this.#site.clientOf(id), { service: 'orders', flow, id }));
-    if (run === null || !/forgotten its key|not caught its error|an invalid message/u.test(run.reason ?? ''))
+    if (
+      run === null ||
+      !/forgotten its key|no idempotency key|not caught its error|an invalid message/u.test(run.reason ?? '')
+    )
       return false;
     const step = /the step (.*?) has taken effect/u.exec(run.reason!)?.[1] ?? '';
     const effect = step.replace(' v2', '');
@@ -605,6 +611,7 @@ class World {
     const settle = { action: 'settle', step, isUndo, note: 'it is booked', ...(!isUndo && { result }) } as const;
     const isDone = await this.#cluster.run(this.#repair(each, isBooked ? settle : { action: 'retry' }));
     if (isDone && isBooked && isUndo) books.reverse(`${effect} by hand`, { effect, result, results: null });
+    if (isDone && !isBooked) books.retries++;
     this.#resolved += Number(isDone);
     return isDone;
   }
@@ -718,6 +725,7 @@ class World {
         .toSorted((a, b) => a.length - b.length);
       const isReported = (fault: string): boolean => this.#forgotten.has(id) && fault.endsWith('undone 0 times');
       for (const fault of fewest) if (!isReported(fault)) this.#fault(id, fault);
+      this.#judgePayments(id, this.#booksOf(id, life));
       if (follows === 'old' && run.bookings.some(({ effect }) => effect === 'new'))
         this.#fault(id, 'the run was past new');
       const isJudged = this.#plan.isStrict ? !this.#isMisfit(id) : edit.name === 'none' && !this.#held.has(id);
@@ -727,6 +735,15 @@ class World {
       const wasQueued = this.#booksOf(id, life).calledAt > (cancelledAt ?? Infinity) + 500;
       if (wasQueued && run.bookings.length > 0)
         this.#fault(id, 'the run has booked, although it was cancelled before it began');
+    }
+  }
+
+  /** A bank without keys pays no more often than the step's attempts and the operator allow. */
+  #judgePayments(id: string, { payments, retries }: Books): void {
+    for (const [effect, times] of payments) {
+      const losses = this.#losses.filter((at) => at > times[0]! - HOUR_MS / 2 && at < times.at(-1)! + HOUR_MS / 2);
+      const counts = 1 + excused('An owner is lost during a step without a key', losses.length);
+      if (times.length > counts * FEW_ATTEMPTS + retries) this.#fault(id, `${effect} is paid ${times.length} times`);
     }
   }
 

@@ -73,7 +73,8 @@ export async function undoSteps(run: FailedRun): Promise<boolean> {
       hangsSince: _hangsSince,
       ...first
     } = journal.entries.get(name)!;
-    const { work, undo, limits } = run.steps.get(name)!;
+    const step = run.steps.get(name)!;
+    const { work, undo, limits } = step;
     const common = {
       attempts: Infinity,
       beginsAfterStop: true,
@@ -81,10 +82,12 @@ export async function undoSteps(run: FailedRun): Promise<boolean> {
     };
     let progress = undoBackOff && { backOff: undoBackOff };
     const undoAt = first.undoAt ?? run.now();
+    const isStrict = run.isStrict || journal.record.isStrict === true;
+    const doubt = isStrict && first.undo === 'unknown' ? new StepDoubt(run, name, step) : undefined;
     const storeFailure = ({ attempts, error, progress: { backOff } }: StepFailure): void => {
       const { undoBackOff: _, ...before } = journal.entries.get(name)!;
       const failed = { undoAt, undoAttempts: earlier + attempts, undoError: error };
-      journal.set(name, { ...before, ...failed, ...(backOff && { undoBackOff: backOff }) });
+      journal.set(name, { ...before, ...failed, ...doubt?.keyUse, ...(backOff && { undoBackOff: backOff }) });
     };
     const title = decodeURIComponent(name);
     let entry: JournalEntry = { ...first, undoAt };
@@ -93,12 +96,11 @@ export async function undoSteps(run: FailedRun): Promise<boolean> {
       // An earlier attempt may still take effect. After the undo, nothing would reverse it.
       const onFailure = stuckAfter(run, `the outcome of ${title} is unknown`);
       const options = { ...common, untilSettled: true, fields: entry, onFailure, storeFailure, progress };
-      const doubt = run.isStrict || journal.record.isStrict === true ? new StepDoubt(run, name, limits) : undefined;
       const outcome = await run.attempt(name, work, { ...options, doubt, purpose: 'repetition' });
       if (outcome === null) return false;
       progress = undefined;
       if (!isSettledByHand()) {
-        const unstored = storeLate(run, name, entry, outcome);
+        const unstored = storeLate(run, name, { ...entry, ...doubt?.keyUse }, outcome);
         if (unstored !== undefined) result = () => unstored.result;
         entry = journal.entries.get(name)!;
       }
