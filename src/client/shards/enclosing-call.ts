@@ -4,18 +4,20 @@
  * A transfer runs at the owner of one account, and routes the credit to the other. If both are in
  * one draining shard, the handoff waits for the transfer, and the transfer for the next owner. Only
  * the drain timeout would end that, and take the shard from a transfer that is half done. So the
- * route fails, while its caller can still take the debit back.
+ * route fails shortly before that deadline, while its caller can still take the debit back. It must
+ * not fail earlier: the caller may not await the route, or the other handoff may only be slow.
  */
 import { builtin } from '../transport/builtin.ts';
-import type { Shard } from './shard.ts';
 
 /** Shortest wait. A caller that does not await its route has mostly ended by then. */
 const MIN_WAIT_MS = 1000;
+/** Part of the drain timeout after which a route gives up. Its caller has the rest to clean up. */
+const GIVE_UP_PART = 0.8;
 /** Outer calls that count. Each call copies them, and a recursion may be thousands deep. */
 const MAX_DEPTH = 16;
 
 /** The drain of a shard in this process. */
-interface DrainingShard extends Pick<Shard, 'space' | 'number'> {
+interface DrainingShard {
   /** Part of the drain timeout that has passed. 0 unless the shard drains. */
   readonly drainedPart: number;
 }
@@ -53,12 +55,8 @@ export function isCallOf(shard: DrainingShard): boolean {
 }
 
 /** Whether a route of `client` that has waited `waitedMs` for a draining shard should give up. */
-export function blocksDrain(client: object, target: Pick<Shard, 'space' | 'number'>, waitedMs: number): boolean {
+export function blocksDrain(client: object, waitedMs: number): boolean {
   if (waitedMs < MIN_WAIT_MS) return false;
   const own = enclosing?.getStore()?.flatMap(({ shard }) => shard ?? []) ?? [];
-  if (own.length === 0) return [...admittingShards(client)].some(({ drainedPart }) => drainedPart >= 0.5);
-  // Another drain may be only slow, or may wait for a call that waits for this shard.
-  return own.some(({ space, number, drainedPart }) =>
-    space === target.space && number === target.number ? drainedPart > 0 : drainedPart >= 0.5,
-  );
+  return (own.length > 0 ? own : [...admittingShards(client)]).some(({ drainedPart }) => drainedPart >= GIVE_UP_PART);
 }

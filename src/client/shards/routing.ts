@@ -88,7 +88,7 @@ export class Lookup {
       const shard = shardOfKey(this.key, map?.shards ?? 1);
       // The map does not show the drain that `shard.release()` has begun.
       const isDraining = map?.owners[shard]?.draining === true || KvorumError.is(cause, 'ERR_NOT_OWNER');
-      if (isDraining && blocksDrain(this.#context.root, { space, number: shard }, this.timeoutMs - this.leftMs)) {
+      if (isDraining && blocksDrain(this.#context.root, this.timeoutMs - this.leftMs)) {
         const message = `shard ${shard} of ${JSON.stringify(space)} is being handed over, and a handoff waits for this caller`;
         throw new KvorumError('ERR_NO_OWNER', `${message}: end the call, and try again`, {
           cause,

@@ -77,8 +77,8 @@ export class ShardSpace {
    * was still running.
    *
    * Inside of `instance.run`, a route may wait for a handoff that waits for its own caller. It then
-   * rejects with ERR_NO_OWNER while the caller still has its shard: after a second if both keys are
-   * in one shard, and otherwise, or in a request of `forward`, after half of the drain timeout.
+   * rejects with ERR_NO_OWNER while the caller still has its shard, after four fifths of the drain
+   * timeout. So does a route in a request of `forward`.
    *
    * @example
    * const response = await client.shards('orders').route(id, ({ address, signal }) =>

@@ -20,12 +20,9 @@ function collectWarnings(): string[] {
   return warnings;
 }
 
-test.for([
-  { keys: ['a', 'a'], withinMs: 2000 },
-  { keys: ['a', 'b'], withinMs: 7000 },
-])(
+test.for([{ keys: ['a', 'a'] }, { keys: ['a', 'b'] }])(
   'transfers between $keys that wait for each other in a drain end, and keep their shards',
-  async ({ keys, withinMs }) => {
+  async ({ keys }) => {
     const space = cluster.client().shards('accounts');
     const instance = await cluster.run(space.join({ address: 'a', shards: 16 }));
     await cluster.advance('2s');
@@ -40,10 +37,30 @@ test.for([
     );
     for (const shard of instance.owned) shard.release();
     const outside = credit('a');
-    expect(await cluster.run(Promise.all(transfers), withinMs)).toContain('ERR_NO_OWNER');
+    const began = cluster.now;
+    expect(await cluster.run(Promise.all(transfers), 9000)).toContain('ERR_NO_OWNER');
+    expect(cluster.now - began).toBeGreaterThan(7500);
     expect(await cluster.run(outside)).toBe('credited');
   },
 );
+
+test.for([
+  { to: 'a', isAwaited: false },
+  { to: 'b', isAwaited: true },
+])('a route arrives after a slow drain that does not wait for it (awaited: $isAwaited)', async ({ to, isAwaited }) => {
+  const space = cluster.client().shards('accounts');
+  const instance = await cluster.run(space.join({ address: 'a', shards: 16 }));
+  await cluster.advance('2s');
+  const { promise: credited, resolve } = Promise.withResolvers<string>();
+  void instance.run(to, () => sleep(6000));
+  void instance.run('a', async () => {
+    await sleep(50);
+    resolve(space.route(to, () => instance.run(to, () => 'credited')));
+    await (isAwaited ? credited : sleep(1500));
+  });
+  for (const shard of instance.owned) shard.release();
+  expect(await cluster.run(credited)).toBe('credited');
+});
 
 test.for([
   { space: 'orders', reports: 3 },
