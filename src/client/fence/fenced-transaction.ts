@@ -17,8 +17,9 @@ interface Pool {
 /** End of the last task that has asked for its turn, by connection. */
 const lastTurns = new WeakMap<object, Promise<unknown>>();
 
-export async function runFenced(db: object, holder: unknown, work: Work): Promise<unknown> {
-  const fenced = new FencedWork(db, holder);
+/** `detectsWriters`: a write fails with SQLSTATE 40001 if its row has changed since the begin. */
+export async function runFenced(db: object, holder: unknown, work: Work, detectsWriters = false): Promise<unknown> {
+  const fenced = new FencedWork(db, holder, detectsWriters);
   if (typeof work !== 'function') throw invalidOption('work', 'must be a function');
   fenced.guard();
   const has = (method: string): boolean => hasMethod(db, method);

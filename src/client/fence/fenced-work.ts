@@ -19,13 +19,17 @@ interface ReleasedShard {
 
 /** Last claim that a holder has begun. */
 const lastClaims = new WeakMap<TokenHolder, Promise<unknown>>();
+/** Whether transactions are serializable by default, by database. */
+const serializable = new WeakMap<object, boolean>();
 
 export class FencedWork {
   readonly #db: object;
   readonly #holders: readonly TokenHolder[];
+  readonly #detectsWriters: boolean;
 
-  constructor(db: object, holder: unknown) {
+  constructor(db: object, holder: unknown, detectsWriters = false) {
     this.#db = db;
+    this.#detectsWriters = detectsWriters;
     this.#holders = holdersOf(holder);
   }
 
@@ -46,6 +50,16 @@ export class FencedWork {
       lastClaims.set(holder, claimed);
       await claimed;
     }
+  }
+
+  /** Resolves with the words after `begin` on PostgreSQL. They never lower the isolation level. */
+  async modes(query: (text: string) => PromiseLike<readonly unknown[]>): Promise<string> {
+    if (!this.#detectsWriters) return '';
+    if (!serializable.has(this.#db)) {
+      const [row] = await query('show default_transaction_isolation');
+      serializable.set(this.#db, Object.values(row ?? {})[0] === 'serializable');
+    }
+    return `isolation level ${serializable.get(this.#db) === true ? 'serializable' : 'repeatable read'}`;
   }
 
   claimInSqlite(db: SqliteDatabase): void {

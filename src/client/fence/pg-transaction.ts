@@ -44,7 +44,8 @@ export async function inPg(
     let isCommitOpen = false;
     try {
       await fenced.claim(connection);
-      await connection.query('begin');
+      const modes = await fenced.modes(async (text) => (await connection.query(text)).rows);
+      await connection.query(`begin ${modes}`.trimEnd());
       const result = await fenced.run(connection, gate, () =>
         isPooled ? call(() => gate) : withGate(connection, gate, call),
       );

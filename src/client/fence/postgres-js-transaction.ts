@@ -13,7 +13,11 @@ import { isIdleTimeout, refuseOpenTransaction, type FencedWork } from './fenced-
 import { StatementGate, transactionEnded } from './statement-gate.ts';
 
 /** The `sql` of `postgres`. */
-export type Sql = PostgresDatabase & { begin<T>(work: (sql: Scope) => Promise<T>): PromiseLike<T> };
+export type Sql = Extract<PostgresDatabase, { unsafe: unknown }> & {
+  begin(...args: [work: ScopeWork] | [modes: string, work: ScopeWork]): PromiseLike<unknown>;
+};
+
+type ScopeWork = (sql: Scope) => Promise<unknown>;
 
 /** The `sql` of a transaction or savepoint. */
 type Scope = Call & { unsafe(text: string, ...more: unknown[]): Promise<unknown[]> };
@@ -45,11 +49,13 @@ class SocketGate extends StatementGate {
 export async function inPostgresJs(sql: Sql, fenced: FencedWork, work: Work): Promise<unknown> {
   refuseOpenTransaction(sql);
   await fenced.claim(sql);
+  const modes = await fenced.modes((text) => sql.unsafe(text, []));
+  const begin = (run: ScopeWork): PromiseLike<unknown> => (modes === '' ? sql.begin(run) : sql.begin(modes, run));
   const gate = new SocketGate('postgres', {});
   let isCommitOpen = false;
   let hasFailed = false;
   try {
-    return await sql.begin(async (scope) => {
+    return await begin(async (scope) => {
       try {
         const handle = scopeHandle(scope, gate);
         const result = await fenced.run(handle, gate, () => awaitAll(work(handle as never)));
