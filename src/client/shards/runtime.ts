@@ -2,18 +2,19 @@
 import { KvorumError } from '../../errors.ts';
 import type { ClientContext } from '../client-context.ts';
 import { runOptions } from '../calls/run-options.ts';
+import type { CallOptions } from '../options.ts';
 import { warnOfWildcard } from '../services/loopback-warning.ts';
 import { functionsOf } from './functions.ts';
 import { InstanceHealth } from './instance-health.ts';
 import { InstanceHandle } from './instance.ts';
 import type { ShardInstance } from './instance.ts';
 import { MapFeed } from './map-feed.ts';
-import type { ShardMap } from './messages.ts';
-import type { ShardJoinOptions } from './options.ts';
-import { joinRequest } from './runtime-options.ts';
+import type { ShardMap, ShardsMoveRequest } from './messages.ts';
+import { checkText, type ShardJoinOptions, type ShardSpaceOptions } from './options.ts';
+import { checkShard, joinRequest, settingsOf } from './runtime-options.ts';
 
 export { findOwner, findShard, routeCall } from './routing.ts';
-export { checkShard, settingsOf } from './runtime-options.ts';
+export { settingsOf } from './runtime-options.ts';
 
 /** Implements `ShardSpace.join`. */
 export async function joinSpace(
@@ -39,6 +40,34 @@ export async function joinSpace(
   });
   await instance.join(run);
   return instance;
+}
+
+/** Implements `ShardSpace.create`. */
+export async function createSpace(
+  context: ClientContext,
+  space: string,
+  options: ShardSpaceOptions & CallOptions & { readonly shards?: number | undefined },
+): Promise<boolean> {
+  const { shards, ...settings } = settingsOf(options);
+  const request = { space, ...(shards !== undefined && { shards }), ...settings };
+  const { created } = await context.run('write', options, (transport, attempt) =>
+    transport.shardsCreate(request, attempt),
+  );
+  if (created || Object.keys(settings).length === 0) return created;
+  await context.run('write', options, (transport, attempt) =>
+    transport.shardsConfigure({ space, ...settings }, attempt),
+  );
+  return false;
+}
+
+/** Implements `ShardSpace.move`. */
+export async function moveShard(
+  context: ClientContext,
+  { space, shard, to }: ShardsMoveRequest,
+  options: CallOptions,
+): Promise<void> {
+  const request = { space, shard: checkShard(shard), to: checkText('to', to) };
+  await context.run('write', options, (transport, attempt) => transport.shardsMove(request, attempt));
 }
 
 /** Implements `ShardSpace.watch`, until `ended` aborts. */

@@ -133,12 +133,8 @@ export class ShardSpace {
   async create(
     options: ShardSpaceOptions & CallOptions & { readonly shards?: number | undefined } = {},
   ): Promise<boolean> {
-    const { settingsOf } = await shardRuntime();
-    const { shards, ...settings } = settingsOf(options);
-    const request = { space: this.name, ...(shards !== undefined && { shards }), ...settings };
-    const { created } = await this.#write(options, (transport, attempt) => transport.shardsCreate(request, attempt));
-    if (!created && Object.keys(settings).length > 0) await this.#configure(settings, options);
-    return created;
+    const { createSpace } = await shardRuntime();
+    return createSpace(this.#context, this.name, options);
   }
 
   /** Changes settings. Rejects with ERR_NOT_FOUND. */
@@ -161,9 +157,8 @@ export class ShardSpace {
    * or the shard is moved again. Rejects with ERR_NOT_FOUND.
    */
   async move(shard: number, to: string, options: CallOptions = {}): Promise<void> {
-    const { checkShard } = await shardRuntime();
-    const request = { space: this.name, shard: checkShard(shard), to: checkText('to', to) };
-    await this.#write(options, (transport, attempt) => transport.shardsMove(request, attempt));
+    const { moveShard } = await shardRuntime();
+    await moveShard(this.#context, { space: this.name, shard, to }, options);
   }
 
   /** Stops balancing. Unowned shards are assigned all the same. */
