@@ -61,7 +61,7 @@ export function json<T = unknown>(): Codec<T> {
   return {
     contentType: 'application/json',
     encode: jsonOf,
-    decode: (stored) => parsed(stored) as T,
+    decode: parsed as (stored: Uint8Array) => T,
   };
 }
 
@@ -104,16 +104,17 @@ export function schemaCodec<S extends StandardSchema>(schema: S): Codec<SchemaOu
     const result = schema['~standard'].validate(value);
     return result instanceof Promise ? result.then(approved) : approved(result);
   };
-  return {
-    contentType: 'application/json',
-    encode(value) {
-      const written = jsonOf(value);
-      const checked = check(JSON.parse(written));
-      return checked instanceof Promise ? checked.then(() => written) : written;
-    },
-    decode: (stored) => check(parsed(stored)),
+  const encode = (value: unknown): string | Promise<string> => {
+    const written = jsonOf(value);
+    const checked = check(JSON.parse(written));
+    return checked instanceof Promise ? checked.then(() => written) : written;
   };
+  jsonEncoders.add(encode);
+  return { contentType: 'application/json', encode, decode: (stored) => check(parsed(stored)) };
 }
+
+/** @internal The `encode` of each codec that stores `JSON.stringify` of its values. */
+export const jsonEncoders = new WeakSet<object>([jsonOf]);
 
 function approved<Output>(result: SchemaResult<Output>): Output {
   if (result.issues === undefined) return result.value;

@@ -85,6 +85,11 @@ export interface RunOptions extends RaceTiming {
 /** Makes one attempt. Several attempts of a call may be pending at once. */
 export type Send<T> = (transport: ClientTransport, attempt: Attempt) => Promise<T>;
 
+/** Sees each write of a client, and calls `run` with a `send` of its own. */
+export interface WriteObserver {
+  observe<T>(send: Send<T>, run: (send: Send<T>) => Promise<T>): Promise<T>;
+}
+
 /** Time that an answer may take in addition to the limit of the node. */
 const GRACE_MS = 500;
 /** Number of sessions that one write may lose before it fails. */
@@ -144,6 +149,8 @@ export class Caller {
   readonly options: CallerOptions;
   /** A call has succeeded, so the endpoints are right, and silence is an outage. */
   hasAnswered = false;
+  /** Set by entities, whose cache must not hide a write. */
+  writeObserver: WriteObserver | undefined = undefined;
   readonly #hedging: Hedging;
   /** Each class of calls has its own turns, so that it never waits behind another class. */
   readonly #turns: Readonly<Record<'short' | 'stream' | 'release', Turns>>;
@@ -182,7 +189,12 @@ export class Caller {
    * Rejects with the error of the last attempt, whose `outcome` covers all attempts. Rejects with
    * the reason of the signal, or with ERR_CLOSED if the client is closed.
    */
-  async run<T>(kind: CallKind, options: RunOptions, send: Send<T>): Promise<T> {
+  run<T>(kind: CallKind, options: RunOptions, send: Send<T>): Promise<T> {
+    if (kind !== 'write' || this.writeObserver === undefined) return this.#run(kind, options, send);
+    return this.writeObserver.observe(send, (observed) => this.#run(kind, options, observed));
+  }
+
+  async #run<T>(kind: CallKind, options: RunOptions, send: Send<T>): Promise<T> {
     this.#throwIfClosed(options);
     throwIfAborted(options.signal);
     const { waitMs = 0, timeoutMs = this.options.timeoutMs } = options;
@@ -665,7 +677,7 @@ export class Caller {
 export type Calls = Pick<
   Caller,
   'run' | 'pause' | 'waitFor' | 'reportBroken' | 'closing' | 'environment' | 'options' | 'stop' | 'close'
-> & { readonly hasAnswered?: boolean };
+> & { readonly hasAnswered?: boolean; writeObserver?: WriteObserver | undefined };
 
 /** True if an error says nothing against its endpoint. A full table is the same on all nodes. */
 function isAnswer(error: KvorumError): boolean {

@@ -13,7 +13,9 @@ import { withOutcome } from '../../base/retry.ts';
 import { invalidOption, KvorumError } from '../../errors.ts';
 import { decoded, encoded, type Codec } from '../codec.ts';
 import { builtin } from '../transport/builtin.ts';
-import type { NextValue, StoredValue, ValuePlace } from './change.ts';
+import type { Changes, NextValue, StoredValue, ValuePlace, WriteResult } from './change.ts';
+import { changeJson } from './json-change.ts';
+import { isJsonCodec } from './json-values.ts';
 
 /** Limits on the unanswered calls of one key and of all keys. A flooded key leaves others room. */
 export const MAX_CALLS_OF_KEY = 10_000;
@@ -104,26 +106,42 @@ export class ChangeQueues {
   async #commitNext(queue: Set<Call>, limit: number): Promise<number> {
     const [first] = queue as unknown as [Call];
     const backoff = new Backoff(this.#environment, CONFLICT_BACKOFF);
-    let calls = batchOf(queue, first, limit);
+    let calls: Call[] = [];
     let answers = new Map<Call, Answer>();
-    try {
-      let stored = await first.place.read(this.#timeOf(calls));
-      for (let conflicts = 1; ; conflicts++) {
+    const changes: Changes = {
+      apply: async (stored) => {
         let next: NextValue | null;
         ({ answers, next } = await applyAll(batchOf(queue, first, limit), queue, stored));
         calls = [...answers.keys()];
-        if (calls.length === 0) return 0;
-        const result =
-          first.change === null ? { written: stored } : await first.place.write(stored, next, this.#timeOf(calls));
-        if ('written' in result) break;
+        return calls.length === 0 ? undefined : next;
+      },
+      timeoutMs: () => this.#timeOf(calls),
+    };
+    try {
+      let guess: StoredValue | null = null;
+      for (let conflicts = 1; ; conflicts++) {
+        const early = (calls = batchOf(queue, first, limit));
+        if (early.length === 0) return 0;
+        answers.clear();
+        const result: WriteResult = await (first.change === null
+          ? readFor(changes, first)
+          : first.place.write(changes, guess));
+        if ('written' in result || 'read' in result) {
+          // A call that came during a read may have followed a write that the read has missed.
+          const answered = new Set('read' in result ? early : calls);
+          for (const [call, answer] of answers) {
+            if (answered.has(call)) call.answer(answer);
+            else putBack(call);
+          }
+          return 0;
+        }
         if ('refusal' in result && calls.length === 1) throw result.refusal;
         for (const call of calls) putBack(call);
         if ('refusal' in result) return calls.length;
-        stored = result.conflict;
+        guess = result.conflict;
         // The value is stale after a pause. The conflict that follows brings a fresh one.
         if (conflicts % 2 === 0) await sleep(this.#environment, backoff.next());
       }
-      for (const [call, answer] of answers) call.answer(answer);
     } catch (error) {
       const withoutEffect = KvorumError.is(error) ? withOutcome(error, 'none') : error;
       for (const call of calls) call.answer({ error: 'value' in (answers.get(call) ?? {}) ? error : withoutEffect });
@@ -135,6 +153,12 @@ export class ChangeQueues {
   #timeOf(calls: readonly Call[]): number {
     return Math.max(1, Math.max(...calls.map(({ deadline }) => deadline)) - this.#environment.now());
   }
+}
+
+async function readFor(changes: Changes, { place }: Call): Promise<WriteResult> {
+  const read = await place.read(changes.timeoutMs());
+  await changes.apply(read);
+  return { read };
 }
 
 const hooks = builtin('node:async_hooks');
@@ -165,6 +189,7 @@ async function applyAll(
 ): Promise<{ answers: Map<Call, Answer>; next: NextValue | null }> {
   const answers = new Map<Call, Answer>();
   let next: NextValue | null = null;
+  let isChanged = false;
   let handledBytes = 0;
   for (const call of calls) {
     if (handledBytes > MAX_BATCH_BYTES) break;
@@ -175,7 +200,8 @@ async function applyAll(
     if (!queue.has(call)) continue;
     if (bytes !== undefined) {
       if (next !== null && size >= LARGE_BYTES && (bytes?.length ?? 0) < size) break;
-      next = { bytes, contentType: call.codec.contentType, lease: bytes && before.lease };
+      isChanged ||= !isEqual(bytes, before.bytes);
+      next = { bytes, contentType: call.codec.contentType, lease: bytes && before.lease, isChanged };
     }
     call.isTaken = true;
     answers.set(call, answer);
@@ -191,12 +217,22 @@ async function apply(
   try {
     const value = await copyOf(codec, before, key);
     if (change === null) return { answer: { value } };
-    const result = checkResult(change(value as never));
-    const bytes = result === null ? null : ((await encoded(codec, result as never)) as Uint8Array);
+    const checked = (given: unknown): unknown => checkResult(change(given as never));
+    const bytes = await (isJsonCodec(codec)
+      ? changeJson({ key, codec, change: checked }, before, value)
+      : bytesOf(codec, checked(value)));
     return { answer: { value: await copyOf(codec, bytes, key) }, bytes };
   } catch (error) {
     return { answer: { error } };
   }
+}
+
+async function bytesOf(codec: Codec<unknown, never>, result: unknown): Promise<Uint8Array | null> {
+  return result === null ? null : ((await encoded(codec, result as never)) as Uint8Array);
+}
+
+function isEqual(one: Uint8Array | null, other: Uint8Array | null): boolean {
+  return one?.length === other?.length && (one?.every((byte, at) => byte === other![at]) ?? true);
 }
 
 /** Decodes a value that its receiver may change. A codec may return the very bytes that it gets. */

@@ -22,12 +22,26 @@ export interface StoredValue {
 
 export interface NextValue extends Omit<StoredValue, 'revision'> {
   readonly contentType: string;
+  /** False if each change has returned the stored value. */
+  readonly isChanged: boolean;
 }
 
-/** `conflict`: another writer came first. `refusal`: a different value might have been accepted. */
+/** The changes of one commit. */
+export interface Changes {
+  /** Calls the changes. Null if none has a result, and undefined if no caller waits any more. */
+  apply(stored: StoredValue): Promise<NextValue | null | undefined>;
+  /** Returns the time limit of a request. */
+  timeoutMs(): number;
+}
+
 export type WriteResult =
+  /** The store has confirmed the value after the changes had run. */
   | { readonly written: StoredValue }
-  | { readonly conflict: StoredValue }
+  /** Nothing had to be written, so the value is only known to be as new as the request. */
+  | { readonly read: StoredValue }
+  /** Another writer came first. Null if its value is not known. */
+  | { readonly conflict: StoredValue | null }
+  /** A different value might have been accepted. */
   | { readonly refusal: unknown };
 
 /** Storage of one value. */
@@ -35,6 +49,9 @@ export interface ValuePlace {
   /** Changes share a commit only if their places have the same store. */
   readonly store: object;
   read(timeoutMs: number): Promise<StoredValue>;
-  /** Replaces `before`. If `next` is null, it only confirms that `before` is still stored. */
-  write(before: StoredValue, next: NextValue | null, timeoutMs: number): Promise<WriteResult>;
+  /**
+   * Applies the changes to the stored value, and stores the result unless another writer comes
+   * between. A place that checks its write against a revision uses `guess` in place of a read.
+   */
+  write(changes: Changes, guess: StoredValue | null): Promise<WriteResult>;
 }

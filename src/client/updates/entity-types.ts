@@ -8,10 +8,16 @@ import type { Change, Updated } from './change.ts';
  * its value, which therefore stays in memory: up to 50,000 values and 64 MiB in an instance.
  *
  * Both calls reject with ERR_NOT_OWNER at another instance, so pass requests to `instance.forward`
- * first. They reject with ERR_SHARD_LOST, and without an effect, if the shard ends meanwhile.
+ * first. A call outside of `forward`, `run`, `onAcquire` and `worker` causes one process warning,
+ * even at the owner. They reject with ERR_SHARD_LOST, and without an effect, if the shard ends
+ * meanwhile.
  */
 export interface Entities<T> {
-  /** Resolves with a copy of the value, or with null if there is none. */
+  /**
+   * Resolves with a copy of the value, or with null if there is none. The value may be up to a
+   * second old. But it includes each finished update of this id, and each finished write of the
+   * same client to its key.
+   */
   get(id: string, options?: Omit<CallOptions, 'once'>): Promise<T | null>;
   /** Changes the value, by the rules of `client.update`. */
   update<Next extends T | null>(
@@ -27,23 +33,30 @@ interface EntitySchema<T> {
 }
 
 interface EntitiesInCluster<T> extends EntitySchema<T> {
-  /**
-   * Each value is the key `prefix + id`. An update never overwrites a write of another program,
-   * but `get` may not see that write until the next update.
-   */
+  /** Each value is the key `prefix + id`. Other programs may write these keys too. */
   readonly prefix: string;
 }
 
 export interface EntitiesInDatabase<T, Connection> extends EntitySchema<T> {
   /**
-   * Database as for `withFence`, in which `load` and `save` run. No other code may write these
-   * rows. Entities in databases share one place in memory for each id, whatever their table.
-   * Requests share a call of `load` or `save`, so neither may rely on `AsyncLocalStorage`.
+   * Database as for `withFence`. Each update runs `load` and `save` in one transaction, on
+   * PostgreSQL at the level `repeatable read` unless the default is `serializable`. If other code
+   * changes a row that `save` writes meanwhile, the transaction and the change run again.
+   *
+   * Entities in databases share one place in memory for each id, whatever their table. Requests
+   * share a call of `load` or `save`, so neither may rely on `AsyncLocalStorage`.
    */
   readonly db: object;
   /** Returns the value, or null or undefined if there is none. */
   load(connection: Connection, id: string): T | null | undefined | PromiseLike<T | null | undefined>;
-  /** Stores the value, or deletes it for null. Of changes that share a commit, it gets the last. */
+  /**
+   * Stores the value, or deletes it for null. Of changes that share a commit, it gets the last, and
+   * it is not called if they have changed nothing.
+   *
+   * The value is the output of the schema. Untouched fields are as `load` gave them, such as a
+   * `Date` or a `Buffer`, and include those that the schema does not know. If the schema would
+   * transform its own output again, `save` gets the input instead.
+   */
   save(connection: Connection, id: string, value: T | null): unknown;
 }
 

@@ -2,7 +2,7 @@
  * InstanceEntities has the queues and the cache for all entities of an instance.
  *
  * A program may call `entities()` twice for the same data, even once in each request. With a cache
- * for each call, they would overwrite each other's rows. So a value has one name in the instance.
+ * for each call, a read would miss the last update. So a value has one name in the instance.
  * Nothing tells which table a `load` reads, so all rows with the same id share their name.
  */
 import { invalidOption, KvorumError } from '../../errors.ts';
@@ -16,6 +16,7 @@ import type { ValuePlace } from './change.ts';
 import { ChangeQueues, copyOf, type ChangeRequest } from './change-queues.ts';
 import type { Entities, EntityOptions } from './entity-types.ts';
 import { KeyPlace, updateLimits } from './key-place.ts';
+import { OwnWrites } from './own-writes.ts';
 import { RowPlace } from './row-place.ts';
 import { ValueCache } from './value-cache.ts';
 
@@ -28,12 +29,13 @@ export class InstanceEntities {
   readonly #context: ClientContext;
   readonly #run: RunAtOwner;
   readonly #queues: ChangeQueues;
-  readonly #cache = new ValueCache();
+  readonly #cache: ValueCache;
 
   constructor(context: ClientContext, run: RunAtOwner) {
     this.#context = context;
     this.#run = run;
     this.#queues = new ChangeQueues(context.caller.environment);
+    this.#cache = new ValueCache(context.caller.environment);
   }
 
   /** Throws ERR_INVALID_ARGUMENT. */
@@ -41,6 +43,7 @@ export class InstanceEntities {
     checkOptions(options);
     const context = this.#context;
     const codec: Codec<unknown, never> = options.schema === undefined ? json() : schemaCodec(options.schema);
+    const ownWrites = 'prefix' in options ? OwnWrites.of(context) : undefined;
     const call = (id: string, change: ChangeRequest['change'], limits: Limits): Promise<unknown> =>
       this.#run(
         checkId(id),
@@ -50,12 +53,12 @@ export class InstanceEntities {
           const name = `${shard.number} ${shard.token} ${isKey ? 'key' : 'row'} ${key}`;
           const stored: ValuePlace = isKey
             ? new KeyPlace(context, key, shard)
-            : new RowPlace(context.caller.environment, options, id, shard);
+            : new RowPlace(context.caller.environment, options, codec, id, shard);
           return this.#serve(name, shard, {
             key,
             codec,
             change,
-            place: this.#cache.before(stored, name, shard),
+            place: this.#cache.before(stored, name, shard, ownWrites && (() => ownWrites.count(context.scope + key))),
             ...limits,
           });
         },
@@ -78,8 +81,9 @@ export class InstanceEntities {
       if (request.change === null) shard.guard();
       return value;
     } catch (error) {
-      // An operator may repair a value that cannot be read.
-      if (KvorumError.is(error, 'ERR_INVALID_ARGUMENT')) this.#cache.delete(name);
+      // An operator may repair a value that cannot be read, and a write may outlast its caller.
+      const isSuspect = KvorumError.is(error) && (error.code === 'ERR_INVALID_ARGUMENT' || error.outcome === 'unknown');
+      if (isSuspect) this.#cache.delete(name);
       throw error;
     }
   }

@@ -8,7 +8,7 @@ import type { CallOptions } from '../options.ts';
 import type { Shard } from '../shards/shard.ts';
 import type { Key, RawEntry, TxnRequest, TxnRequestStep } from '../transport/api.ts';
 import { modRevision, owned } from '../txn.ts';
-import type { NextValue, StoredValue, ValuePlace, WriteResult } from './change.ts';
+import type { Changes, NextValue, StoredValue, ValuePlace, WriteResult } from './change.ts';
 import { ChangeQueues, type ChangeRequest } from './change-queues.ts';
 
 /** Queues of each client. Its scopes and codecs share them. */
@@ -62,7 +62,14 @@ export class KeyPlace implements ValuePlace {
     return storedOf(entry);
   }
 
-  async write(before: StoredValue, next: NextValue | null, timeoutMs: number): Promise<WriteResult> {
+  async write(changes: Changes, guess: StoredValue | null): Promise<WriteResult> {
+    const before = guess ?? (await this.read(changes.timeoutMs()));
+    const next = await changes.apply(before);
+    return next === undefined ? { conflict: before } : await this.#replace(before, next, changes.timeoutMs());
+  }
+
+  /** If `next` is null, this only confirms that `before` is still stored. */
+  async #replace(before: StoredValue, next: NextValue | null, timeoutMs: number): Promise<WriteResult> {
     const [key, shard] = [this.#key, this.#shard];
     const guards = [modRevision(key).is(before.revision!), ...(shard === null ? [] : [owned(shard)])];
     const request: TxnRequest = {

@@ -1,64 +1,93 @@
-/** Rows of the user's database as the place of a value, behind the fence of their shard. */
+/**
+ * Rows of the user's database as the place of a value, behind the fence of their shard.
+ *
+ * A row has no revision, and other code may write it. So `load`, the changes and `save` run in one
+ * transaction. PostgreSQL refuses its write if another writer has come between, and SQLite lets no
+ * other writer in.
+ */
 import type { ClientEnvironment } from '../../base/environment.ts';
 import { KvorumError, messageOf } from '../../errors.ts';
-import { encoded, json } from '../codec.ts';
-import { withFence } from '../fence/with-fence.ts';
+import { encoded, json, type Codec } from '../codec.ts';
+import { withLockRuntime } from '../locks/lock-loader.ts';
 import type { Ownership } from '../shards/ownership.ts';
-import type { NextValue, StoredValue, ValuePlace, WriteResult } from './change.ts';
+import type { Changes, StoredValue, ValuePlace, WriteResult } from './change.ts';
 import type { EntitiesInDatabase } from './entity-types.ts';
+import { rowToSave } from './saved-row.ts';
 
 const JSON_CODEC = json();
 /** A connection that a failover has left silent would block its id until TCP gives up. */
 const SILENCE_MS = 30_000;
+/** SQLSTATEs of a serialization failure and of a deadlock. */
+const CONFLICT = /^40(?:001|P01)$/u;
+/** SQLSTATE of a unique violation. A plain `insert` gets it if another writer has made the row. */
+const DUPLICATE = /^23505$/u;
 
 export class RowPlace implements ValuePlace {
   readonly store: EntitiesInDatabase<unknown, unknown>;
   readonly #environment: ClientEnvironment;
+  readonly #codec: Codec<unknown, never>;
   readonly #id: string;
   readonly #shard: Ownership;
 
   constructor(
     environment: ClientEnvironment,
     table: EntitiesInDatabase<unknown, unknown>,
+    codec: Codec<unknown, never>,
     id: string,
     shard: Ownership,
   ) {
     this.store = table;
     this.#environment = environment;
+    this.#codec = codec;
     this.#id = id;
     this.#shard = shard;
   }
 
-  async read(): Promise<StoredValue> {
-    const value = (await this.#fenced((connection) => this.store.load(connection, this.#id))) ?? null;
-    return { bytes: value === null ? null : ((await encoded(JSON_CODEC, value)) as Uint8Array) };
+  read(): Promise<StoredValue> {
+    return this.#fenced(async (connection) => storedOf(await this.store.load(connection, this.#id)), false);
   }
 
-  async write(before: StoredValue, next: NextValue | null): Promise<WriteResult> {
-    let hasBegun = false;
+  async write(changes: Changes): Promise<WriteResult> {
+    const state = { isSaving: false, isNew: false };
     try {
-      await this.#fenced((connection) => {
-        hasBegun = next !== null;
-        return next && this.store.save(connection, this.#id, next.bytes && JSON_CODEC.decode(next.bytes));
-      });
-      return { written: next ?? before };
+      return await this.#fenced(async (connection) => {
+        const loaded = await this.store.load(connection, this.#id);
+        const read = await storedOf(loaded);
+        // The callers have got their errors if the database was silent for too long.
+        this.#checkTrust();
+        const next = await changes.apply(read);
+        if (next?.isChanged !== true) return { read };
+        Object.assign(state, { isSaving: true, isNew: read.bytes === null });
+        const row = next.bytes && (await rowToSave(this.#codec, this.#id, loaded, next.bytes));
+        const written = await storedOf(row);
+        await this.store.save(connection, this.#id, row);
+        return { written };
+      }, true);
     } catch (error) {
-      if (!hasBegun || KvorumError.is(error, 'ERR_SHARD_LOST')) throw error;
-      // `withFence` distrusts the shard after each commit whose outcome it does not know.
-      if (!this.#shard.isDistrusted) return { refusal: error };
+      // The fence distrusts the shard after each commit whose outcome it does not know.
+      const isCertain = !this.#shard.isDistrusted;
+      if (isCertain && hasCode(error, CONFLICT)) return { conflict: null };
+      if (!state.isSaving || KvorumError.is(error, 'ERR_SHARD_LOST')) throw error;
+      if (isCertain) {
+        const isInserted = state.isNew && hasCode(error, DUPLICATE) && (await this.read()).bytes !== null;
+        return isInserted ? { conflict: null } : { refusal: error };
+      }
       const message = `the database may have stored ${JSON.stringify(this.#id)}: ${messageOf(error)}`;
       throw new KvorumError('ERR_UNAVAILABLE', message, { outcome: 'unknown', cause: error });
     }
   }
 
-  async #fenced(work: (connection: unknown) => unknown): Promise<unknown> {
-    // A commit without an answer may still be under way. Only a new claim waits for it.
-    if (this.#shard.isDistrusted) {
-      throw new KvorumError(
-        'ERR_SHARD_LOST',
-        `shard ${this.#shard.number} is being loaded anew after a failure of the database`,
-      );
-    }
+  /** A commit without an answer may still be under way. Only a new claim waits for it. */
+  #checkTrust(): void {
+    if (!this.#shard.isDistrusted) return;
+    throw new KvorumError(
+      'ERR_SHARD_LOST',
+      `shard ${this.#shard.number} is being loaded anew after a failure of the database`,
+    );
+  }
+
+  async #fenced<T>(work: (connection: unknown) => Promise<T>, detectsWriters: boolean): Promise<T> {
+    this.#checkTrust();
     const silence = Promise.withResolvers<never>();
     const cancel = this.#environment.after(SILENCE_MS, () => {
       this.#shard.distrust();
@@ -66,6 +95,17 @@ export class RowPlace implements ValuePlace {
       const message = `the database has not answered for ${JSON.stringify(this.#id)} within ${SILENCE_MS} ms`;
       silence.reject(new KvorumError('ERR_TIMEOUT', message, { outcome: 'unknown' }));
     });
-    return await Promise.race([withFence(this.store.db as never, this.#shard, work), silence.promise]).finally(cancel);
+    const result = withLockRuntime(({ runFenced }) => runFenced(this.store.db, this.#shard, work, detectsWriters));
+    return (await Promise.race([result, silence.promise]).finally(cancel)) as T;
   }
+}
+
+async function storedOf(row: unknown): Promise<StoredValue> {
+  return { bytes: row === null || row === undefined ? null : ((await encoded(JSON_CODEC, row)) as Uint8Array) };
+}
+
+/** An ORM may wrap the error of the driver. */
+function hasCode(error: unknown, codes: RegExp): boolean {
+  const causes = [error, (error as Error | null)?.cause] as readonly ({ readonly code?: unknown } | undefined)[];
+  return causes.some((cause) => codes.test(String(cause?.code)));
 }

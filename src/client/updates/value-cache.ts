@@ -1,7 +1,15 @@
-/** ValueCache keeps the entities of an instance in memory until their shard ends. */
+/**
+ * ValueCache keeps the entities of an instance in memory until their shard ends.
+ *
+ * Other programs may write the same values, so a read uses only a young value. An update may begin
+ * with a value of any age, because the store checks its write.
+ */
+import { leaseNow, type ClientEnvironment } from '../../base/environment.ts';
 import type { Shard } from '../shards/shard.ts';
 import type { StoredValue, ValuePlace } from './change.ts';
 
+/** Longest time for which a read may miss the write of another client. */
+const MAX_AGE_MS = 1000;
 export const MAX_CACHED_VALUES = 50_000;
 export const MAX_CACHED_BYTES = 64 * 2 ** 20;
 /** Part of both limits that an eviction leaves. Finding the oldest entry of a Map is slow. */
@@ -10,6 +18,11 @@ const KEPT_PART = 0.9;
 interface Cached {
   readonly value: StoredValue;
   readonly store: object;
+  /** Start of the request that has given the value. Its response may have been slow. */
+  readonly askedAt: number;
+  /** Result of `countOwnWrites` for as long as this client has not written the value again. */
+  readonly ownWrites: number;
+  readonly countOwnWrites: () => number;
   /** Names of all cached values of the same shard. */
   readonly siblings: Set<string>;
 }
@@ -18,14 +31,18 @@ export class ValueCache {
   /** The least recently used value comes first. */
   readonly #values = new Map<string, Cached>();
   readonly #byShard = new WeakMap<object, Set<string>>();
+  readonly #environment: ClientEnvironment;
   #bytes = 0;
 
-  get(name: string, { store }: ValuePlace): StoredValue | undefined {
-    const cached = this.#values.get(name);
-    if (cached?.store !== store) return undefined;
-    this.#values.delete(name);
-    this.#values.set(name, cached);
-    return cached.value;
+  constructor(environment: ClientEnvironment) {
+    this.#environment = environment;
+  }
+
+  /** Returns a value only if a read may be answered with it. */
+  get(name: string, place: ValuePlace): StoredValue | undefined {
+    const cached = this.#use(name, place);
+    if (cached === undefined || leaseNow(this.#environment) - cached.askedAt >= MAX_AGE_MS) return undefined;
+    return cached.ownWrites === cached.countOwnWrites() ? cached.value : undefined;
   }
 
   delete(name: string): void {
@@ -36,24 +53,45 @@ export class ValueCache {
     this.#bytes -= sizeOf(name, cached.value);
   }
 
-  /** Returns `place` with this cache before it. Only one request for a name may run at a time. */
-  before(place: ValuePlace, name: string, shard: Pick<Shard, 'signal'>): ValuePlace {
+  /**
+   * Returns `place` with this cache before it. Only one request for a name may run at a time.
+   * `countOwnWrites` is `OwnWrites.count` for a key of the cluster, and absent for a row.
+   */
+  before(place: ValuePlace, name: string, shard: Pick<Shard, 'signal'>, countOwnWrites?: () => number): ValuePlace {
     const { store } = place;
-    const keep = (value: StoredValue): StoredValue => {
-      this.delete(name);
-      if (!shard.signal.aborted) this.#add(name, { value, store, siblings: this.#namesOf(shard) });
-      return value;
+    /** Called before a request. Returns the function that caches its result. */
+    const begin = (): ((value: StoredValue, isWritten?: boolean) => StoredValue) => {
+      const count = countOwnWrites ?? noWrites;
+      const [askedAt, before] = [leaseNow(this.#environment), count()];
+      return (value, isWritten = false) => {
+        this.delete(name);
+        if (shard.signal.aborted) return value;
+        const ownWrites = before + Number(isWritten && countOwnWrites !== undefined);
+        this.#add(name, { value, store, askedAt, ownWrites, countOwnWrites: count, siblings: this.#namesOf(shard) });
+        return value;
+      };
     };
     return {
       store,
-      read: async (timeoutMs) => this.get(name, place) ?? keep(await place.read(timeoutMs)),
-      write: async (...write) => {
+      read: async (timeoutMs) => this.get(name, place) ?? begin()(await place.read(timeoutMs)),
+      write: async (changes, guess) => {
+        const keep = begin();
+        const writing = place.write(changes, guess ?? this.#use(name, place)?.value ?? null);
         // A failed write may have taken effect.
-        const result = await place.write(...write).finally(() => this.delete(name));
-        if ('written' in result) keep(result.written);
+        const result = await writing.finally(() => this.delete(name));
+        if ('written' in result) keep(result.written, true);
+        else if ('read' in result) keep(result.read);
         return result;
       },
     };
+  }
+
+  #use(name: string, { store }: ValuePlace): Cached | undefined {
+    const cached = this.#values.get(name);
+    if (cached?.store !== store) return undefined;
+    this.#values.delete(name);
+    this.#values.set(name, cached);
+    return cached;
   }
 
   #add(name: string, cached: Cached): void {
@@ -85,4 +123,8 @@ export class ValueCache {
 
 function sizeOf(name: string, { bytes }: StoredValue): number {
   return 2 * name.length + (bytes?.length ?? 0);
+}
+
+function noWrites(): number {
+  return 0;
 }

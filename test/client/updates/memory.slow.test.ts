@@ -11,10 +11,12 @@ import { MAX_CACHED_BYTES, MAX_CACHED_VALUES, ValueCache } from '../../../src/cl
 
 setFlagsFromString('--expose-gc');
 const collect = runInNewContext('gc') as () => void;
+/** No value becomes too old for a read. */
+const STOPPED = { ...REAL_ENVIRONMENT, leaseNow: () => 0 };
 const place: ValuePlace = {
   store: {},
   read: async () => ({ bytes: null }),
-  write: async (_, next) => ({ written: next! }),
+  write: async (changes) => ({ written: (await changes.apply({ bytes: null }))! }),
 };
 
 test.for([
@@ -24,7 +26,7 @@ test.for([
   'after ten times as many values of $size bytes as it holds, the cache has levelled off',
   { timeout: 120_000 },
   async ({ size, held }) => {
-    const [queues, cache, shard] = [new ChangeQueues(REAL_ENVIRONMENT), new ValueCache(), new AbortController()];
+    const [queues, cache, shard] = [new ChangeQueues(REAL_ENVIRONMENT), new ValueCache(STOPPED), new AbortController()];
     const value = new Uint8Array(size);
     let count = 0;
     const fillTo = async (last: number): Promise<number> => {

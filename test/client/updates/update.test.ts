@@ -8,11 +8,14 @@ import {
   bytes,
   FENCE_SQL,
   json,
+  put,
+  value,
   type Client,
   type KvorumError,
   type ShardInstance,
 } from '../../../src/client/index.ts';
 import { MAX_CALLS_OF_KEY } from '../../../src/client/updates/change-queues.ts';
+import { UNKNOWN_OUTCOME_MS } from '../../../src/client/updates/own-writes.ts';
 import { simCluster, type SimCluster } from '../../../src/testing/index.ts';
 import { linkedClient, type LinkedClient } from '../generated/lock-link.ts';
 
@@ -133,7 +136,7 @@ describe('entities', () => {
     await cluster.until(() => instance.owned.length === 16, 'the instance has its shards');
   });
 
-  test('a read costs no request until the lease ends, and an edit by hand is not overwritten', async () => {
+  test('a read after an update costs no request, and an edit by hand is not overwritten', async () => {
     const counts = instance.entities<number>({ prefix: 'n/' });
     await all(counts.update('a', plusOne));
     await all(client.put('n/a', '7'));
@@ -142,6 +145,78 @@ describe('entities', () => {
     expect(await counts.get('a')).toBe(8);
     await cluster.advance('5s');
     expect(await all(counts.get('a'))).toEqual(['ERR_NOT_OWNER']);
+  });
+
+  test('a read sees the write of another client after a second', async () => {
+    const counts = instance.entities<number>({ prefix: 'n/' });
+    await all(counts.update('a', plusOne));
+    await all(cluster.client().put('n/a', '7'));
+    expect(await all(counts.get('a'))).toEqual([1]);
+    await cluster.advance('1s');
+    expect(await all(counts.get('a'))).toEqual([7]);
+  });
+
+  test('a read sees each write of its own client at once, and writes of other keys leave it cached', async () => {
+    const counts = instance.entities<number>({ prefix: 'n/' });
+    const writes: [() => Promise<unknown>, number | null][] = [
+      [() => client.put('n/a', '1'), 1],
+      [() => client.scoped('n/').update('a', () => '2'), 2],
+      [() => client.delete(new TextEncoder().encode('n/a')), null],
+      [() => client.txn({ if: [value('n/a').is('0')], else: [put('n/a', '3')] }), 3],
+      [() => client.deleteRange({ prefix: 'n' }), null],
+    ];
+    for (const [write, expected] of writes) {
+      await all(counts.get('a'));
+      await cluster.run(write());
+      expect(await all(counts.get('a'))).toEqual([expected]);
+    }
+    await all(client.put('n/b', '1'));
+    link.isCut = true;
+    expect(await counts.get('a')).toBeNull();
+  });
+
+  test('nothing is cached while a write of the client has an unknown outcome', async () => {
+    const counts = instance.entities<number>({ prefix: 'n/' });
+    await all(counts.update('a', plusOne));
+    link.isCut = true;
+    expect(await all(client.put('n/a', '5', { timeout: 100 }))).toEqual(['ERR_TIMEOUT']);
+    link.isCut = false;
+    const readsAround = async (late: string): Promise<unknown[]> => {
+      const before = await all(counts.get('a'));
+      await all(cluster.client().put('n/a', late));
+      return [...before, ...(await all(counts.get('a')))];
+    };
+    expect(await readsAround('5')).toEqual([1, 5]);
+    await cluster.advance(UNKNOWN_OUTCOME_MS);
+    expect(await readsAround('6')).toEqual([5, 5]);
+  });
+
+  test('two spellings of an id and plain SQL lose no update of a row, and old => old saves nothing', async () => {
+    const db = new DatabaseSync(':memory:');
+    onTestFinished(() => db.close());
+    db.exec(
+      `${FENCE_SQL.table}; create table counts (id integer primary key, n int); insert into counts values (42, 0)`,
+    );
+    let saves = 0;
+    const counts = instance.entities<number>({
+      db,
+      load: (own: DatabaseSync, id) => own.prepare('select n from counts where id = ?').get(id)?.['n'] as number,
+      save: (own: DatabaseSync, id, n) => (saves++, own.prepare('update counts set n = ? where id = ?').run(n, id)),
+    });
+    for (const id of ['42', '042', '42', '042']) await all(counts.update(id, plusOne));
+    db.exec('update counts set n = n + 10');
+    expect([await all(counts.update('42', (old) => old)), saves]).toEqual([[14], 4]);
+  });
+
+  test('save gets the output of the schema', async () => {
+    const db = new DatabaseSync(':memory:');
+    onTestFinished(() => db.close());
+    db.exec(FENCE_SQL.table);
+    const schema = z.object({ mail: z.string().trim(), plan: z.string().default('free'), since: z.coerce.date() });
+    const saved: unknown[] = [];
+    const users = instance.entities({ db, schema, load: () => null, save: (_, _id, user) => saved.push(user) });
+    const answers = await all(users.update('a', () => ({ mail: ' a ', since: 0, isAdmin: true }) as never));
+    expect([...answers, ...saved]).toEqual([1, 2].map(() => ({ mail: 'a', plan: 'free', since: new Date(0) })));
   });
 
   test('an owner that is paused in its calls neither writes nor reads after its lease', async () => {

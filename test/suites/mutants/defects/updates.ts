@@ -13,8 +13,8 @@ export const updates = inArea('shards', [
     name: 'update-takes-a-promise',
     file: 'src/client/updates/change-queues.ts',
     about: 'A change is synchronous.',
-    find: 'checkResult(change(value as never))',
-    replace: 'change(value as never)',
+    find: 'checkResult(change(given as never))',
+    replace: 'change(given as never)',
   },
   {
     name: 'update-shares-no-commit',
@@ -111,8 +111,8 @@ export const updates = inArea('shards', [
     name: 'entity-loads-beside-a-lost-commit',
     file: 'src/client/updates/row-place.ts',
     about: 'After a commit without an answer, only a new claim may load.',
-    find: 'if (this.#shard.isDistrusted) {',
-    replace: 'if (false) {',
+    find: 'if (!this.#shard.isDistrusted) return;',
+    replace: 'return;',
   },
   {
     name: 'entity-calls-overlap',

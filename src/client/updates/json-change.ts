@@ -1,0 +1,257 @@
+/**
+ * Applies a change to a JSON value, so that it changes only what its function has changed.
+ *
+ * A function sees the output of a schema, and not the stored value. An old release drops the field
+ * `refunded`, and a transform turns 12 euros into 1200 cents. Storing `{ ...order, note }` would
+ * erase the refund, and the next read would give 120000. So the result is compared with what the
+ * function has seen, and only the difference is applied to the stored value: a three-way merge.
+ *
+ * The schema then reads the merged value. That fails for a schema that moves or invents data, for
+ * example by renaming a field. The result itself is stored in that case, with the unknown fields.
+ * If an untouched field would still read differently, the change is refused.
+ */
+import { jsonText } from '../../base/stored-json.ts';
+import { textOf, utf8 } from '../../base/utf8.ts';
+import { KvorumError } from '../../errors.ts';
+import { encoded, type Codec } from '../codec.ts';
+import {
+  comparableText,
+  fieldOf,
+  hasSchema,
+  isExactNumber,
+  isObject,
+  isPlainData,
+  isSame,
+  LONG_NUMBER,
+  parseExactly,
+  readingOf,
+  type JsonObject,
+} from './json-values.ts';
+
+/** A part of the value as it is stored, and as the function has seen it. Both may be absent. */
+interface Origin {
+  readonly stored?: unknown;
+  readonly seen?: unknown;
+}
+
+/** Parts of a result that the function has not touched: all of it, or some of its fields. */
+type Untouched = true | Readonly<Record<string, unknown>> | readonly unknown[] | undefined;
+
+interface Merged {
+  readonly value: unknown;
+  readonly untouched: Untouched;
+}
+
+export interface JsonChange {
+  readonly key: string;
+  readonly codec: Codec<unknown, never>;
+  readonly change: (value: unknown) => unknown;
+}
+
+/** Calls the change with `value`, which is `before` decoded. Resolves with the bytes to store. */
+export async function changeJson(
+  { key, codec, change }: JsonChange,
+  before: Uint8Array | null,
+  value: unknown,
+): Promise<Uint8Array | null> {
+  const origin = before && originOf(codec, textOf(before)!, value);
+  const merge = origin && new Merge(origin);
+  const result = change(merge === null ? value : merge.marked(value));
+  if (result === null) return null;
+  if (!isPlainData(result)) jsonText(`the next value of ${JSON.stringify(key)}`, result);
+  if (merge !== null && isSame(result, origin!.seen)) return before;
+  const bytes = (await encoded(codec, result as never)) as Uint8Array;
+  if (merge === null) return bytes;
+  const next = await faithful(codec, merge.of(result, JSON.parse(textOf(bytes)!)));
+  if (next !== undefined) return utf8(JSON.stringify(next));
+  throw new KvorumError(
+    'ERR_INVALID_ARGUMENT',
+    `the update of ${JSON.stringify(key)} is refused, because the schema would then read a field differently that ` +
+      'the change has not touched: let the schema accept its own output unchanged',
+    { details: { key } },
+  );
+}
+
+/** Returns null if the function sees exactly what is stored. */
+function originOf(codec: Codec<unknown, never>, text: string, value: unknown): Origin | null {
+  if (!hasSchema(codec) && !LONG_NUMBER.test(text)) return null;
+  const seen = comparableText(value);
+  return seen === text ? null : { stored: parseExactly(text), seen: JSON.parse(seen) };
+}
+
+/** Resolves with the value to store, or with undefined if each candidate changes too much. */
+async function faithful(codec: Codec<unknown, never>, merge: Merge): Promise<unknown> {
+  const { result } = merge;
+  const { value, untouched } = merge.minimal();
+  const [alone, merged] = [await readingOf(codec, result), await readingOf(codec, value)];
+  if (readsAsMeant({ result, value, untouched, alone, merged })) return value;
+  if (!keepsUntouched({ result, value, untouched, alone, merged })) return undefined;
+  const readsAlike = async (candidate: unknown): Promise<boolean> =>
+    readsAsMeant({ result, value: candidate, untouched: undefined, alone, merged: await readingOf(codec, candidate) });
+  // A field that changes the reading is no unknown one: the schema has put it somewhere else.
+  const kept = new Set<string>();
+  for (const name of merge.hiddenNames) {
+    if (await readsAlike(merge.whole(new Set([...kept, name])))) kept.add(name);
+    else if (!(await readsAlike(result))) return undefined;
+  }
+  return merge.whole(kept);
+}
+
+/** The same part of five values. `alone` is the reading of `result`, `merged` that of `value`. */
+interface Parts {
+  readonly result: unknown;
+  readonly value: unknown;
+  readonly untouched: Untouched;
+  readonly alone: unknown;
+  readonly merged: unknown;
+}
+
+/**
+ * Whether each part of the merged value reads as the function has seen it, if it is untouched, or
+ * as in the result alone. A part that the schema computes, such as a sum, may therefore follow.
+ */
+function readsAsMeant(parts: Parts): boolean {
+  const { result, value, untouched, alone, merged } = parts;
+  if (isSame(merged, alone) || (untouched === true && isSame(merged, result))) return true;
+  // A default may be random.
+  if (result === undefined && value === undefined) return alone !== undefined && merged !== undefined;
+  return namesOf(alone, merged)?.every((name) => readsAsMeant(partsAt(parts, name))) ?? false;
+}
+
+/** Whether the result alone reads as the function has seen it, wherever that is untouched. */
+function keepsUntouched(parts: Parts): boolean {
+  const { result, untouched, alone, merged } = parts;
+  if (untouched === undefined || isSame(alone, result) || isSame(alone, merged)) return true;
+  return namesOf(alone, result)?.every((name) => keepsUntouched(partsAt(parts, name))) ?? untouched !== true;
+}
+
+function partsAt({ result, value, untouched, alone, merged }: Parts, name: string): Parts {
+  return {
+    result: fieldOf(result, name),
+    value: fieldOf(value, name),
+    untouched: untouched === true || (fieldOf(untouched, name) as Untouched),
+    alone: fieldOf(alone, name),
+    merged: fieldOf(merged, name),
+  };
+}
+
+/** Returns the fields of two objects, or the indexes of two equally long lists. Otherwise null. */
+function namesOf(one: unknown, other: unknown): string[] | null {
+  if (isObject(one) && isObject(other)) return [...new Set([...Object.keys(one), ...Object.keys(other)])];
+  return Array.isArray(one) && Array.isArray(other) && one.length === other.length ? Object.keys(one) : null;
+}
+
+/** Merges the result of one call of a function into the stored value. */
+class Merge {
+  /** Names of the stored fields that the function has not seen. `minimal` collects them. */
+  readonly hiddenNames = new Set<string>();
+  /** The result as JSON. */
+  result: unknown;
+  readonly #origin: Origin;
+  /** Property with the origin of a list's element. `{ ...item }` copies it, and JSON does not. */
+  readonly #mark = Symbol('stored element');
+  #returned: unknown;
+
+  constructor(origin: Origin) {
+    this.#origin = origin;
+  }
+
+  /** Returns the value for the function. Elements are marked, since it may filter and sort them. */
+  marked(value: unknown, origin = this.#origin): unknown {
+    if (typeof value !== 'object' || isSame(origin.stored, origin.seen)) return value;
+    if (isObject(value)) {
+      const fields = Object.entries(value).map(([name, field]) => [name, this.marked(field, originAt(origin, name))]);
+      return Object.fromEntries(fields);
+    }
+    if (!Array.isArray(value)) return value;
+    const origins = elementsOf(origin);
+    return value.map((element, at) => {
+      const copy = this.marked(element, origins[at] ?? {});
+      return isObject(copy) ? { ...copy, [this.#mark]: origins[at] } : copy;
+    });
+  }
+
+  of(returned: unknown, result: unknown): this {
+    this.#returned = returned;
+    this.result = result;
+    return this;
+  }
+
+  /** Returns the stored value with the differences of the result. */
+  minimal(): Merged {
+    // Untouched parts have hidden fields too.
+    this.whole(new Set());
+    return this.#merge(this.#returned, this.result, this.#origin, null);
+  }
+
+  /** Returns the result, with the hidden fields of these names. */
+  whole(names: ReadonlySet<string>): unknown {
+    return this.#merge(this.#returned, this.result, this.#origin, names).value;
+  }
+
+  #merge(returned: unknown, result: unknown, origin: Origin, names: ReadonlySet<string> | null): Merged {
+    const { stored, seen } = origin;
+    if ((names === null || isExactNumber(stored)) && isSame(result, seen)) return { value: stored, untouched: true };
+    if (Array.isArray(result)) {
+      const origins = this.#match(returned, result, origin);
+      const parts = result.map((element, at) => this.#merge(fieldOf(returned, at), element, origins[at]!, names));
+      return { value: parts.map(({ value }) => value), untouched: parts.map(({ untouched }) => untouched) };
+    }
+    if (!isObject(result)) return { value: result, untouched: undefined };
+    const parts = Object.entries(result).map(
+      ([name, field]) => [name, this.#merge(fieldOf(returned, name), field, originAt(origin, name), names)] as const,
+    );
+    const fields = parts.map(([name, { value }]) => [name, value]);
+    for (const [name, field] of isObject(stored) && isObject(seen) ? Object.entries(stored) : []) {
+      if (Object.hasOwn(seen as JsonObject, name) || Object.hasOwn(result, name)) continue;
+      this.hiddenNames.add(name);
+      if (names?.has(name) !== false) fields.push([name, field]);
+    }
+    return {
+      value: Object.fromEntries(fields),
+      untouched: Object.fromEntries(parts.map(([name, { untouched }]) => [name, untouched])),
+    };
+  }
+
+  /** Finds the origin of each element of a list: by its mark, by its value, or by its position. */
+  #match(returned: unknown, result: readonly unknown[], origin: Origin): Origin[] {
+    const marks = result.map((_, at) => (fieldOf(returned, at) as Record<symbol, Origin> | undefined)?.[this.#mark]);
+    const elements = elementsOf(origin);
+    const taken = new Set(marks.map((mark) => mark?.seen));
+    const free = new Set(elements.filter(({ seen }) => typeof seen !== 'object' || !seen || !taken.has(seen)));
+    const byValue = new Map<string, Origin[]>();
+    for (const element of [...free].toReversed()) {
+      const text = JSON.stringify(element.seen);
+      (byValue.get(text) ?? byValue.set(text, []).get(text)!).push(element);
+    }
+    const origins = result.map((element, at) => marks[at] ?? byValue.get(JSON.stringify(element))?.pop());
+    for (const each of origins) if (each !== undefined) free.delete(each);
+    // A deep copy has lost all marks. Otherwise an object was either rebuilt or replaced, and its
+    // first field, usually an id, tells which.
+    const isCopy = result.length === elements.length && result.length > 1 && marks.every((mark) => !mark);
+    return origins.map((found, at) => {
+      const there = elements[at];
+      if (found !== undefined || there === undefined || !free.has(there)) return found ?? {};
+      const [first] = isObject(there.seen) ? Object.keys(there.seen) : [];
+      return isCopy || first === undefined || isSame(fieldOf(result[at], first), fieldOf(there.seen, first))
+        ? there
+        : {};
+    });
+  }
+}
+
+function originAt({ stored, seen }: Origin, name: string): Origin {
+  return {
+    stored: isObject(stored) ? fieldOf(stored, name) : undefined,
+    seen: isObject(seen) ? fieldOf(seen, name) : undefined,
+  };
+}
+
+function elementsOf({ stored, seen }: Origin): Origin[] {
+  if (!Array.isArray(seen)) return [];
+  const isAligned = Array.isArray(stored) && stored.length === seen.length;
+  return seen.map((element: unknown, at) => ({
+    stored: isAligned ? (stored[at] as unknown) : undefined,
+    seen: element,
+  }));
+}
