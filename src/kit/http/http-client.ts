@@ -24,7 +24,8 @@ import { keepSingleTraceparent } from './single-traceparent.ts';
 export interface HttpClientOptions {
   /**
    * Base URL of a host that is not in the service registry. Default: each request goes to an
-   * instance of the service whose name the client has.
+   * instance of the service whose name the client has. Only then does a request that a sharded
+   * instance refuses go on to the owner.
    */
   readonly url?: string | undefined;
   /**
@@ -287,7 +288,7 @@ export class HttpClient {
 
   #send(path: string, request: CallRequest): Promise<HttpAnswer> {
     const { url } = this.#options;
-    if (url !== undefined) return exchangeForOneShard(urlOf(url, path), request);
+    if (url !== undefined) return exchange(urlOf(url, path), request).catch(throwAsFinal);
     const picker = this.#parts.pick();
     return this.#sendToInstance(picker, path, request).catch(async (error: unknown) => {
       if (!KvorumError.is(error, 'ERR_NO_INSTANCE')) throw error;
@@ -341,6 +342,13 @@ interface CallRequest extends HttpRequest {
   readonly isRepeatable: boolean;
   /** Shards that the refusals of this call have named. */
   readonly refusedShards: Set<string>;
+}
+
+/** A fixed URL does not lead to the owner of a shard, so its refusal is final like any 409. */
+function throwAsFinal(error: unknown): never {
+  if (!KvorumError.is(error, 'ERR_NOT_OWNER')) throw error;
+  const { message, cause, code, details, outcome } = error;
+  throw Object.assign(new NonRetryableError(message, { cause }), { code, details, outcome });
 }
 
 /** A handler that needs two owners succeeds nowhere, and each attempt may repeat its first half. */

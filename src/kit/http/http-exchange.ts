@@ -103,13 +103,6 @@ function timeOf(date: unknown): number | null {
 }
 
 function statusError(what: string, { status, headers, body }: HttpAnswer): Error {
-  const hint = hintIn({ headers });
-  // The receiver is sharded, and promises that the request had no effect.
-  if (hint !== null) {
-    return new KvorumError('ERR_NOT_OWNER', `${what} was refused: another instance owns shard ${hint.shard}`, {
-      details: { ...hint, status, body },
-    });
-  }
   const { location, date, 'retry-after': retryAfter } = headers;
   const isDate = retryAfter !== undefined && !SECONDS.test(retryAfter) && date !== undefined;
   const problem = status < 300 ? 'is not the JSON that it claims to be' : `has status ${status}`;
@@ -118,6 +111,14 @@ function statusError(what: string, { status, headers, body }: HttpAnswer): Error
     outcome: 'unknown',
     details: { status, body, ...(retryAfter !== undefined && { retryAfter }), ...(isDate && { date }) },
   });
+  const hint = hintIn({ headers });
+  // The receiver is sharded, and promises that the request had no effect.
+  if (hint !== null) {
+    return new KvorumError('ERR_NOT_OWNER', `${what} was refused: another instance owns shard ${hint.shard}`, {
+      cause: error,
+      details: { ...hint, status, body },
+    });
+  }
   const isFinal = status >= 300 && status < 500 && !TRANSIENT.has(status);
   return isFinal ? new NonRetryableError(error.message, { cause: error }) : error;
 }

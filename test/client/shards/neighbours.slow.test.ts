@@ -3,7 +3,7 @@ import { beforeEach, expect, test, vi } from 'vitest';
 
 import type { KvorumError } from '../../../src/client/index.ts';
 import type { NotOwnerError } from '../../../src/client/shards/not-owner.ts';
-import { service } from '../../../src/kit/index.ts';
+import { NonRetryableError, service } from '../../../src/kit/index.ts';
 import { simCluster, type SimCluster } from '../../../src/testing/index.ts';
 
 let cluster: SimCluster;
@@ -132,16 +132,37 @@ test('httpClient follows a refusal to the owner, but only if that is registered'
   expect(outcomes).toContainEqual(expect.objectContaining({ code: 'ERR_NOT_OWNER' }));
 });
 
+test('with a fixed url, the refusal of a sharded instance is final', async () => {
+  let calls = 0;
+  cluster.serve('a.example', () => {
+    calls++;
+    return new Response(null, { status: 409, headers: { 'Kvorum-Owner': 'space=accounts&shard=3&version=1' } });
+  });
+  const app = await cluster.startProcess(async (options) => {
+    const payments = service('payments', options);
+    await payments.start();
+    return payments.httpClient('accounts', { url: 'http://a.example' });
+  });
+  const error = await app.run((accounts) => accounts.get('/42').catch((thrown: unknown) => thrown));
+  expect([NonRetryableError.is(error), calls]).toEqual([true, 1]);
+  expect(error).toMatchObject({
+    code: 'ERR_NOT_OWNER',
+    details: { shard: 3 },
+    cause: { code: 'ERR_HTTP_RESPONSE', details: { status: 409 } },
+  });
+});
+
 test('httpClient stops at a handler that needs two owners', async () => {
   let calls = 0;
   cluster.serve('a.example', () => {
     const headers = { 'Kvorum-Owner': `space=accounts&shard=${calls++ % 2}&version=1` };
     return new Response(null, { status: 409, headers });
   });
+  await cluster.run(cluster.client().services.register('accounts', { address: 'a.example' }));
   const app = await cluster.startProcess(async (options) => {
     const payments = service('payments', options);
     await payments.start();
-    return payments.httpClient('accounts', { url: 'http://a.example' });
+    return payments.httpClient('accounts');
   });
   const transfer = (idempotencyKey?: string): Promise<unknown> =>
     app.run((accounts) => accounts.post('/transfers', {}, { idempotencyKey }));
