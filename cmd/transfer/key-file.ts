@@ -22,6 +22,11 @@ export const FILE_LIMITS = `${MAX_FILE_BYTES / 1024 ** 2} MiB and ${MAX_FILE_KEY
 const FIELDS = new Set(['key', 'keyEncoding', 'value', 'encoding', 'contentType', 'lease']);
 const IGNORED_FIELDS = new Set(['createRevision', 'modRevision', 'version']);
 
+const ADD_FLAGS = 'For base64, add "flags": 0. If the values are plain text, write {"entries": [...]}';
+/** A word, number or path as people type it. Base64 mixes the cases within a word. */
+const TYPED = /^(?:[A-Z\d/+]*|[A-Z]?[a-z\d/+]*)$/u;
+const CONTROL = /(?![\t\n\r])\p{Cc}/u;
+
 export interface FileKey {
   readonly key: ByteKey;
   /** As base64. */
@@ -58,6 +63,7 @@ export function parseKeyFile(bytes: Uint8Array): KeyFile {
   const root = parseJsonFile(bytes, { allowsRounding: true });
   if (Array.isArray(root)) {
     const keys = readAll(root, ofConsul);
+    if (mayBePlainText(root as readonly Fields[])) throw new Error(`has values that may be plain text. ${ADD_FLAGS}`);
     return { keys, flagged: root.filter((entry: Fields) => (entry['flags'] ?? 0) !== 0).length, mayLackValues: false };
   }
   const { entries, nextCursor = null, header, kvs = [], more, count } = isObject(root) ? root : ({} as Fields);
@@ -115,10 +121,7 @@ function ofConsul({ key, value, flags }: Fields): FileKey {
   if (typeof (flags ?? 0) !== 'number') throw new Error('"flags" must be a number');
   // A list without flags may be written by hand, and a text such as "true" is also valid base64.
   if (typeof flags !== 'number' && typeof value === 'string' && !isBase64OfText(value)) {
-    throw new Error(
-      '"value" is not the base64 of a text. If it is base64 of other bytes, add "flags": 0. ' +
-        'If the values are plain text, write {"entries": [...]}',
-    );
+    throw new Error(`"value" is not the base64 of a text. ${ADD_FLAGS}`);
   }
   return {
     key: decode('key', key, 'utf8').toString('latin1'),
@@ -126,6 +129,19 @@ function ofConsul({ key, value, flags }: Fields): FileKey {
     contentType: null,
     isLeased: false,
   };
+}
+
+/**
+ * Whether a list has values without flags, and none of them shows that it is base64. For example,
+ * "WARN" is also the base64 of three bytes that are valid UTF-8.
+ */
+function mayBePlainText(entries: readonly Fields[]): boolean {
+  const values = entries.flatMap(({ flags, value }) =>
+    typeof flags !== 'number' && typeof value === 'string' && value !== '' ? value : [],
+  );
+  const mayBeTyped = (value: string): boolean =>
+    TYPED.test(value) || (!value.endsWith('=') && CONTROL.test(Buffer.from(value, 'base64').toString()));
+  return values.length > 0 && values.every(mayBeTyped);
 }
 
 function isBase64OfText(value: string): boolean {

@@ -89,8 +89,13 @@ test('files of etcdctl and Consul are imported, and keep the present content typ
 test('a file of Consul needs no flags, unless a value may be plain text', () => {
   const parse = (entry: object): unknown => parseKeyFile(Buffer.from(JSON.stringify([{ key: 'a', ...entry }])));
   expect(parse({ value: 'bmV3' })).toMatchObject({ keys: [{ value: 'bmV3' }], flagged: 0 });
-  expect(() => parse({ value: 'true' })).toThrow('add "flags": 0');
-  expect(parse({ value: 'true', flags: 0 })).toMatchObject({ keys: [{ value: 'true' }] });
+  for (const value of ['true', 'WARN', 'TRUE', 'UTF8', 'RUNS', 'ABcd']) {
+    expect(() => parse({ value }), value).toThrow('add "flags": 0');
+    expect(parse({ value, flags: 0 })).toMatchObject({ keys: [{ value }] });
+  }
+  // One value that nobody would type decides for the file.
+  const list = ['T05F', 'aG9zdA=='].map((value) => ({ key: value, value }));
+  expect(parseKeyFile(Buffer.from(JSON.stringify(list))).keys).toHaveLength(2);
 });
 
 test('a file with a byte order mark, CRLF or UTF-16 has the same keys', () => {
