@@ -1,6 +1,6 @@
 /** `withElection` with `repeat`. generated/outage-programs.ts has its outages. */
 import { once } from 'node:events';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 
 import { simCluster, type SimCluster } from '../../src/testing/index.ts';
 
@@ -76,4 +76,23 @@ test('a cluster that is down at the start is reported and awaited, but an invali
   expect(errors[0]).toMatchObject({ code: 'ERR_CLOSED' });
   const invalid = client.withElection('e', { repeat: true, ttl: 1 }, () => null);
   await expect(cluster.run(invalid)).rejects.toMatchObject({ code: 'ERR_INVALID_ARGUMENT' });
+});
+
+test('waits that begin during an outage go on with one warning, and an earlier wait gives none', async () => {
+  const cluster = await start();
+  const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => undefined);
+  onTestFinished(() => warn.mockRestore());
+  const client = cluster.client();
+  const term = await cluster.run(cluster.client().election('e').campaign());
+  const waits = [client.withElection('e', () => 'led')];
+  await cluster.advance('1s');
+  cluster.node('n1').crash();
+  await cluster.advance('90s');
+  expect(warn).not.toHaveBeenCalled();
+  waits.push(...['f', 'g'].map((name) => client.withElection(name, () => 'led')));
+  await cluster.advance('40s');
+  expect(warn.mock.calls).toEqual([[expect.stringContaining('during an outage'), 'KvorumWarning']]);
+  await cluster.run(cluster.node('n1').start());
+  await cluster.run(term.close());
+  expect(await cluster.run(Promise.all(waits))).toEqual(['led', 'led', 'led']);
 });

@@ -6,6 +6,7 @@ import { DEFAULT_TTL_MS, MAX_WAIT_MS } from '../../api/call-table/client-limits.
 import { Backoff } from '../../base/backoff.ts';
 import { durationMs } from '../../base/duration-option.ts';
 import { isTransient } from '../../base/retry.ts';
+import { warn } from '../../base/warning.ts';
 import { invalidOption, KvorumError } from '../../errors.ts';
 import type { Grant, GrantRequest } from '../transport/api.ts';
 import type { RunOptions } from '../calls/caller.ts';
@@ -191,6 +192,8 @@ async function waitForGrant(
   const isInherited = acquisition?.isInherited ?? false;
   /** A node may cancel the wait of an earlier caller late, and with it the wait of this one. */
   let mayBeCancelled = isInherited;
+  /** The cluster has answered this wait, which therefore did not begin during an outage. */
+  let hasLease = given !== undefined;
   try {
     for (let turn = 1; ; turn++) {
       const began = context.now();
@@ -202,6 +205,7 @@ async function waitForGrant(
         if (isLong && given === undefined) {
           const once = onceOf(options, turn === 1 ? 'lease' : `lease${turn}`);
           ownLease ??= await openLease(context, { ...options, ...once });
+          hasLease = true;
         }
         const lease = given ?? ownLease?.id;
         const request: GrantRequest = {
@@ -262,6 +266,7 @@ async function waitForGrant(
         // passed its barrier already, which only a request with the same key finds out.
         const isRepeatable = !isBarrier || error.outcome === 'none' || (isOutage && given === undefined);
         if (!isRepeatable || !(isLeaseLost || isOutage)) throw error;
+        if (!hasLease) warnOfOutage(context, calls.what, error);
         if (ownLease !== null && (isLeaseLost || (ownLease.signal.aborted && !isBarrier))) {
           addCleanup(ownLease.close());
           ownLease = null;
@@ -274,6 +279,18 @@ async function waitForGrant(
     if (ownLease !== null) addCleanup(ownLease.close());
     throw error;
   }
+}
+
+/** Clients that have warned. A warning for each wait would flood the log during an outage. */
+const warnedClients = new WeakSet<object>();
+
+function warnOfOutage({ root }: ClientContext, what: string, { message }: KvorumError): void {
+  if (warnedClients.has(root)) return;
+  warnedClients.add(root);
+  warn(
+    `the wait for ${what} has begun during an outage, and goes on until the cluster is back: ${message}. ` +
+      'To fail instead, give the call a wait of at most a minute, or a signal',
+  );
 }
 
 /**
