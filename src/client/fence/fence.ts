@@ -192,7 +192,8 @@ function onlyRow(rows: unknown): unknown {
     : (rows?.constructor?.name ?? typeof rows);
   throw invalidOption(
     'db',
-    `must give a list of at most one row, on SQLite without a promise or callback, but gave ${shape}`,
+    `must give a list of at most one row, on SQLite without a promise or callback, but gave ${shape}. ` +
+      'A mock must answer the statements on kvorum_fence with one row, such as { token: 1 }',
   );
 }
 

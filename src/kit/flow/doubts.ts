@@ -40,10 +40,12 @@ const CAUSES = {
   },
 } as const;
 
+export const KNOWN_FAILURE = 'If the step knows that it has failed, let it throw a NonRetryableError';
 /** Sequels of an unknown outcome, for steps without an undo. */
 export const UNDECLARED_EFFECT =
   'The flow gets the error, and a strict service holds the run unless the flow catches that. ' +
-  'With the option irreversible: true, it repeats the step until the outcome is known';
+  'With the option irreversible: true, it repeats the step until the outcome is known. ' +
+  KNOWN_FAILURE;
 export const ABANDONED_EFFECT = 'The run has failed or was cancelled, and nothing undoes that effect';
 /** Sequel for a step with an undo, in a service that is not strict. */
 export const KEYLESS_EFFECT =

@@ -539,6 +539,7 @@ describe('a payment without an undo whose answers are lost', () => {
 
   test('an operator can settle the step, without a further attempt', async () => {
     const { world, bank } = await pay();
+    expect(world.reports).toContainEqual(expect.stringMatching(/is held.*NonRetryableError/u));
     await world.call(({ orders, flow }) =>
       orders.settle(flow, ID, { step: 'charge', result: 'by hand', note: 'booked' }),
     );

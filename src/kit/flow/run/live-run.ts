@@ -21,7 +21,7 @@ import { runInContext } from '../../calls/call-context.ts';
 import { ownCopy } from '../../own-copy.ts';
 import type { KitContext } from '../../types.ts';
 import { RunChildren } from '../children/run-children.ts';
-import { reportDoubt } from '../doubts.ts';
+import { KNOWN_FAILURE, reportDoubt } from '../doubts.ts';
 import { idleEndOf } from '../loops/idle-loops.ts';
 import { waitForTurn } from '../loops/restarted-run.ts';
 import { RunRepairs } from '../repair/run-repairs.ts';
@@ -585,7 +585,10 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     if (this.resident.wakeUps.decisionRevision > this.#readAt) return this.#owner.reload(this);
     const delayMs = this.machine.hasReturned ? HELD_MS : Math.min(MAX_HELD_MS, HELD_MS * 2 ** this.resident.holds);
     this.#scheduler.replayAfter(delayMs, () => this.#owner.reload(this));
-    if (this.journal.hold(reason)) this.report(new KvorumError('ERR_RUN_STUCK', `the run is held: ${reason}`));
+    if (this.journal.hold(reason)) {
+      const advice = heldStep(this.journal) === null ? '' : `. ${KNOWN_FAILURE}`;
+      this.report(new KvorumError('ERR_RUN_STUCK', `the run is held: ${reason}${advice}`));
+    }
     if (!(await this.saveActive()) || this.machine.phase !== 'held') return;
     if (!this.repairs.dropInvalidMessage() && !this.repairs.reopenHeldStep()) this.#owner.idle(this);
     else if (await this.save()) this.#owner.reload(this);
