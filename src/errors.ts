@@ -120,7 +120,8 @@ export const ERRORS = {
   ERR_RUN_STUCK: { status: 409, title: 'The run cannot continue without help', retryable: false },
   /**
    * Another instance owns the shard of this key. The header `Kvorum-Owner` names it, with the space
-   * version. Remedy: Call that instance. `route()` does so by itself.
+   * version. Remedy: Call that instance. `route()` does so by itself. Outside of a request, change
+   * the key of an entity with `transact()` or `update()`.
    */
   ERR_NOT_OWNER: { status: 409, title: 'Another instance owns the shard', retryable: true },
   /**

@@ -29,6 +29,19 @@ const enclosing = hooks && new hooks.AsyncLocalStorage<readonly { shard: Drainin
 /** Shards with requests that `forward` has admitted. Their handlers run outside of any context. */
 const admitting = new WeakMap<object, Set<DrainingShard>>();
 
+/** The shard whose `onAcquire` or `worker` has started the caller, perhaps through a timer. */
+const working = hooks && new hooks.AsyncLocalStorage<object>();
+
+/** Calls a function of the user that works on a shard. */
+export function asWorkOn<T>(shard: object, work: () => T): T {
+  return working === undefined ? work() : working.run(shard, work);
+}
+
+/** Whether the caller belongs to `run` or to a function of this shard. True if nothing can tell. */
+export function isWorkOn(shard: DrainingShard): boolean {
+  return working === undefined || working.getStore() === shard || isCallOf(shard);
+}
+
 export function admittingShards(client: object): Set<DrainingShard> {
   if (!admitting.has(client)) admitting.set(client, new Set());
   return admitting.get(client)!;

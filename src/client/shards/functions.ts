@@ -1,12 +1,13 @@
 /** Functions of the user, prepared for the instance that calls them. */
 import type { ClientEnvironment } from '../../base/environment.ts';
 import { warn } from '../../base/warning.ts';
+import { asWorkOn } from './enclosing-call.ts';
 import type { InstanceHealth } from './instance-health.ts';
 import { invalid } from './options.ts';
 import type { ShardJoinOptions } from './options.ts';
 import { checkFunction } from './runtime-options.ts';
 import { ShardErrors } from './shard-errors.ts';
-import type { ReportError, ShardFunctions } from './shard.ts';
+import type { ReportError, Shard, ShardFunctions } from './shard.ts';
 import { acquireWith } from './worker.ts';
 
 /** Returns the functions of an instance. Throws ERR_INVALID_ARGUMENT (`details.option`). */
@@ -20,17 +21,21 @@ export function functionsOf(
   if (options.onAcquire !== undefined && worker !== undefined) {
     throw invalid('onAcquire', 'absent if worker is given');
   }
+  // The kit has no entities, and each context slows all promises of the process down.
+  const isTraced = options.onClock === undefined && (options.onAcquire ?? worker) !== undefined;
+  const within = <T>(shard: Shard, work: () => T): T => (isTraced ? asWorkOn(shard, work) : work());
   if (worker !== undefined) {
     checkFunction('worker', worker);
-    return { onAcquire: acquireWith(worker, { environment, onError, health }), onError };
+    const work = (shard: Shard): unknown => within(shard, () => worker(shard));
+    return { onAcquire: acquireWith(work, { environment, onError, health }), onError };
   }
   checkFunction('onAcquire', onAcquire);
   return {
     onAcquire: async (shard) => {
       try {
-        const end = await onAcquire(shard);
+        const end = await within(shard, () => onAcquire(shard));
         health.worked(shard);
-        return typeof end === 'function' ? end : () => undefined;
+        return typeof end === 'function' ? () => within(shard, end) : () => undefined;
       } catch (error) {
         health.failed(shard, error);
         throw error;

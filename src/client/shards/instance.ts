@@ -6,6 +6,7 @@ import { pause, sleep, within } from '../../base/environment.ts';
 import { shardOfKey } from '../../base/key-hash.ts';
 import { isTransient } from '../../base/retry.ts';
 import { utf8 } from '../../base/utf8.ts';
+import { warn } from '../../base/warning.ts';
 import { KvorumError } from '../../errors.ts';
 import { RateMeter } from '../calls/rate-meter.ts';
 import type { Attempt, ClientTransport } from '../transport/api.ts';
@@ -15,7 +16,8 @@ import { releaseOrExpire, undoUnanswered } from '../locks/lease.ts';
 import type { Entities, EntityOptions } from '../updates/entity-types.ts';
 import { InstanceEntities } from '../updates/instance-entities.ts';
 import { AcquireGate } from './acquire-gate.ts';
-import { admittingShards, asCallOf, isCallOf } from './enclosing-call.ts';
+import type { AdmittedRequest } from './admissions.ts';
+import { admittingShards, asCallOf, isCallOf, isWorkOn } from './enclosing-call.ts';
 import { Forwarder } from './forward/forwarder.ts';
 import type { InstanceHealth } from './instance-health.ts';
 import { InstanceLease } from './instance-lease.ts';
@@ -87,17 +89,24 @@ export interface ShardInstance extends AsyncDisposable {
   entities<T = unknown>(options: EntityOptions<T>): Entities<T>;
   /**
    * Passes a request of `node:http` to the owner of `key`, before its body is read. Resolves with
-   * true if it has answered. False means that this instance owns the key until the response ends:
-   * a handoff waits for that, and entities and `run` still work. Only the loss of the lease, the
-   * drain timeout or a commit without an answer ends the ownership earlier.
+   * true if it has answered. False means that this instance owns the key until the handler ends the
+   * response: a handoff waits for that, and entities and `run` still work. Only the loss of the
+   * lease, the drain timeout or a commit without an answer ends the ownership earlier.
+   *
+   * If the caller hangs up, the handler has three quarters of the drain timeout to end the
+   * response. A handoff does not wait for an event stream (`text/event-stream`) or a WebSocket. It
+   * closes their connections, so that the browser reconnects.
    *
    * A request makes one hop, and is repeated only if it had no effect. The owner authenticates it
-   * again, and finds the caller's address in `X-Forwarded-For`. Trailers and upgrades are dropped.
+   * again, and finds the caller's address in `X-Forwarded-For`. If a peer with a private address,
+   * such as your load balancer, has sent that header, it stays unchanged. Trailers are dropped. An
+   * upgrade or cleartext HTTP/2 cannot be forwarded, and causes a process warning at each instance.
    *
    * Its own errors are JSON with `code` and `outcome`. These had no effect: 400 for a missing key,
    * 413 for a body of more than 8 MiB, and 503 if no owner is reached within the `timeout` of the
    * client, or 128 MiB are buffered. These may have had one: 502 if the connection breaks, and 504
-   * if the owner loses its lease, or is silent for a minute before its answer.
+   * if the owner loses its lease, or is silent for a minute before its answer. They have the
+   * headers that `response` had before the call, such as those of CORS.
    *
    * @example
    * async function onRequest(request, reply) {
@@ -117,7 +126,7 @@ export interface ShardInstance extends AsyncDisposable {
    * `Lease.close`.
    *
    * Close your server afterwards. An instance that uses `forward` waits a further second, in which
-   * the others learn that it has left.
+   * the others learn that it has left. It then closes the event streams that it passes on.
    */
   close(): Promise<void>;
   /**
@@ -144,6 +153,9 @@ const MAX_WAITING = 10_000;
 const JOIN_GRACE_MS = 1000;
 /** Time in which others may still forward by an old map. A closing server would cut that off. */
 const LINGER_MS = 1000;
+const ENTITY_REMEDY =
+  'use entities after forward() or inside run() for their id. In a flow step, timer or webhook, change the key with ' +
+  'client.transact() or client.update(), or the row with SQL';
 
 export class InstanceHandle implements ShardInstance {
   readonly #context: ClientContext;
@@ -159,6 +171,7 @@ export class InstanceHandle implements ShardInstance {
   readonly #clash: SpaceClash;
   readonly #turns: KeyTurns | null;
   #entities: InstanceEntities | null = null;
+  #hasWarnedOfEntities = false;
   #forwarder: Forwarder | null = null;
   #lease: InstanceLease | null = null;
   /** True while the withdrawal decides when the instance joins. */
@@ -260,7 +273,7 @@ export class InstanceHandle implements ShardInstance {
     this.#forwarder ??= new Forwarder(this.#context, {
       space: this.#feed.space,
       lease: () => this.lease,
-      admit: (own, ended) => this.#admit(own, ended),
+      admit: (own, admitted) => this.#admit(own, admitted),
       refusalOf: (other) => this.#notOwner(shardOfKey(other, this.#shardCount)),
     });
     return this.#forwarder.forward(key, request, response);
@@ -391,19 +404,30 @@ export class InstanceHandle implements ShardInstance {
     const shard = shardOfKey(id, this.#shardCount);
     if (this.#isAcquiring(shard)) await this.#awaitShard(shard, limits);
     const own = this.#shards.get(shard);
+    if (!this.#hasWarnedOfEntities && (own === undefined || !(own.hasRequests || isWorkOn(own))))
+      this.#warnOfEntity(id);
     if (own !== undefined && (own.isServing || (isCallOf(own) && own.isHeld && !own.isDistrusted)))
       return own.run(call);
     // The handler may have stored another update. The header would make its caller repeat that.
     const { code, message, details } = this.#notOwner(shard);
-    throw new KvorumError(code, `${message}: use entities after forward(), or inside run()`, { details });
+    throw new KvorumError(code, `${message}: ${ENTITY_REMEDY}`, { details: { ...details, entity: id } });
   }
 
-  async #admit(key: string, ended: AbortSignal): Promise<boolean> {
+  /** A single instance owns all ids, so without this warning only production shows the mistake. */
+  #warnOfEntity(id: string): void {
+    this.#hasWarnedOfEntities = true;
+    const entity = `the entity ${JSON.stringify(id)} of shard space ${JSON.stringify(this.#feed.space)}`;
+    warn(
+      `${entity} is used outside of a request or function for its shard, which fails at all instances but its owner: ${ENTITY_REMEDY}`,
+    );
+  }
+
+  async #admit(key: string, request: AdmittedRequest): Promise<boolean> {
     const shard = shardOfKey(key, this.#shardCount);
     if (this.#isAcquiring(shard)) await this.#awaitShard(shard, {});
     const ownership = this.#shards.get(shard);
     if (ownership?.isOpen !== true) return false;
-    ownership.admit(ended, admittingShards(this.#context.root));
+    ownership.admit(request, admittingShards(this.#context.root));
     return true;
   }
 
@@ -548,6 +572,7 @@ export class InstanceHandle implements ShardInstance {
   }
 
   #forget(): void {
+    this.#forwarder?.closeStreams();
     this.#trials.stop();
     this.#unsubscribe();
     this.#context.untrack(this);

@@ -17,6 +17,7 @@ import { KvorumError } from '../../errors.ts';
 import type { RateMeter } from '../calls/rate-meter.ts';
 import { safePart } from '../locks/keep-alive.ts';
 import type { AcquireGate } from './acquire-gate.ts';
+import { Admissions, type AdmittedRequest } from './admissions.ts';
 import type { ShardOwnership } from './messages.ts';
 import { afterEffect } from './not-owner.ts';
 import { invalid } from './options.ts';
@@ -62,14 +63,14 @@ export class Ownership implements Shard {
   #deadline = Infinity;
   #cancelDeadline: () => void = () => undefined;
   #isDistrusted = false;
-  /** Functions that end the requests which `forward` has admitted. */
-  readonly #admitted = new Set<() => void>();
+  readonly #admissions: Admissions;
   #calls = 0;
   #onIdle: (() => void) | null = null;
 
   /** `earlier`: end of the previous ownership of the shard in this instance, null for none. */
   constructor(options: OwnershipOptions, { shard, token }: ShardOwnership, earlier: Promise<void> | null) {
     this.#options = options;
+    this.#admissions = new Admissions(options);
     this.space = options.space;
     this.scope = options.scope;
     this.number = shard;
@@ -107,7 +108,7 @@ export class Ownership implements Shard {
 
   /** Like `isOpen`, but also during a drain that waits for an admitted request. */
   get isServing(): boolean {
-    return this.isOpen || (this.#admitted.size > 0 && !this.#isDistrusted);
+    return this.isOpen || (this.#admissions.isAwaited && !this.#isDistrusted);
   }
 
   /** The memory of this owner may differ from its database. */
@@ -126,18 +127,20 @@ export class Ownership implements Shard {
     return this.isHeld ? Math.max(0, 1 - (this.#deadline - leaseNow(environment)) / drainTimeoutMs) : 0;
   }
 
-  /** Makes a drain wait until `ended` aborts. Only while `isOpen`. */
-  admit(ended: AbortSignal, admitting: Set<object>): void {
-    ended.throwIfAborted();
-    const end = (): void => {
-      if (!this.#admitted.delete(end)) return;
-      if (this.#admitted.size === 0) admitting.delete(this);
-      if (--this.#calls === 0) this.#onIdle?.();
-    };
+  /** Whether a request that `forward` has admitted may be using the shard. */
+  get hasRequests(): boolean {
+    return !this.#admissions.isEmpty;
+  }
+
+  /** Makes a drain wait for the handler of a request. Only while `isOpen`. */
+  admit(request: AdmittedRequest, admitting: Set<object>): void {
+    request.ended.throwIfAborted();
     this.#calls++;
-    this.#admitted.add(end);
     admitting.add(this);
-    ended.addEventListener('abort', end);
+    this.#admissions.add(request, () => {
+      if (!this.#admissions.isAwaited) admitting.delete(this);
+      if (--this.#calls === 0) this.#onIdle?.();
+    });
   }
 
   /** Resolves when calls are accepted, or never will be. */
@@ -178,7 +181,7 @@ export class Ownership implements Shard {
     this.#error = new KvorumError('ERR_SHARD_LOST', `shard ${this.number} of ${JSON.stringify(this.space)} ${reason}`);
     this.#cancelDeadline();
     this.#isOpen = false;
-    for (const end of this.#admitted) end();
+    this.#admissions.lose();
     // First, so that a listener of `draining` can tell a handoff from a loss.
     this.#lost.abort(this.#error);
     this.#stopWork();
@@ -189,6 +192,7 @@ export class Ownership implements Shard {
     this.#acquired.resolve();
     this.#drainBegan.resolve();
     this.#draining.abort();
+    this.#admissions.drain();
   }
 
   #checkDeadline(): void {

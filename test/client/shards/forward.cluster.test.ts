@@ -1,11 +1,14 @@
 /** `instance.forward` between two real servers. */
 import { once } from 'node:events';
 import http, { type IncomingMessage, type ServerResponse } from 'node:http';
+import http2 from 'node:http2';
 import type { AddressInfo } from 'node:net';
+import { PassThrough } from 'node:stream';
 import { buffer, text } from 'node:stream/consumers';
 import { gzipSync } from 'node:zlib';
-import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 
+import { headersForOwner } from '../../../src/client/shards/forward/proxy-headers.ts';
 import { MAX_BODY_BYTES } from '../../../src/client/shards/forward/request-bodies.ts';
 import { OWNER_HEADER, ownerHeader } from '../../../src/client/shards/not-owner.ts';
 import { startNode, type EmbeddedNode } from '../../../src/index.ts';
@@ -22,7 +25,7 @@ beforeAll(async () => {
 afterAll(() => node.close());
 
 /** Starts the owner of all shards, and an instance without any. The key is the header `key`. */
-async function start(handle: Handler, scheme = '') {
+async function start(handle: Handler, scheme = '', drainTimeout = 60_000) {
   const client = node.client({ timeout: scheme === '' ? '20s' : '3s' });
   const space = client.shards(`space-${++spaces}`);
   await space.create({ shards: 16, stabilizationTime: 1 });
@@ -32,7 +35,7 @@ async function start(handle: Handler, scheme = '') {
     const server = http.createServer().listen(0, '127.0.0.1');
     await once(server, 'listening');
     const { port } = server.address() as AddressInfo;
-    const instance = await space.join({ address: `${scheme}127.0.0.1:${port}`, ttl: '1m' });
+    const instance = await space.join({ address: `${scheme}127.0.0.1:${port}`, ttl: '1m', drainTimeout });
     const serve = async (request: IncomingMessage, response: ServerResponse): Promise<void> => {
       if (request.url === '/read-first') await text(request);
       if (await instance.forward(request.headers['key'] as string, request, response)) return;
@@ -47,8 +50,8 @@ async function start(handle: Handler, scheme = '') {
       server.close().closeAllConnections();
       await instance.abandon();
     });
-    const open = (headers: object = {}, path = '/'): http.ClientRequest =>
-      http.request({ host: '127.0.0.1', port, path, method: 'POST', headers: { key: '42', ...headers } });
+    const open = (headers: object = {}, path = '/', method = 'POST'): http.ClientRequest =>
+      http.request({ host: '127.0.0.1', port, path, method, headers: { key: '42', ...headers } });
     return { server, instance, open };
   };
   onTestFinished(() => client.close());
@@ -79,7 +82,7 @@ test('request and answer pass unchanged, except for the headers of their connect
   );
   request.write('chun');
   const head = await headOf(request.end('ked'));
-  expect(got).toMatchObject(['//a/../%2F?b=c', 'chunked', { ...sent, 'x-forwarded-for': 'first, 127.0.0.1' }, false]);
+  expect(got).toMatchObject(['//a/../%2F?b=c', 'chunked', { ...sent, 'x-forwarded-for': 'first' }, false]);
   expect([head.statusCode, head.headers['set-cookie'], head.headers['x-own']]).toEqual([
     201,
     ['a=1', 'b=2'],
@@ -179,4 +182,135 @@ test('buffered bodies have a common limit, which leaves room for small ones and 
   goOn.resolve();
   await Promise.all(answers);
   expect(await answerOf(other.open().end(body))).toBe('200 ');
+});
+
+test('a handoff waits for the handler of a caller that has hung up', async () => {
+  const [goOn, paid] = [Promise.withResolvers<void>(), Promise.withResolvers<unknown>()];
+  const responses: ServerResponse[] = [];
+  const { owner, other } = await start(async (_, response) => {
+    responses.push(response.writeHead(200));
+    await goOn.promise;
+    paid.resolve(owner.instance.entities({ prefix: 'bills/' }).update('42', () => 'paid'));
+    response.end();
+  });
+  const request = other
+    .open()
+    .on('error', () => undefined)
+    .end();
+  await expect.poll(() => responses).toHaveLength(1);
+  request.destroy();
+  await expect.poll(() => responses[0]!.closed).toBe(true);
+  const closed = owner.instance.close();
+  await expect.poll(() => other.instance.owned).toHaveLength(15);
+  goOn.resolve();
+  expect(await paid.promise).toBe('paid');
+  await closed;
+});
+
+test.for([
+  { handler: 'has ended a response that nobody reads', drainTimeout: 600_000, hangsUp: false },
+  { handler: 'pipes to a caller that has hung up', drainTimeout: 600_000, hangsUp: true },
+  { handler: 'never responds to a caller that has hung up', drainTimeout: 2000, hangsUp: true },
+])('a shard is released in good order if a handler $handler', async ({ handler, drainTimeout, hangsUp }) => {
+  const { owner, handled, space } = await start(
+    (_, response) => {
+      if (handler.includes('ended')) response.end(Buffer.alloc(32 * 2 ** 20));
+      if (handler.includes('pipes')) new PassThrough().pipe(response);
+    },
+    '',
+    drainTimeout,
+  );
+  const number = await space.shardOf('42');
+  const shard = owner.instance.owned.find((each) => each.number === number)!;
+  const request = owner
+    .open()
+    .on('error', () => undefined)
+    .on('response', (head) => head.on('error', () => undefined))
+    .end();
+  await expect.poll(() => handled).toHaveLength(1);
+  if (hangsUp) request.destroy();
+  shard.release();
+  await once(shard.signal, 'abort');
+  expect(String(shard.signal.reason)).toMatch(/was released$/u);
+});
+
+const STREAM = { 'content-type': 'text/event-stream; charset=utf-8' };
+
+test('an event stream does not hold up a handoff, and is closed only when its own shard moves', async () => {
+  const { owner, other, space } = await start(
+    (_, response) => response.writeHead(200, STREAM).write(':\n\n'),
+    '',
+    600_000,
+  );
+  const moving = await headOf(other.open().end());
+  const staying = await headOf(other.open({ key: '43' }).end());
+  expect(await space.shardOf('43')).not.toBe(await space.shardOf('42'));
+  await space.move(await space.shardOf('42'), other.instance.name);
+  await expect(text(moving)).rejects.toThrow('aborted');
+  await expect.poll(() => other.instance.owned).toHaveLength(1);
+  expect([staying.destroyed, owner.instance.owned.length]).toEqual([false, 15]);
+  // The stream passes through the other instance, whose server could not close otherwise.
+  await Promise.all([other.instance.close(), expect(text(staying)).rejects.toThrow('aborted')]);
+});
+
+test('an event stream that begins after the loss of its shard is closed', async () => {
+  const { owner } = await start(async (_, response) => {
+    await owner.instance.abandon();
+    response.writeHead(200, STREAM).write(':\n\n');
+  });
+  await expect(answerOf(owner.open().end())).rejects.toThrow(/aborted|hang up/u);
+});
+
+test('the marker of a hop counts only for its own space, and no handler sees it', async () => {
+  const { other, space } = await start(({ headers, headersDistinct, rawHeaders }, response) =>
+    response.end(JSON.stringify([headers, headersDistinct, rawHeaders])),
+  );
+  const answer = await answerOf(other.open({ 'kvorum-forwarded': 'space=another' }).end());
+  expect(answer).toMatch(/^200 .*1\.1 kvorum/u);
+  expect(answer).not.toContain('kvorum-forwarded');
+  expect(await answerOf(other.open({ 'kvorum-forwarded': `space=${space.name}` }).end())).toMatch(/^409 /u);
+});
+
+test('only a private peer that has sent X-Forwarded-For is not added to it', () => {
+  const forwardedFor = (remoteAddress: string, ...rawHeaders: string[]): unknown =>
+    headersForOwner({ rawHeaders, headers: {}, socket: { remoteAddress } } as never, 0, 'a')['x-forwarded-for'];
+  for (const peer of ['10.0.0.1', '::ffff:172.31.0.1', '192.168.1.1', '100.64.0.1', '::1', 'fd00::1']) {
+    expect([forwardedFor(peer, 'X-Forwarded-For', 'first'), forwardedFor(peer)]).toEqual([['first'], peer]);
+  }
+  for (const peer of ['203.0.113.7', '::ffff:172.32.0.1', '100.128.0.1', '101.0.0.1', '2001:db8::1', 'fd::1']) {
+    expect(forwardedFor(peer, 'X-Forwarded-For', 'first')).toBe(`first, ${peer}`);
+  }
+});
+
+test('the early refusal of an upload reaches its caller', async () => {
+  const arrived: boolean[] = [];
+  const { other } = await start((request, response) => {
+    arrived.push(request.complete && !request.readableDidRead);
+    response.writeHead(413, { connection: 'close' }).end('too large');
+  });
+  for (const bytes of [100_000, MAX_BODY_BYTES]) {
+    expect(await answerOf(other.open().end(Buffer.alloc(bytes)))).toBe('413 too large');
+  }
+  expect(arrived).toEqual([true, true]);
+});
+
+test('the owner warns once of a WebSocket and of cleartext HTTP/2, and not of entities in a handler', async () => {
+  const warn = vi.spyOn(process, 'emitWarning').mockReturnValue();
+  onTestFinished(() => warn.mockRestore());
+  const { owner } = await start(async (_, response) =>
+    response.end(String(await owner.instance.entities({ prefix: 'none/' }).get('42'))),
+  );
+  expect([await answerOf(owner.open({ upgrade: 'h2c' }, '/', 'GET').end()), warn.mock.calls]).toEqual(['200 null', []]);
+  for (const _ of [1, 2]) await answerOf(owner.open({ upgrade: 'websocket' }, '/', 'GET').end());
+  const server = http2.createServer(
+    (request, response) => void owner.instance.forward('42', request, response).then(() => response.end()),
+  );
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  const session = http2.connect(`http://127.0.0.1:${(server.address() as AddressInfo).port}`);
+  onTestFinished(() => void server.close());
+  await text(session.request()).finally(() => session.close());
+  expect(warn.mock.calls.map(([message]) => message)).toEqual([
+    expect.stringContaining('WebSocket'),
+    expect.stringContaining('HTTP/2'),
+  ]);
 });

@@ -1,7 +1,8 @@
 /** The rules of `update` and of entities, one by one. histories.slow.test.ts has the faults. */
 import { AsyncLocalStorage } from 'node:async_hooks';
+import { once } from 'node:events';
 import { DatabaseSync } from 'node:sqlite';
-import { beforeEach, describe, expect, onTestFinished, test } from 'vitest';
+import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { z } from 'zod';
 
 import {
@@ -12,6 +13,7 @@ import {
   value,
   type Client,
   type KvorumError,
+  type Shard,
   type ShardInstance,
 } from '../../../src/client/index.ts';
 import { MAX_CALLS_OF_KEY } from '../../../src/client/updates/change-queues.ts';
@@ -285,7 +287,7 @@ describe('entities', () => {
     });
     await cluster.until(() => instance.owned.length < 16, 'the shard drains');
     const refusal = await counts.get('a').catch((error: unknown) => error);
-    expect(refusal).toMatchObject({ code: 'ERR_NOT_OWNER' });
+    expect(refusal).toMatchObject({ code: 'ERR_NOT_OWNER', message: expect.stringMatching(/transact.*update/u) });
     expect(refusal).not.toHaveProperty('headers');
     const nested = instance.run('b', () => counts.get('a'));
     await expect(nested).rejects.toMatchObject({ code: 'ERR_NOT_OWNER', outcome: 'unknown' });
@@ -302,6 +304,36 @@ describe('entities', () => {
       }),
     );
     expect(await all(transfer)).toEqual([1]);
+  });
+
+  test('an entity causes one warning outside of run and the functions of its shard, and none inside', async () => {
+    const warn = vi.spyOn(process, 'emitWarning').mockReturnValue();
+    onTestFinished(() => warn.mockRestore());
+    const number = await cluster.run(client.shards('counts').shardOf('a'));
+    const reads: Promise<unknown>[] = [];
+    const read = async (shard: Shard): Promise<void> => {
+      await new Promise<void>((resolve) => void cluster.time.schedule(100, resolve));
+      const own = joined.find(({ owned }) => owned.includes(shard));
+      if (shard.number === number) reads.push(own!.entities({ prefix: 'n/' }).get('a'));
+      await once(shard.draining, 'abort');
+    };
+    const joined: ShardInstance[] = [];
+    for (const options of [{ worker: read }, { onAcquire: (shard: Shard) => void read(shard) }]) {
+      joined.push(await cluster.run(client.shards(`space-${joined.length}`).join({ shards: 16, ...options })));
+    }
+    await cluster.until(() => reads.length === 2, 'both functions have read');
+    const counts = instance.entities<number>({ prefix: 'n/' });
+    expect(
+      await all(
+        ...reads,
+        instance.run('a', () => counts.get('a')),
+      ),
+    ).toEqual([null, null, null]);
+    expect(warn).not.toHaveBeenCalled();
+    await all(instance.run('b', () => counts.get('a')));
+    expect(warn.mock.calls).toEqual([[expect.stringMatching(/"a".*transact.*update/u), 'KvorumWarning']]);
+    await all(counts.get('a'));
+    expect(warn).toHaveBeenCalledOnce();
   });
 
   test('a silent connection blocks its id only until the shard is loaded anew', async () => {

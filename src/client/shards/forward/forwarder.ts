@@ -1,20 +1,23 @@
 /**
  * Forwarder implements `ShardInstance.forward`: a request is admitted here, or answered elsewhere.
  *
- * The decision is made before the handler, and holds until the response ends. If the handler itself
+ * The decision is made before the handler, and holds until the handler ends. If the handler itself
  * met a handoff, its refusal would pass the program's error handler, which may turn it into any
  * answer. The sender could then not tell that the request had no effect.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 
 import { Backoff } from '../../../base/backoff.ts';
+import { warn } from '../../../base/warning.ts';
 import { invalidOption, KvorumError, messageOf } from '../../../errors.ts';
 import type { ClientContext } from '../../client-context.ts';
 import { checkId } from '../../updates/instance-entities.ts';
+import type { AdmittedRequest } from '../admissions.ts';
 import { ADMITTED_HEADER, hintIn, OWNER_HEADER, ownerHeader, type NotOwnerError } from '../not-owner.ts';
 import { Lookup, nextOwner, ROUTE_BACKOFF, withoutAddress } from '../routing.ts';
+import { admittedRequest, isEventStream, obstacleOf } from './admitted-request.ts';
 import { sendToOwner, type Exchange, type Refusal } from './owner-hop.ts';
-import { FORWARDED_HEADER } from './proxy-headers.ts';
+import { hasMadeHop, removeMarker } from './proxy-headers.ts';
 import { checkBodySize, refuseReadBody, RequestBodies } from './request-bodies.ts';
 
 /** Reason of the signal of an exchange. One for all, since an error costs a stack trace. */
@@ -23,8 +26,8 @@ const ENDED = new KvorumError('ERR_CLOSED', 'the response has ended');
 export interface ForwardingInstance {
   readonly space: string;
   lease(): string;
-  /** Keeps the key's shard until `ended` aborts. Resolves with false if it is not owned. */
-  admit(key: string, ended: AbortSignal): Promise<boolean>;
+  /** Keeps the key's shard for the handler. Resolves with false if it is not owned. */
+  admit(key: string, request: AdmittedRequest): Promise<boolean>;
   refusalOf(key: string): NotOwnerError;
 }
 
@@ -32,6 +35,9 @@ export class Forwarder {
   readonly #context: ClientContext;
   readonly #instance: ForwardingInstance;
   readonly #bodies = new RequestBodies();
+  /** Responses that another instance is giving. */
+  readonly #routed = new Set<ServerResponse>();
+  readonly #warnings = new Set<string>();
 
   constructor(context: ClientContext, instance: ForwardingInstance) {
     this.#context = context;
@@ -45,22 +51,41 @@ export class Forwarder {
     }
     refuseReadBody(request);
     if (response.destroyed || response.writableEnded) return true;
+    this.#warnOfObstacle(request);
     const exchange = { request, response, ended: endOf(request, response) };
     try {
       const key = checkId(given);
       checkBodySize(Number(request.headers['content-length']));
+      const isForwarded = hasMadeHop(request, this.#instance.space);
+      // Each hop uses HTTP/1.1.
+      if (isForwarded && request.httpVersionMajor === 1) await this.#bodies.awaitArrival(request, exchange.ended);
       if (await this.#admit(key, exchange)) return false;
-      if (request.headers[FORWARDED_HEADER] !== undefined) throw this.#instance.refusalOf(key);
-      return await this.#route(key, exchange);
+      if (isForwarded) throw this.#instance.refusalOf(key);
+      this.#routed.add(response);
+      return await this.#route(key, exchange).finally(() => this.#routed.delete(response));
     } catch (error) {
       if (!exchange.ended.aborted) answerWith(error, exchange);
       return true;
     }
   }
 
-  async #admit(key: string, { response, ended }: Exchange): Promise<boolean> {
-    if (!(await this.#instance.admit(key, ended))) return false;
-    response.setHeader(ADMITTED_HEADER, '1');
+  /** Closes the event streams that pass through this instance, which would keep its server open. */
+  closeStreams(): void {
+    for (const response of this.#routed) if (isEventStream(response)) response.destroy();
+  }
+
+  /** The owner warns too, so that a test with one instance shows the mistake. */
+  #warnOfObstacle(request: IncomingMessage): void {
+    const obstacle = obstacleOf(request);
+    if (obstacle === null || this.#warnings.has(obstacle)) return;
+    this.#warnings.add(obstacle);
+    warn(`shard space ${JSON.stringify(this.#instance.space)}: forward() ${obstacle}`);
+  }
+
+  async #admit(key: string, exchange: Exchange): Promise<boolean> {
+    if (!(await this.#instance.admit(key, admittedRequest(exchange)))) return false;
+    exchange.response.setHeader(ADMITTED_HEADER, '1');
+    removeMarker(exchange.request);
     return true;
   }
 

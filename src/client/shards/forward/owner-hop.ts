@@ -5,6 +5,7 @@ import { KvorumError, messageOf } from '../../../errors.ts';
 import { builtin } from '../../transport/builtin.ts';
 import type { MapFeed } from '../map-feed.ts';
 import { refusalInResult } from '../no-effect.ts';
+import { ADMITTED_HEADER } from '../not-owner.ts';
 import type { ShardOwner } from '../routing.ts';
 import { endToEndHeaders, headersForOwner } from './proxy-headers.ts';
 
@@ -49,7 +50,7 @@ export function sendToOwner(
   const options = {
     method: request.method,
     path: request.originalUrl ?? request.url,
-    headers: headersForOwner(request, body.length),
+    headers: headersForOwner(request, body.length, response.hasHeader(ADMITTED_HEADER) ? null : feed.space),
     agent: agents.get(url.protocol),
     // Otherwise the caller's `Host` would choose the name that the certificate must have.
     servername: /^(?:[\d.]+|\[.*)$/u.test(url.hostname) ? '' : url.hostname,
@@ -70,12 +71,12 @@ export function sendToOwner(
     else resolve({ cause: error, version: 0 });
     hop.destroy();
   };
-  const onError = (error: unknown): void =>
-    fail(
-      'ERR_HTTP_RESPONSE',
-      `has not answered: ${(error as { readonly code?: string }).code ?? messageOf(error)}`,
-      error,
-    );
+  const onError = (error: unknown): void => {
+    // An owner may close the connection after a response that it has given before the whole body.
+    if (answer?.complete === true) return;
+    const reason = (error as { readonly code?: string }).code ?? messageOf(error);
+    fail('ERR_HTTP_RESPONSE', `has not answered: ${reason}`, error);
+  };
   const onSilence = (): void => {
     // A slow caller holds the answer back.
     if (response.writableNeedDrain) watchSilence();
@@ -116,7 +117,7 @@ export function sendToOwner(
       passOn(head, response);
       head.on('data', watchSilence);
     } catch (error) {
-      onError(error);
+      fail('ERR_HTTP_RESPONSE', `has given a response that cannot be passed on: ${messageOf(error)}`, error);
     }
   });
   ended.addEventListener('abort', onEnded);

@@ -1,8 +1,17 @@
 /** Headers of forwarded requests and responses (RFC 9110, 7.6). */
 import type { IncomingMessage } from 'node:http';
 
-/** Marks a request that has made its one hop. It grants nothing, so any caller may send it. */
-export const FORWARDED_HEADER = 'kvorum-forwarded';
+/**
+ * Marks a request that has made its one hop in a shard space. It grants nothing, so any caller may
+ * send it.
+ */
+const FORWARDED_HEADER = 'kvorum-forwarded';
+/** Marker that counts for every space. Instances of 0.7.0 send no other. */
+const ANY_SPACE = '1';
+
+/** Loopback, link-local and private addresses (RFC 1918, 4193 and 6598). */
+const PRIVATE =
+  /^(?:(?:::ffff:)?(?:10|127|169\.254|172\.(?:1[6-9]|2\d|3[01])|192\.168|100\.(?:6[4-9]|[7-9]\d|1[01]\d|12[0-7]))\.|::1$|f[cd][\da-f]{2}:|fe[89ab][\da-f]:)/iu;
 
 /** Headers that concern one connection. This instance has answered `Expect`, and drops trailers. */
 const HOP_BY_HOP: ReadonlySet<string> = new Set([
@@ -36,7 +45,30 @@ export function endToEndHeaders({ rawHeaders, headers }: IncomingMessage): Map<s
   return kept;
 }
 
-export function headersForOwner(request: IncomingMessage, bodyBytes: number): Record<string, string | string[]> {
+export function hasMadeHop({ headers }: IncomingMessage, space: string): boolean {
+  return headers[FORWARDED_HEADER] === markerOf(space) || headers[FORWARDED_HEADER] === ANY_SPACE;
+}
+
+/** A handler may pass its headers on to another service, which must be free to make its own hop. */
+export function removeMarker(request: IncomingMessage): void {
+  if (request.headers[FORWARDED_HEADER] === undefined) return;
+  const { headers, headersDistinct, rawHeaders } = request;
+  // Node.js makes both objects from `rawHeaders` when they are first read. HTTP/2 has only one.
+  for (const each of [headers, headersDistinct ?? {}]) Reflect.deleteProperty(each, FORWARDED_HEADER);
+  for (let at = rawHeaders.length - 2; at >= 0; at -= 2) {
+    if (rawHeaders[at]!.toLowerCase() === FORWARDED_HEADER) rawHeaders.splice(at, 2);
+  }
+}
+
+/**
+ * `space` is null if another space has admitted the request here. Its marker is gone, so the two
+ * owners could otherwise pass the request back and forth.
+ */
+export function headersForOwner(
+  request: IncomingMessage,
+  bodyBytes: number,
+  space: string | null,
+): Record<string, string | string[]> {
   const headers: Map<string, string | string[]> = endToEndHeaders(request);
   const append = (name: string, value: string): unknown =>
     headers.set(name, [headers.get(name) ?? [], value].flat().join(', '));
@@ -45,7 +77,14 @@ export function headersForOwner(request: IncomingMessage, bodyBytes: number): Re
   if (bodyBytes > 0) headers.set('content-length', String(bodyBytes));
   if (!headers.has('x-forwarded-proto'))
     headers.set('x-forwarded-proto', 'encrypted' in request.socket ? 'https' : 'http');
-  append('x-forwarded-for', request.socket.remoteAddress ?? 'unknown');
+  const peer = request.socket.remoteAddress;
+  // An owner that trusts one proxy would take a further address, the proxy's own, for the caller.
+  const isProxied = headers.has('x-forwarded-for') && (peer === undefined || PRIVATE.test(peer));
+  if (!isProxied) append('x-forwarded-for', peer ?? 'unknown');
   append('via', `${request.httpVersion} kvorum`);
-  return Object.fromEntries(headers.set(FORWARDED_HEADER, '1'));
+  return Object.fromEntries(headers.set(FORWARDED_HEADER, space === null ? ANY_SPACE : markerOf(space)));
+}
+
+function markerOf(space: string): string {
+  return new URLSearchParams({ space }).toString();
 }

@@ -6,6 +6,8 @@ import { invalid, KvorumError } from '../../../errors.ts';
 
 export const MAX_BODY_BYTES = 8 * 2 ** 20;
 const MAX_BUFFERED_BYTES = 128 * 2 ** 20;
+/** Size up to which a body leaves its sender in one write, which no response can interrupt. */
+const SMALL_BODY_BYTES = 8 * 1024;
 
 /** Throws if the program has consumed the body, even at the owner: a test must show the mistake. */
 export function refuseReadBody(request: IncomingMessage): void {
@@ -24,6 +26,28 @@ export function checkBodySize(bytes: number): void {
 
 export class RequestBodies {
   #bytes = 0;
+
+  /**
+   * Waits until the body of a forwarded request has arrived, and leaves it unread for the handler.
+   *
+   * A handler may refuse an upload at once and close the connection. The sender's next write would
+   * fail, and Node.js would then drop the response that it has not read yet (RFC 9112, 9.6).
+   */
+  async awaitArrival(request: IncomingMessage, ended: AbortSignal): Promise<void> {
+    const length = Number(request.headers['content-length']);
+    if (!(length > SMALL_BODY_BYTES) || request.complete || this.#bytes + 2 * length > MAX_BUFFERED_BYTES) return;
+    ended.throwIfAborted();
+    const { promise, resolve, reject } = Promise.withResolvers<void>();
+    // A stream returns nothing of a read that is too long, and buffers that much.
+    const look = (): void => (request.complete ? resolve() : void request.read(length + 1));
+    this.#bytes += length;
+    ended.addEventListener('abort', () => {
+      this.#bytes -= length;
+      reject(reasonOf(ended));
+    });
+    request.on('readable', look);
+    await promise.finally(() => request.off('readable', look));
+  }
 
   /** Reads a body, which counts as buffered until `ended` aborts. */
   read(request: IncomingMessage, ended: AbortSignal): Promise<Uint8Array> {

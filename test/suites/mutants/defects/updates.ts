@@ -125,14 +125,14 @@ export const updates = inArea('shards', [
     name: 'forward-admits-in-vain',
     file: 'src/client/shards/ownership.ts',
     about: 'The calls of an admitted request work during a drain.',
-    find: 'this.#admitted.size > 0 && ',
+    find: 'this.#admissions.isAwaited && ',
     replace: 'false && ',
   },
   {
     name: 'forward-hops-twice',
     file: 'src/client/shards/forward/forwarder.ts',
     about: 'A request makes one hop at most.',
-    find: 'request.headers[FORWARDED_HEADER] !== undefined',
+    find: 'hasMadeHop(request, this.#instance.space)',
     replace: 'false',
   },
   {

@@ -1,0 +1,44 @@
+/** Tells from a request of `node:http` what its handler is doing, and whether it can make a hop. */
+import type { IncomingMessage, ServerResponse } from 'node:http';
+
+import type { AdmittedRequest } from '../admissions.ts';
+import type { Exchange } from './owner-hop.ts';
+
+export function admittedRequest({ request, response, ended }: Exchange): AdmittedRequest {
+  // A pipe never ends a response whose caller has hung up.
+  let isPiped = false;
+  response.once('pipe', () => (isPiped = true));
+  return {
+    ended,
+    state() {
+      if (response.writableEnded || (isPiped && ended.aborted)) return 'done';
+      return isEventStream(response) || isWebSocket(request) ? 'streaming' : 'running';
+    },
+    // After `end`, the handler's next write would raise an error that nothing catches.
+    close: () => void response.destroy(),
+  };
+}
+
+/** `getHeader` also knows the headers of `writeHead`, because `forward` has set one before. */
+export function isEventStream(response: ServerResponse): boolean {
+  return /^\s*text\/event-stream\b/iu.test(String(response.getHeader('content-type')));
+}
+
+/** Returns the problem and its remedy if requests such as this one work only at the owner. */
+export function obstacleOf(request: IncomingMessage): string | null {
+  if (isWebSocket(request)) {
+    return (
+      'cannot pass on a WebSocket upgrade, so it works only at the owner. Use server-sent events, or accept the ' +
+      'WebSocket at any instance and follow the key with client.watch()'
+    );
+  }
+  if (request.httpVersionMajor < 2 || 'encrypted' in request.socket) return null;
+  return (
+    'calls the owner with HTTP/1.1, which a server for cleartext HTTP/2 does not accept. Serve HTTP/1.1 at the ' +
+    'address of the instance, or use TLS with allowHTTP1'
+  );
+}
+
+function isWebSocket({ method, headers }: IncomingMessage): boolean {
+  return method === 'GET' && headers.upgrade?.toLowerCase() === 'websocket';
+}
