@@ -12,6 +12,32 @@ test('strict must be true or false', () => {
   expect(() => service('orders', { strict: 'false' as never })).toThrow(/strict.*true or false/u);
 });
 
+test.for([
+  { strict: true, state: 'held', effects: ['charge'], corrected: ['charge', 'mark'] },
+  { strict: false, state: 'failed', effects: ['charge', 'refund'], corrected: ['charge', 'refund'] },
+])('a step that uses an entity of another instance leaves its run $state (strict: $strict)', async (expected) => {
+  const world = await LedgerWorld.create();
+  const instance = await world.cluster.run(world.cluster.client().shards('bills').join({ shards: 16 }));
+  await world.cluster.run(instance.close());
+  const bills = instance.entities({ prefix: 'bills/' });
+  const codeWith =
+    (mark: (attempt: StepAttempt) => unknown): Code =>
+    (orders) =>
+      orders.flow('checkout', async (run) => {
+        await run.step('charge', world.effect('charge'), { undo: world.effect('refund') });
+        await run.step('mark', mark, { attempts: 1 });
+      });
+  await world.up(
+    codeWith(() => bills.update(ID, () => 'paid')),
+    { strict: expected.strict },
+  );
+  await world.start();
+  expect([(await world.order()).state, world.effects]).toEqual([expected.state, expected.effects]);
+  await world.down();
+  await world.up(codeWith(world.effect('mark')), { strict: expected.strict });
+  expect(world.effects).toEqual(expected.corrected);
+});
+
 describe('a step with an unknown outcome', () => {
   /** The bank books and then fails. The flow catches the error, and charges elsewhere. */
   async function charge(options: Parameters<LedgerWorld['up']>[1], limits: StepOptions = { attempts: 2 }) {

@@ -1,5 +1,6 @@
 /** Answers that the function of a flow gets for its steps and waits. */
 import { withPlaceholders } from '../../../base/stored-json.ts';
+import { KvorumError } from '../../../errors.ts';
 import { ownCopy } from '../../own-copy.ts';
 import { resultName } from '../records.ts';
 import type { JournalEntry } from '../records.ts';
@@ -20,4 +21,10 @@ export function forever(): Promise<never> {
 export function otherType(name: string, asked: string, stored: string): string {
   const text = `the journal has ${decodeURIComponent(name)} as a ${stored}, and the code uses it as a ${asked}`;
   return `${text}: give the new one another name`;
+}
+
+/** Whether a step has used an entity of another instance, which no further attempt can fix. */
+export function isForeignEntity(error: unknown): boolean {
+  const causes = [error, error instanceof Error && error.cause];
+  return causes.some((cause) => KvorumError.is(cause, 'ERR_NOT_OWNER') && 'entity' in cause.details);
 }

@@ -30,7 +30,7 @@ import type { RunRepairs } from '../repair/run-repairs.ts';
 import { childCallId } from '../run-id.ts';
 import { restoredError, storedError, withUnknownOutcome } from '../stored-error.ts';
 import type { StepOutcome } from './attempts.ts';
-import { forever, otherType, valueOf } from './call-results.ts';
+import { forever, isForeignEntity, otherType, valueOf } from './call-results.ts';
 import { enterFlow } from './flow-context.ts';
 import type { Journal } from './journal.ts';
 import { MessageCounts } from './message-counts.ts';
@@ -331,7 +331,9 @@ export class RunCalls implements CalledRun {
     const sequel = sequelOf(step, outcome, { hasEffect, hasUndo, isStrict, isDoubted, isAbandoned });
     if (sequel !== null) this.#run.reportUnknown(name, sequel);
     if (doubt !== undefined && 'error' in outcome && outcome.unstored !== undefined && !isInner && !isAbandoned)
-      return this.#holdUnstored(name, open, doubt, outcome.error);
+      return this.#holdOpen(name, open, doubt, outcome.error);
+    if (isStrict && 'error' in outcome && isForeignEntity(outcome.error) && !isInner && !isAbandoned)
+      return this.#holdOpen(name, open, doubt, outcome.error);
     const end = this.#run.now();
     if (fields.isOptional) this.#run.order.insert(name);
     await this.#run.turn(name);
@@ -361,10 +363,10 @@ export class RunCalls implements CalledRun {
     return entry.isWithheld === true ? this.#withhold(call) : this.doubtedErrors.answer(name, entry, cause);
   }
 
-  /** The step has taken effect, and a `catch` would take the error for a refusal. It stays open. */
-  #holdUnstored(name: string, fields: JournalEntry, doubt: StepDoubt, error: unknown): Promise<never> {
+  /** The step has a bug, and the flow would take its error for a refusal. The step stays open. */
+  #holdOpen(name: string, fields: JournalEntry, doubt: StepDoubt | undefined, error: unknown): Promise<never> {
     this.#uncertain.set(name, fields);
-    if (doubt.isKeyless) this.#journal.set(name, { ...fields, ...this.#journal.entries.get(name), ...doubt.keyUse });
+    if (doubt?.isKeyless) this.#journal.set(name, { ...fields, ...this.#journal.entries.get(name), ...doubt.keyUse });
     this.#owner.distrust(this.#journal.key);
     this.#stepEnded(name);
     this.#run.foundBug(storedError(error).message);
