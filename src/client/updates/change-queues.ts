@@ -126,7 +126,7 @@ export class ChangeQueues {
         const result: WriteResult = await (first.change === null
           ? readFor(changes, first)
           : first.place.write(changes, guess));
-        if ('written' in result || 'read' in result) {
+        if ('written' in result || 'confirmed' in result || 'read' in result) {
           // A call that came during a read may have followed a write that the read has missed.
           const answered = new Set('read' in result ? early : calls);
           for (const [call, answer] of answers) {

@@ -35,8 +35,9 @@ export interface Changes {
 }
 
 export type WriteResult =
-  /** The store has confirmed the value after the changes had run. */
   | { readonly written: StoredValue }
+  /** No change had a result, and the store has confirmed that the value is still current. */
+  | { readonly confirmed: StoredValue }
   /** Nothing had to be written, so the value is only known to be as new as the request. */
   | { readonly read: StoredValue }
   /** Another writer came first. Null if its value is not known. */

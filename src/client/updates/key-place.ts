@@ -83,8 +83,8 @@ export class KeyPlace implements ValuePlace {
         { timeoutMs, extraMs: txnUploadMs(request), prefersBatch: true },
         (transport, attempt) => transport.txn(request, attempt),
       );
-      if (succeeded)
-        return { written: next === null ? before : { ...next, revision: next.bytes === null ? 0 : revision } };
+      if (succeeded && next === null) return { confirmed: before };
+      if (succeeded) return { written: { ...next!, revision: next!.bytes === null ? 0 : revision } };
       const conflict = storedOf((responses[0] as { readonly get: RawEntry | null }).get);
       if (shard === null || conflict.revision !== before.revision) return { conflict };
     } catch (error) {

@@ -80,6 +80,7 @@ export class ValueCache {
         // A failed write may have taken effect.
         const result = await writing.finally(() => this.delete(name));
         if ('written' in result) keep(result.written, true);
+        else if ('confirmed' in result) keep(result.confirmed);
         else if ('read' in result) keep(result.read);
         return result;
       },

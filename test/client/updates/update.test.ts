@@ -168,7 +168,8 @@ describe('entities', () => {
       [() => client.deleteRange({ prefix: 'n' }), null],
     ];
     for (const [write, expected] of writes) {
-      await all(counts.get('a'));
+      // The commit of a change that throws writes no key.
+      await all(counts.update('a', (): never => JSON.parse('') as never));
       await cluster.run(write());
       expect(await all(counts.get('a'))).toEqual([expected]);
     }
