@@ -13,6 +13,8 @@ export interface LinkedClient {
     /** Requests and answers are lost. */
     isCut: boolean;
     losesAnswers: boolean;
+    /** Further delay of the requests that are sent now. They may arrive after their timeout. */
+    lateMs: number;
     /** Until this time, the client's timers and messages stand still. */
     pausedUntil: number;
     readonly after: (ms: number, task: () => void) => () => void;
@@ -20,15 +22,17 @@ export interface LinkedClient {
 }
 
 class LinkTransport extends SimTransport {
-  readonly #cross: (isAnswer?: boolean) => Promise<void>;
+  /** Resolves with true if the message was late. */
+  readonly #cross: (isAnswer?: boolean) => Promise<boolean>;
 
-  constructor(node: SimNode, cross: (isAnswer?: boolean) => Promise<void>) {
+  constructor(node: SimNode, cross: (isAnswer?: boolean) => Promise<boolean>) {
     super(node);
     this.#cross = cross;
   }
 
   protected override async on<T>(attempt: Attempt, action: (node: KvorumNode) => Promise<T>): Promise<T> {
-    await this.#cross();
+    // A late request has left its client, which cannot call it back.
+    if (await this.#cross()) Object.defineProperty(attempt, 'signal', { value: new AbortController().signal });
     try {
       return await super.on(attempt, action);
     } finally {
@@ -48,10 +52,12 @@ export function linkedClient(cluster: SimCluster, options: SimClientOptions = {}
     });
     return () => cancel();
   };
-  const link = { isCut: false, losesAnswers: false, pausedUntil: 0, after };
-  const cross = (isAnswer = false): Promise<void> =>
+  const link = { isCut: false, losesAnswers: false, lateMs: 0, pausedUntil: 0, after };
+  const cross = (isAnswer = false): Promise<boolean> =>
     new Promise((resolve) => {
-      if (!link.isCut && !(isAnswer && link.losesAnswers)) after(random.float() * delayMs, resolve);
+      if (link.isCut || (isAnswer && link.losesAnswers)) return;
+      const lateMs = isAnswer ? 0 : link.lateMs;
+      after(random.float() * delayMs + lateMs, () => resolve(lateMs > 0));
     });
   const client = createClient(
     cluster.nodes.map((node) => new LinkTransport(node, cross)),

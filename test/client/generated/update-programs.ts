@@ -1,19 +1,16 @@
 /**
- * Generates calls of `update` and of entities, under crashes, pauses, handoffs, lost answers,
- * aborts and changes that throw.
- *
- * Each change appends its own number to a list, so the stored list is the only possible order. A
- * history is then linearizable if each answer, even an error of a change, has seen a beginning of
- * that list, and no shorter one than any answer that came before its call.
+ * Generates calls of `update` and of entities, under crashes, pauses, handoffs, lost answers, late
+ * requests, aborts and changes that throw. Other writers change the same keys and rows meanwhile.
  */
-import { json, KvorumError, type Client, type Entities, type ShardInstance } from '../../../src/client/index.ts';
+import { json, type Client, type Entities, type ShardInstance } from '../../../src/client/index.ts';
 import { simCluster, type SimCluster } from '../../../src/testing/index.ts';
 import { Random } from '../../../src/testing/random.ts';
+import { ListHistory } from './list-history.ts';
 import { linkedClient, type LinkedClient } from './lock-link.ts';
 import { ModelDatabase } from './model-database.ts';
 
 const KINDS = ['update', 'keys', 'rows'] as const;
-const EVENTS = ['pause', 'cut', 'lose answers', 'crash', 'leave', 'release', 'node', 'none'] as const;
+const EVENTS = ['pause', 'cut', 'lose answers', 'late', 'crash', 'leave', 'release', 'node', 'none'] as const;
 const KEYS = ['a', 'b', 'c'];
 const TTL_MS = 1500;
 const ABORTED = new Error('aborted');
@@ -21,16 +18,6 @@ const ABORTED = new Error('aborted');
 interface Program extends LinkedClient {
   readonly instance: ShardInstance | null;
   readonly lists: () => Entities<number[]>;
-}
-
-interface Operation {
-  readonly id: number;
-  readonly key: string;
-  /** Length of the longest list that an answer had shown before the call. */
-  readonly floor: number;
-  effect: 'yes' | 'none' | 'unknown';
-  /** List on which the answer rests. */
-  list?: readonly number[];
 }
 
 /** Plays one seed, and resolves with its faults. */
@@ -50,15 +37,16 @@ class UpdateWorld {
   readonly #log: (line: string) => void;
   readonly #database: ModelDatabase;
   readonly #programs: Program[] = [];
-  readonly #operations: Operation[] = [];
-  readonly #floors = new Map<string, number>();
-  readonly #open = new Map<Operation, Program>();
+  readonly #history: ListHistory;
+  readonly #open = new Set<{ readonly program: Program; readonly key: string }>();
+  #updates = 0;
 
   constructor(cluster: SimCluster, seed: number, log?: (line: string) => void) {
     this.#cluster = cluster;
     this.#random = new Random(seed).fork();
     this.#kind = KINDS[seed % KINDS.length]!;
     this.#log = (line) => log?.(`${cluster.now.toFixed(1).padStart(9)} ${this.#kind}: ${line}`);
+    this.#history = new ListHistory(() => cluster.now, this.#log);
     this.#database = new ModelDatabase(cluster, this.#random.fork());
   }
 
@@ -69,10 +57,11 @@ class UpdateWorld {
     for (const _ of [1, 2]) await this.#start();
     await cluster.advance('2s');
     for (let round = 0; round < 6; round++) {
-      for (let left = 30; left > 0; left--) {
+      for (let left = 40; left > 0; left--) {
         cluster.time.schedule(random.pick([10, 100, 4000]) * random.float(), () => {
           const key = random.pick(KEYS);
-          for (const program of this.#programs) void this.#call(program, key);
+          if (random.chance(0.25)) void this.#writeBeside(random.pick(this.#programs), key);
+          else for (const program of this.#programs) void this.#call(program, key);
         });
       }
       await cluster.advance(random.float() * 60);
@@ -81,27 +70,16 @@ class UpdateWorld {
     }
     await cluster.advance('15s');
     const faults = [...this.#open]
-      .filter(([, program]) => this.#programs.includes(program))
-      .map(([{ id }]) => `${id} hangs`);
-    for (const key of KEYS) faults.push(...this.#judge(key, await this.#stored(judge, key)));
-    if (!this.#operations.some(({ effect }) => effect === 'yes')) faults.push('no update has succeeded');
+      .filter(({ program }) => this.#programs.includes(program))
+      .map(({ key }) => `a call of ${key} hangs`);
+    for (const key of KEYS) faults.push(...this.#history.faults(key, await this.#stored(judge, key)));
+    if (this.#updates === 0) faults.push('no update has succeeded');
     return faults;
   }
 
   async #stored(client: Client, key: string): Promise<readonly number[]> {
     if (this.#kind === 'rows') return this.#database.rows.get(key) ?? [];
     return (await this.#cluster.run(client.with(json<number[]>()).get(key)))?.value ?? [];
-  }
-
-  *#judge(key: string, stored: readonly number[]): Iterable<string> {
-    for (const { id, floor, effect, list } of this.#operations.filter((each) => each.key === key)) {
-      const count = stored.filter((each) => each === id).length;
-      if (count > Number(effect !== 'none') || count < Number(effect === 'yes'))
-        yield `${id} (${effect}) is stored ${count} times`;
-      if (list?.some((each, at) => stored[at] !== each)) yield `${id} has seen a list that was never stored`;
-      if ((list?.length ?? floor) < floor || (count > 0 && stored.indexOf(id) < floor))
-        yield `${id} has seen a stale list`;
-    }
   }
 
   async #start(): Promise<void> {
@@ -136,6 +114,9 @@ class UpdateWorld {
       else void program.client.close();
       this.#programs.splice(this.#programs.indexOf(program), 1);
       await this.#start();
+    } else if (event === 'late') {
+      link.lateMs = ms;
+      cluster.time.schedule(100, () => (link.lateMs = 0));
     } else if (event !== 'none') {
       const fault = event === 'cut' ? 'isCut' : 'losesAnswers';
       link[fault] = true;
@@ -145,34 +126,29 @@ class UpdateWorld {
 
   async #call(program: Program, key: string): Promise<void> {
     if (program.link.pausedUntil > this.#cluster.now) return;
-    const random = this.#random;
-    const way = random.pick(['add', 'add', 'add', 'abort', 'throw', 'get', 'get']);
-    const id = this.#operations.length;
-    const effect = way === 'add' || way === 'abort' ? 'unknown' : 'none';
-    const operation: Operation = { id, key, floor: this.#floors.get(key) ?? 0, effect };
-    this.#operations.push(operation);
-    this.#open.set(operation, program);
+    const way = this.#random.pick(['add', 'add', 'add', 'abort', 'throw', 'get', 'get', 'get'] as const);
     const abort = new AbortController();
-    if (way === 'abort') this.#cluster.time.schedule(random.float() * 40, () => abort.abort(ABORTED));
-    const change = (stored: number[] | null): number[] => {
-      const list = stored ?? [];
-      list.push(id);
-      if (way === 'throw') throw new RangeError('refused', { cause: list.slice(0, -1) });
-      return list;
-    };
-    try {
-      const lists = program.lists();
-      operation.list =
-        (await (way === 'get' ? lists.get(key) : lists.update(key, change, { signal: abort.signal }))) ?? [];
-      if (way !== 'get') operation.effect = 'yes';
-    } catch (error) {
-      if (error instanceof RangeError) operation.list = error.cause as number[];
-      if (!KvorumError.is(error) || error.outcome === 'none') operation.effect = 'none';
-      if (!KvorumError.is(error, 'ERR_NOT_OWNER')) this.#log(`${id} fails: ${String(error)}`);
-    }
-    this.#open.delete(operation);
-    if (operation.list === undefined) return;
-    this.#log(`${id} (${way} ${key}) has seen ${operation.list.join()}`);
-    this.#floors.set(key, Math.max(this.#floors.get(key) ?? 0, operation.list.length));
+    if (way === 'abort') this.#cluster.time.schedule(this.#random.float() * 40, () => abort.abort(ABORTED));
+    const open = { program, key };
+    this.#open.add(open);
+    const cache = program.instance === null ? undefined : program;
+    // The list of programs is live, so it also has the owners that start later.
+    const error = await this.#history.record(
+      { key, way: way === 'abort' ? 'add' : way, seenBy: this.#programs, cache },
+      (change) =>
+        way === 'get' ? program.lists().get(key) : program.lists().update(key, change, { signal: abort.signal }),
+    );
+    this.#open.delete(open);
+    if (error === null && way !== 'get') this.#updates++;
+  }
+
+  /** Changes a list without entities, as a webhook or a job does. */
+  async #writeBeside(program: Program, key: string): Promise<void> {
+    if (program.link.pausedUntil > this.#cluster.now) return;
+    const isRow = this.#kind === 'rows';
+    await this.#history.record({ key, way: 'add', seenBy: isRow ? [] : [program] }, async (change) => {
+      if (isRow) return this.#database.write(key, change);
+      return await program.client.with(json<number[]>()).update(key, change);
+    });
   }
 }
