@@ -84,8 +84,8 @@ export class TokenIssuer {
 async function readCluster(values: ClientValues): Promise<Cluster> {
   try {
     const answer = await askForCluster(values);
-    const { clusterId } = jsonOf(answer) as { readonly clusterId: string };
-    return { id: clusterId, nowMs: Date.parse(answer.headers.date ?? '') || Date.now() };
+    const { clusterId, lineId } = jsonOf(answer) as { readonly clusterId: string; readonly lineId?: string };
+    return { id: lineId ?? clusterId, nowMs: Date.parse(answer.headers.date ?? '') || Date.now() };
   } catch (error) {
     if (!KvorumError.is(error)) throw error;
     const advice = 'the token needs the id of the cluster: pass it as --cluster';

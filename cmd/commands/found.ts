@@ -24,14 +24,14 @@ const OPTIONS = {
   ifNeeded: option({
     flags: '--if-needed',
     description:
-      'do nothing if the instances have a cluster; found from their newest backup if it is final; else refuse',
+      'wait until the cluster of the instances serves; without one, resume from their newest backup if it is final; else refuse',
     parse: flag,
     fallback: false,
     callOnly: true,
   }),
   timeout: option({
     flags: '--timeout <duration>',
-    description: 'longest wait for enough instances; the copy of the data to them has no limit',
+    description: 'longest wait for enough instances, or for a cluster that serves; the copy of the data has no limit',
     parse: duration(1, 86_400_000),
     fallback: 60_000,
     shown: '1m',
@@ -48,8 +48,9 @@ export const found: CommandDeclaration<typeof OPTIONS> = {
   description:
     'Found a cluster for instances that wait with the option voters: empty, or from a snapshot.\n' +
     'A majority of the voters must answer, and no instance may have a cluster. If the instances have backups, FILE is required.\n' +
-    'With --if-needed, one instance is enough, and FILE is by default the place of its backups.\n' +
-    'The command is the first member, and removes itself when the instances have the votes. It only dials, and needs no open port.',
+    'The command is the first member, and removes itself when the instances have the votes. It only dials, and needs no open port.\n' +
+    'With --if-needed, one instance is enough. It reads the final backup itself, and keeps all leases.\n' +
+    'With --above or --end-tokens, the command restores that backup instead. FILE may then name the place of the backups.',
   args: [['[FILE]', FILE[1]]],
   options: OPTIONS,
   endsAtOnce: true,

@@ -4,7 +4,7 @@ import { cleanText } from '../../src/base/outside-text.ts';
 import { BACKUP_EVERY_BOUNDS, hasScheme, MAX_KEPT_BACKUPS } from '../../src/node/options/backup-options.ts';
 import { UsageError } from '../exit.ts';
 import { option, type Options, type Values } from '../parsing/options.ts';
-import { duration, filePath, integer, type Parse, type ParseContext } from '../parsing/parse.ts';
+import { duration, filePath, flag, integer, type Parse, type ParseContext } from '../parsing/parse.ts';
 
 const GROUP = 'Backups (the same on every node):';
 
@@ -42,11 +42,19 @@ export const BACKUP_OPTIONS = {
     shown: '72',
     group: GROUP,
   }),
+  backupResume: option({
+    flags: '--backup-resume',
+    description: 'with --ephemeral: after a scale to zero, continue from the final backup automatically',
+    parse: flag,
+    fallback: false,
+    group: GROUP,
+  }),
 } satisfies Options;
 
 export function backupOptions(values: Values<typeof BACKUP_OPTIONS>): Pick<NodeOptions, 'backup'> {
-  const { backupTo: to, backupEvery: every, backupKeep: keep } = values;
-  if (to !== undefined) return { backup: to === false ? false : { to, every, keep } };
+  const { backupTo: to, backupEvery: every, backupKeep: keep, backupResume: resume } = values;
+  if (resume && typeof to !== 'string') throw new UsageError('--backup-resume needs a place in --backup-to');
+  if (to !== undefined) return { backup: to === false ? false : { to, every, keep, ...(resume && { resume }) } };
   if (every === undefined && keep === undefined) return {};
   throw new UsageError('--backup-every and --backup-keep need --backup-to, which is missing');
 }

@@ -18,7 +18,7 @@ import { refuseEtcdSnapshot } from '../snapshot/snapshot-input.ts';
 import { workFolder } from '../undo/work-folder.ts';
 
 export interface FounderOptions
-  extends Pick<NodeOptions, 'join' | 'secret'>, Pick<NewClusterOptions, 'above' | 'endTokens'> {
+  extends Pick<NodeOptions, 'join' | 'secret'>, Pick<NewClusterOptions, 'above' | 'endTokens' | 'featureLevel'> {
   /** Null: the cluster begins empty. */
   readonly input: SnapshotInput | null;
   /** Limit on the wait for the pledges of the instances. */
@@ -54,7 +54,8 @@ export async function foundCluster({
   const member = { ...numbers, dataDir, name: NAME, listen: null, advertise: null };
   const restored = (await input?.read((bytes) => restoreSnapshot(bytes, member, realPlatform))) ?? null;
   const late = new AbortController();
-  const timer = setTimeout(() => late.abort(), timeoutMs);
+  // Without data, the node keeps the time itself.
+  const timer = resumption?.backup === null ? undefined : setTimeout(() => late.abort(), timeoutMs);
   const signal = AbortSignal.any([stopped.signal, late.signal]);
   const options = { name: NAME, dataDir, join, secret, signal, backup: false, logger: PROGRESS } as const;
   const node = await Node.open(options, { ...realPlatform, isFounder: true, resumption });
@@ -70,19 +71,25 @@ export async function foundCluster({
 }
 
 /** See `foundIfNeeded`. `given`: the place of the backups, under its name on this machine. */
-export function resumeCluster(
+export async function resumeCluster(
   options: Omit<FounderOptions, 'input'>,
   given: string | undefined,
   config: string | undefined,
 ): Promise<Founded | string> {
-  return foundIfNeeded({
-    ask: () => foundCluster({ ...options, input: null, resumption: { backup: null } }),
+  const restoresItself = options.above !== null || options.endTokens === true;
+  const resumption = { backup: null, timeoutMs: options.timeoutMs, restoresItself };
+  const result = await foundIfNeeded({
+    ask: () => foundCluster({ ...options, input: null, resumption }),
     open: (place) => findRepository(given ?? `${place}/`, { config }),
-    found: async (repository, backup) => {
+    found: async (repository, backup, featureLevel) => {
       const input = await findSnapshot(repository.addressOf(backup), { config });
-      return await foundCluster({ ...options, input, resumption: { backup } });
+      return await foundCluster({ ...options, input, featureLevel, resumption: { backup } });
     },
   });
+  if ('voters' in result) return result;
+  if (result.resumed === null) return result.clusterId;
+  const { file, name, ...restored } = result.resumed;
+  return { clusterId: result.clusterId, voters: [name], restored, file };
 }
 
 /** Shows why the command waits. The rest of a node's log would only confuse here. */

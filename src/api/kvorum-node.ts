@@ -123,6 +123,12 @@ export interface BackupOptions {
   readonly every?: number | string | undefined;
   /** Number of the scheduled backups of this cluster that are kept. Default 72. */
   readonly keep?: number | undefined;
+  /**
+   * Resumes automatically after a scale to zero: an instance that finds no cluster continues from
+   * the newest backup, if that is final. `keep` then also counts the backups from before each
+   * resumption. Needs `ephemeral` and `join`. Default false.
+   */
+  readonly resume?: boolean | undefined;
 }
 
 export interface NodeOptions {
@@ -407,6 +413,11 @@ export interface ListAnswer {
 /** Leader and members of the cluster, as the responding node knows them. */
 export interface ClusterInfo {
   readonly clusterId: string;
+  /**
+   * Id of the cluster before its first resumption from a final backup. It stays the same at each
+   * scale to zero, so access tokens name it. Absent if the cluster has not resumed.
+   */
+  readonly lineId?: string;
   /** Name of the responding node. */
   readonly name: string;
   /** Name of the leader, null if the responding node knows none. */

@@ -572,6 +572,16 @@ export class Machine {
     return ended;
   }
 
+  /**
+   * Continues this state in another cluster, outside any log, as after a failover: numbers, history
+   * and leases stay as they are. Only for a state after which its cluster has applied no command.
+   */
+  resumeIn({ featureLevel, configuration }: Pick<NextCluster, 'featureLevel' | 'configuration'>): void {
+    invariant(this.#ready, 'the machine must be restored before it enters another cluster');
+    this.#featureLevel = Math.max(this.#featureLevel, featureLevel);
+    this.#configure(configuration);
+  }
+
   /** Returns the effects of all entries applied since the last call. */
   takeEffects(): readonly Effect[] {
     return this.#coordinator.takeEffects();

@@ -20,6 +20,7 @@ export interface MemberSources {
   readonly id: string;
   readonly name: string;
   readonly clusterId: string;
+  readonly line: { readonly id: string; readonly resumptions: number };
   readonly pid: number;
   /** Highest feature level that this node supports. */
   readonly supportedLevel: number;
@@ -54,10 +55,11 @@ const UNKNOWN = { version: null, featureLevel: null, protocols: null } as const;
 
 /** `agents`: ids of the only agents to list. */
 export function describeCluster(sources: MemberSources, agents?: readonly string[]): ClusterInfo {
-  const { clusterId, name, replica } = sources;
+  const { clusterId, line, name, replica } = sources;
   const { wantedVoters } = replica.machine.memberMap;
   return {
     clusterId,
+    ...(line.resumptions > 0 && { lineId: line.id }),
     name,
     leader: replica.machine.members.find(({ id }) => id === replica.softState.leader)?.name ?? null,
     term: replica.term,

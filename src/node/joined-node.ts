@@ -6,13 +6,15 @@ import type { ClusterInfo } from '../api/kvorum-node.ts';
 import type { KvorumError } from '../errors.ts';
 import type { NodeId } from '../raft/types.ts';
 import { ACCESS_KEY } from '../machine/access/policy.ts';
+import type { LinePosition } from '../storage/snapshot-file/snapshot-format.ts';
 import type { Channel } from '../transport/types.ts';
 import { KeptPolicy } from './api/access/kept-policy.ts';
 import { GroupApi } from './api/group-api.ts';
 import { BackupSchedule } from './backup/backup-schedule.ts';
-import { FinalBackup, isSoleVoter } from './backup/final-backup.ts';
-import { MarkGuard } from './backup/mark-guard.ts';
-import { RepositoryAttempts } from './backup/repository-attempts.ts';
+import { FinalBackup } from './backup/final-backup.ts';
+import { saveOpenMark } from './backup/mark-guard.ts';
+import { listBackups } from './backup/repository/catalog.ts';
+import { dropOlder } from './backup/store-backup.ts';
 import { LastBackup } from './backup/last-backup.ts';
 import { openRepository } from './backup/repository/open-repository.ts';
 import { SnapshotExporter } from './backup/snapshot-exporter.ts';
@@ -23,6 +25,7 @@ import { LeaderlessMonitor } from './health/leaderless-monitor.ts';
 import { StallMonitor } from './health/stall-monitor.ts';
 import { DiskChecker } from './inspect/disk-checker.ts';
 import { Inspector } from './inspect/inspector.ts';
+import { EndWatch } from './membership/founding/end-watch.ts';
 import { MemberManager } from './membership/member-manager.ts';
 import { voteFields, voteOptionsOf } from './membership/votes/vote-frames.ts';
 import { zoneIn } from './options/metadata.ts';
@@ -31,9 +34,9 @@ import { Messenger } from './peers/messenger.ts';
 import type { PeerHistory } from './peers/peer-history.ts';
 import type { PeerRuntime } from './peers/peer-runtime.ts';
 import type { SecretUpdates } from './peers/secret-updates.ts';
-import { formatPlace, parsePlace, type BackupPlan } from './options/backup-options.ts';
+import { formatPlace, type BackupPlan } from './options/backup-options.ts';
 import type { ClusterMap } from './records/cluster-map.ts';
-import { tokenIssuersOf } from './records/lineage.ts';
+import { lineOf, tokenIssuersOf } from './records/lineage.ts';
 import type { Platform } from './platform/platform.ts';
 import { AckedIndexRecorder } from './replica/acked-index-recorder.ts';
 import { HostMonitor } from './replica/hosts/host-monitor.ts';
@@ -47,6 +50,7 @@ import { VoterView } from './replica/voter-view.ts';
 /** The parts that a node has once it belongs to a cluster. */
 export interface JoinedNode {
   readonly clusterId: string;
+  readonly line: LinePosition;
   readonly replica: Replica;
   readonly comparison: ReplicaComparison;
   readonly repairer: Repairer;
@@ -64,7 +68,8 @@ export interface JoinedNode {
   /** Null without the option `backup`. */
   readonly backups: BackupSchedule | null;
   readonly finalBackup: FinalBackup;
-  readonly markGuard: MarkGuard;
+  /** Null without `backup.resume`. */
+  readonly endWatch: EndWatch | null;
   readonly stateLead: StateLead;
   readonly health: HealthMonitor;
   readonly keptPolicy: KeptPolicy;
@@ -101,6 +106,10 @@ export interface JoinedNodeOptions {
   readonly forget: (id: NodeId) => void;
   /** The node has joined a running cluster since it started. */
   readonly isNew: boolean;
+  /** This process has made the cluster from a final backup. */
+  readonly hasResumed: boolean;
+  /** The cluster has ended with a final backup. */
+  readonly ended: () => void;
   /** This node was removed from its cluster. */
   readonly removed: (error: KvorumError) => void;
   /** The state of this node cannot be used, and there is no other member to repair it from. */
@@ -151,6 +160,7 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
     warn,
     timer: inspector.stats,
     clusterId: map.clusterId,
+    lineId: lineOf(map).id,
     tokenIssuers: tokenIssuersOf(map.lineage),
     secrets: () => runtime.credentials.secrets,
     rules: () => keptPolicy.rules(),
@@ -206,14 +216,17 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
     forget: options.forget,
     remembered: () => history.ids(),
     isNew: options.isNew,
-    obstacle: () => joined.markGuard.reason,
-    own: voteOptionsOf(runtime.hello(null, voteFields(runtime.options, runtime.platform.isFounder === true))),
+    own: {
+      ...voteOptionsOf(runtime.hello(null, voteFields(runtime.options, runtime.platform.isFounder === true))),
+      hasResumed: options.hasResumed,
+    },
     zoneOf: (id) => zoneIn(joined.discovery.gossip.member(id)?.metadata),
     removed: options.removed,
   });
   const joined: JoinedNode = {
     hosts,
     clusterId: map.clusterId,
+    line: lineOf(map),
     replica,
     services,
     repairer,
@@ -254,7 +267,8 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
     }),
     lastBackup,
     backups: backup === null || backup === false ? null : scheduleBackups(backup, options, () => joined),
-    ...finalBackupParts(options, () => joined),
+    finalBackup: createFinalBackup(options, () => joined),
+    endWatch: backup && backup.resume ? new EndWatch({ ...options, plan: backup, cluster: map }) : null,
     stateLead,
     health: new HealthMonitor({
       logger,
@@ -304,6 +318,8 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
     secrets: options.secrets,
     inspector,
   };
+  // If the instances stop before they have the votes, the writes would end with the command.
+  if (runtime.platform.isFounder === true && map.lineage !== undefined) replica.holdsBack = 'commands';
   return joined;
 }
 
@@ -321,12 +337,12 @@ function scheduleBackups(plan: BackupPlan, options: JoinedNodeOptions, joined: (
     logger: runtime.options.logger,
     wallTime: replica.clock.wallTime,
     clusterId: map.clusterId,
-    ancestors: map.lineage?.ancestors ?? [],
+    lineage: map.lineage,
     turn: () => {
       const { leader } = replica.softState;
       if (!replica.caughtUp || replica.trust.mark !== null) return null;
-      // Another cluster may have gone on from the final backup, and its backups are the newer ones.
-      if (joined().markGuard.reason !== null) return null;
+      // A backup after the final one would be the newest, and nothing could resume from it.
+      if (leader !== null && leader !== identity.id && joined().members.hasSaidGoodbye(leader)) return null;
       if (leader === identity.id) return 0;
       const followers = replica.machine.members.filter(
         ({ id, removeAtMs }) => id !== leader && removeAtMs === undefined,
@@ -344,31 +360,36 @@ function scheduleBackups(plan: BackupPlan, options: JoinedNodeOptions, joined: (
   });
 }
 
-function finalBackupParts(
-  { map, replica, runtime, lost }: JoinedNodeOptions,
-  joined: () => JoinedNode,
-): Pick<JoinedNode, 'finalBackup' | 'markGuard'> {
-  const { env, identity, platform, store } = runtime;
-  const { backup, dataDir, ephemeral, logger, name: node } = runtime.options;
-  const { clusterId } = map;
-  const place = backup === null || backup === false ? null : formatPlace(backup.to);
-  const open = (at: string, signal: AbortSignal) =>
-    (platform.openRepository ?? openRepository)(parsePlace(at), signal, dataDir);
-  const warn = (message: string): void => logger.warn({ node }, message);
-  const isRestored =
-    ephemeral && map.lineage !== undefined && map.members[0]?.id === identity.id && isSoleVoter(replica);
-  const markGuard = new MarkGuard({ env, replica, store, clusterId, place, isRestored, open, warn, fail: lost });
-  // If the instances stop before they have the votes, the writes would end with the command.
-  if (platform.isFounder === true && map.lineage !== undefined) replica.holdsBack = 'commands';
-  const finalBackup = new FinalBackup({
+function createFinalBackup({ map, replica, runtime }: JoinedNodeOptions, joined: () => JoinedNode): FinalBackup {
+  const { env, platform, store } = runtime;
+  const { backup, dataDir, logger, name: node } = runtime.options;
+  const plan = backup || null;
+  return new FinalBackup({
+    env,
     replica,
-    clusterId,
-    now: () => env.now(),
-    attempts: place === null ? null : new RepositoryAttempts({ env, warn, open: (signal) => open(place, signal) }),
-    guard: markGuard,
+    clusterId: map.clusterId,
+    open: plan && ((signal, leftMs) => (platform.openRepository ?? openRepository)(plan.to, signal, dataDir, leftMs)),
+    remember: (name) => saveOpenMark(store, { place: formatPlace(plan!.to), name }),
+    cleanUp:
+      plan?.resume === true
+        ? async (repository, latest, progress) => {
+            const backups = await listBackups(repository);
+            // Only a verified backup takes the place of an older one.
+            const keep =
+              plan.keep + Number(!backups.some(({ isVerified, name }) => isVerified && name === latest.name));
+            await dropOlder(
+              repository,
+              latest,
+              backups.filter(({ number }) => number < latest.number),
+              keep,
+              progress,
+              map,
+            );
+          }
+        : null,
     hasSpare: () => joined().members.hasSpare,
     snapshot: () => joined().exporter.open({}),
     log: (fields, message) => logger.info({ node, ...fields }, message),
+    warn: (message) => logger.warn({ node }, message),
   });
-  return { finalBackup, markGuard };
 }

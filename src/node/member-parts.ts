@@ -31,12 +31,27 @@ export function listParts(joined: JoinedNode, runtime: PeerRuntime, staged: () =
     clockPart(runtime, replica),
     joined.stateLead,
     ...(joined.backups === null ? [] : [joined.backups]),
-    joined.markGuard,
     joined.finalBackup,
+    ...(joined.endWatch === null ? [] : [joined.endWatch]),
     budgetPart(runtime),
     secretsPart(joined),
     dataFormatPart(runtime, replica, staged),
   ];
+}
+
+/** Lets the repairer and the stall monitor act at once when the trust in the state changes. */
+export function followTrust(
+  { repairer, replica, stalls }: JoinedNode,
+  { env }: PeerRuntime,
+  isOpen: () => boolean,
+): void {
+  replica.trust.subscribe(() => {
+    stalls.update();
+    // A leader hands over without waiting for the next tick.
+    env.soon(() => isOpen() && repairer.tick());
+  });
+  repairer.tick();
+  stalls.update();
 }
 
 /** Gives the clock of the cluster the current voters and the time of the state. */

@@ -11,7 +11,6 @@ import type { NodeId } from '../raft/types.ts';
 import { KEEPER_EVERY_MS } from './api/lease-expirer.ts';
 import { AgentGate } from './peers/agent-gate.ts';
 import { flushApplied, handOver, reportEarlyStop, sayGoodbye, until, withDisk } from './shutdown.ts';
-import { registerGossipMetrics } from './gossip/metrics.ts';
 import { PeerRuntime } from './peers/peer-runtime.ts';
 import { checkTimeout } from './api/request-handler.ts';
 import type {
@@ -35,21 +34,21 @@ import { DhtApi } from './dht/dht-api.ts';
 import { Startup } from './startup/startup.ts';
 import { phaseOf, type NodePhase } from './node-phase.ts';
 import { readmit } from './membership/readmission.ts';
+import { StartOver } from './membership/founding/start-over.ts';
 import { namesAddedBy } from './types/registry.ts';
 import { createJoinedNode, type JoinedNode, type NodePlatform } from './joined-node.ts';
 import { leastProtocolOf } from './frame-table.ts';
 import { briefingSourceOf } from './briefing-source.ts';
-import { listParts, tickClock } from './member-parts.ts';
+import { followTrust, listParts, tickClock } from './member-parts.ts';
 import type { MemberPart } from './types/member-part.ts';
 import { Loop } from './replica/loop.ts';
 import { MemberApi } from './membership/member-api.ts';
 import type { Members } from '../api/members.ts';
 import type { Inspection } from '../api/inspect.ts';
 import { describeCluster, describeReplica, type MemberSources } from './cluster-info.ts';
-import { registerMetrics } from './metrics.ts';
-import { registerSecretUsers } from './peers/secret-users.ts';
+import { registerMemberMetrics } from './member-metrics.ts';
 import { resolveOptions, type ResolvedOptions } from './options/options.ts';
-import { readinessOf } from './readiness.ts';
+import { hasStarted, readinessOf } from './readiness.ts';
 import { RemoteServer } from './remote/server.ts';
 import type { NodeServer } from './types/server.ts';
 import { isAlone, lostAlone } from './replica/repair/repairer.ts';
@@ -140,7 +139,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
   readonly #leaving = new AbortController();
   #fail!: (error: Error) => void;
   #closing: Promise<void> | null = null;
-  /** Set while the node joins again under a new key. It never rejects. */
+  /** Set while the node starts again with other data. It never rejects. */
   #rejoining: Promise<void> | null = null;
   /** The node has joined again, and has not caught up since. */
   #isRefilling = false;
@@ -363,9 +362,8 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     }
     if (this.#joined === null || phase !== 'running')
       throw new KvorumError('ERR_NO_LEADER', 'the node has not joined its cluster yet');
-    // Another cluster may have gone on, so even a read could be stale.
-    const { reason } = this.#joined.markGuard;
-    if (reason !== null) throw new KvorumError('ERR_NO_LEADER', reason);
+    // Another cluster may yet go on instead, so even a read could be stale.
+    if (this.#isTentative) throw new KvorumError('ERR_NO_LEADER', 'the node has not ended the mark of a final backup');
     // An unusable state must not even decide who may call.
     const { trust } = this.#joined.replica;
     if (!trust.isUsable) throw trust.refusal!;
@@ -376,6 +374,11 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
   get #phase(): NodePhase {
     const refilling = (this.#isRefilling &&= this.#joined?.replica.caughtUp !== true);
     return phaseOf(this.#startup.stage, { failed: this.#failure !== null, closing: this.#closing !== null, refilling });
+  }
+
+  /** True while the node may still leave the final backup to another cluster. */
+  get #isTentative(): boolean {
+    return this.#startup.markGuard?.isSealed === false;
   }
 
   /** See kept-policy.ts and initial-policy.ts. */
@@ -394,12 +397,12 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
   /** Sources of the list of members; null until this node is a member. */
   #sources(): MemberSources | null {
     if (this.#joined === null) return null;
-    const { clusterId, replica, discovery, inspector, hosts } = this.#joined;
+    const { clusterId, line, replica, discovery, inspector, hosts } = this.#joined;
     const { id, name } = this;
     const { addresses, env, http, https, supportedLevel, transport } = this.#runtime;
     const from = { address: addresses.advertised, http: http || null, https, transport, lastSeen: this.#lastHellos };
     const own = { id, name, nowMs: env.now(), pid: this.#platform.pid, supportedLevel };
-    return { clusterId, replica, discovery, inspector, hosts, ...from, ...own };
+    return { clusterId, line, replica, discovery, inspector, hosts, ...from, ...own };
   }
 
   head(): AnswerHead {
@@ -441,6 +444,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       joined: () => this.#joined,
       parts: () => this.#parts,
       phase: () => this.#phase,
+      isReady: () => this.#joined !== null && this.readiness().ready,
       closed: this.#leaving.signal,
       fail: (error, isMutual) => this.#refused(error, isMutual),
       staged: () => this.#commitLater(true),
@@ -459,20 +463,16 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
 
   async #join(): Promise<void> {
     const { signal, voters } = this.#options;
-    await this.#enter();
-    if (voters === null) return;
+    await this.#enter().catch((error: unknown) => {
+      if (error instanceof StartOver) this.#startOver(error);
+      else if (this.#closing === null || !this.#isTentative) throw error;
+    });
+    if (voters === null && this.#rejoining === null) return;
     // A service listens after its start, so a deploy waits for the votes without a further probe.
     const isOver = (): boolean => {
       if (this.#closing !== null || this.#failure !== null || signal?.aborted === true) return true;
       if (this.#joined === null || this.#rejoining !== null) return false;
-      const { members, replica } = this.#joined;
-      if (members.ownVote.reason === null && replica.caughtUp) return true;
-      if (this.#startup.joining !== null || !members.ownVote.isStranded) return false;
-      // The program may restart the other members after this one. A log that names this node has
-      // the data up to its admission.
-      const { voters: voting, votersOutgoing, learners } = replica.core.status().configuration;
-      const hasData = [...voting, ...votersOutgoing, ...learners].includes(this.id);
-      return !this.#options.joins || (hasData && !this.#options.ephemeral);
+      return hasStarted(this.#joined, this.#options, this.#startup.joining !== null);
     };
     await until(this.#runtime.env, isOver, Infinity);
     signal?.throwIfAborted();
@@ -483,6 +483,8 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     const { failure } = this.#runtime.store.group(GROUP).state;
     if (failure !== null && this.#startup.bootstrap.map === null) throw failure;
     this.#startup.checkMark();
+    const { markGuard } = this.#startup;
+    if (markGuard !== null) await this.#startup.claimBackup();
     const { admission, copies, history } = await this.#openPeerPort();
     const map = await this.#startup.enter();
     const replica = await openReplica({
@@ -518,6 +520,8 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
         admission.forget(id);
         this.#lastHellos.delete(id);
       },
+      hasResumed: markGuard?.mark.resumed !== undefined,
+      ended: () => this.#startOver(new StartOver(`cluster ${map.clusterId} has ended with a final backup`)),
       removed: fail,
       lost: (error) => this.#loop.fail(error),
     });
@@ -529,8 +533,9 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     joined.members.configurationChanged();
     joined.inspector.recorder.configurationChanged();
     this.#platform.joined?.(joined);
-    if (this.#options.voters === null) this.#registerMetrics(joined);
-    else this.#metricNames = namesAddedBy(this.registry, () => this.#registerMetrics(joined));
+    const register = () => registerMemberMetrics(joined, this.#runtime, this.#startup, this.#remote, this.#agents);
+    if (this.#options.voters === null) register();
+    else this.#metricNames = namesAddedBy(this.registry, register);
     // The first members are linked before their cluster exists.
     replica.peersLinked(idsOf(this.#runtime.transport));
     const known = parseMembers(replica.core.status().configuration.context).members;
@@ -538,8 +543,12 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     const { logger, name, signal } = this.#options;
     const hasEnded = (): boolean =>
       this.#closing !== null || this.#failure !== null || signal?.aborted === true || this.#joined !== joined;
-    await this.#startup.admit({ replica, connections: joined.members.connections, fail }, hasEnded);
+    await this.#startup.admit(
+      { replica, connections: joined.members.connections, fail, startOver: this.#startOver },
+      hasEnded,
+    );
     if (this.#startup.stage !== 'running' || this.#joined !== joined) return signal?.throwIfAborted();
+    if (markGuard !== null) await markGuard.seal();
     this.#loop.start();
     this.#startTicks(joined);
     logger.info({ node: name, id: this.id, cluster: map.clusterId, address: this.address }, 'joined the cluster');
@@ -548,35 +557,14 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       await until(this.#runtime.env, () => replica.trust.refusal === null || hasEnded(), REPAIR_WAIT_MS);
   }
 
-  #registerMetrics(joined: JoinedNode): void {
-    const { store, transport, links } = this.#runtime;
-    const { backup } = this.#options;
-    const secrets = (): readonly string[] => this.#runtime.credentials.secrets;
-    registerSecretUsers(this.registry, { secrets, transport, tokenUses: () => joined.services.access.tokenUses() });
-    registerMetrics(this.registry, { ...joined, store, transport, remote: this.#remote, secrets, backup });
-    registerGossipMetrics(this.registry, joined.discovery.gossip, { links, agents: this.#agents });
-    joined.discovery.dht.register(this.registry);
-    joined.health.register();
-    this.#startup.others.register(this.registry);
-    joined.backups?.register(this.registry);
-  }
-
-  #startTicks({ repairer, replica, stalls }: JoinedNode): void {
-    const { env } = this.#runtime;
-    replica.trust.subscribe(() => {
-      stalls.update();
-      // A leader hands over without waiting for the next tick.
-      env.soon(() => this.#closing === null && this.#failure === null && repairer.tick());
-    });
-    repairer.tick();
-    stalls.update();
+  #startTicks(joined: JoinedNode): void {
+    const { replica } = joined;
+    followTrust(joined, this.#runtime, () => this.#closing === null && this.#failure === null);
     const tick = (): void => {
       this.#isRefilling &&= !replica.caughtUp;
-      for (const part of this.#parts) part.tick?.(env.now());
+      for (const part of this.#parts) part.tick?.(this.#runtime.env.now());
     };
-    const fastTick = (): void => {
-      for (const part of this.#parts) part.fastTick?.();
-    };
+    const fastTick = (): void => this.#parts.forEach((part) => part.fastTick?.());
     this.#loop.every(() => TICK_EVERY_MS, tick);
     this.#loop.every(() => (replica.softState.role === 'leader' ? KEEPER_EVERY_MS : TICK_EVERY_MS), fastTick);
   }
@@ -606,53 +594,61 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       this.#commitLater(true);
       const mayRejoin = !isMutual && this.#options.voters !== null && this.#platform.replaceStore !== undefined;
       if (mayRejoin && this.#closing === null && this.#rejoining === null) {
-        this.#rejoining = this.#rejoin(error).finally(() => (this.#rejoining = null));
-        return;
+        const { logger, name } = this.#options;
+        logger.warn({ node: name, reason: error.message }, 'member refused: this node joins again under a new key');
+        return this.#startOver(new StartOver('its cluster has refused its key', readmit));
       }
     }
     this.#loop.fail(error);
   }
 
-  /** Ends the member that this node was, and joins as a new one. Its callers retry meanwhile. */
-  async #rejoin(refusal: KvorumError): Promise<void> {
-    const [former, joined, parts] = [this.#runtime, this.#joined!, this.#parts];
-    const { logger, name } = this.#options;
-    logger.warn({ node: name, reason: refusal.message }, 'member refused: this node joins again under a new key');
-    const away = new KvorumError('ERR_UNAVAILABLE', 'the node joins its cluster again');
+  readonly #startOver = (next: StartOver): void => {
+    if (this.#closing !== null || this.#failure !== null || this.#rejoining !== null) return;
+    this.#rejoining = this.#rejoin(next).finally(() => (this.#rejoining = null));
+  };
+
+  /** Ends the member that this node was, and starts as a new one. Its callers retry meanwhile. */
+  async #rejoin(first: StartOver): Promise<void> {
     try {
-      for (const part of parts) part.stop?.();
-      joined.members.abort(away);
-      for (const part of parts) part.close?.();
-      this.#loop.stop(away);
-      [this.#joined, this.#parts, this.#isRefilling] = [null, [], true];
-      for (const metric of this.#metricNames) this.registry.removeSingleMetric(metric);
-      // The transport is still reporting the refusal.
-      await new Promise<void>((resolve) => former.env.soon(resolve));
-      for (const id of idsOf(former.transport)) former.transport.hangUp(id);
-      await former.closePort();
-      this.#useRuntime(await readmit(former, { ...former.options, signal: this.#leaving.signal }));
-      await this.#enter();
+      for (let next: StartOver | null = first; next !== null;) {
+        await this.#reopen(next);
+        next = await this.#enter().then(() => null, StartOver.only);
+        if (this.#closing !== null) return;
+      }
     } catch (error) {
       if (this.#closing !== null) return;
-      const failure = KvorumError.is(error)
-        ? error
-        : new KvorumError('ERR_INTERNAL', messageOf(error), { cause: error });
+      const cause = { cause: error };
+      const failure = KvorumError.is(error) ? error : new KvorumError('ERR_INTERNAL', messageOf(error), cause);
       this.#loop.stop(failure);
       this.#stopped(failure);
     }
   }
 
+  async #reopen({ message, reopen }: StartOver): Promise<void> {
+    this.#options.logger.info({ node: this.name }, `node starts over: ${message}`);
+    const [former, joined, parts] = [this.#runtime, this.#joined, this.#parts];
+    const away = new KvorumError('ERR_UNAVAILABLE', 'the node joins its cluster again');
+    for (const part of parts) part.stop?.();
+    joined?.members.abort(away);
+    for (const part of parts) part.close?.();
+    this.#loop.stop(away);
+    [this.#joined, this.#parts, this.#isRefilling] = [null, [], true];
+    for (const metric of this.#metricNames) this.registry.removeSingleMetric(metric);
+    // The transport may still be reporting a refusal.
+    await new Promise<void>((resolve) => former.env.soon(resolve));
+    if (former.address !== '') for (const id of idsOf(former.transport)) former.transport.hangUp(id);
+    await former.closePort();
+    if (this.#isTentative) await this.#startup.markGuard!.withdraw();
+    this.#useRuntime(await reopen(former, { ...former.options, signal: this.#leaving.signal }));
+  }
+
   /** The loop has stopped after an error. Nothing is acknowledged any more. */
   #stopped(error: KvorumError): void {
     this.#failure = error;
-    for (const part of ['hosts', 'backups', 'markGuard', 'finalBackup'] as const) this.#joined?.[part]?.stop();
-    this.#options.logger.error(
-      { node: this.name, code: error.code, err: error },
-      `the node has stopped: ${error.message}`,
-    );
-    this.#joined?.members.abort(
-      new KvorumError('ERR_CLOSED', `the node has stopped: ${error.message}`, { cause: error }),
-    );
+    for (const part of ['hosts', 'backups', 'endWatch', 'finalBackup'] as const) this.#joined?.[part]?.stop();
+    const message = `the node has stopped: ${error.message}`;
+    this.#options.logger.error({ node: this.name, code: error.code, err: error }, message);
+    this.#joined?.members.abort(new KvorumError('ERR_CLOSED', message, { cause: error }));
     // Without this, its open links would show it as alive.
     void this.#joined?.discovery.leave(LEAVE_TIMEOUT_MS);
     this.#fail(error);
@@ -672,9 +668,12 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       this.#leaving.abort();
       await this.#rejoining;
     }
-    if (this.#joined?.members.movesVotes === true && this.#failure === null && this.#startup.stage === 'running')
+    const aborting = this.#startup.abort();
+    const isRunning = this.#startup.stage === 'running' && !this.#isTentative;
+    if (this.#joined?.members.movesVotes === true && this.#failure === null && isRunning)
       await sayGoodbye(this.#runtime, this.#joined, () => this.#failure !== null);
-    else if (this.#joined !== null && this.#failure === null) reportEarlyStop(this.#runtime, this.#joined);
+    else if (this.#joined !== null && this.#failure === null && !this.#isTentative)
+      reportEarlyStop(this.#runtime, this.#joined);
     const deadline = this.#runtime.env.now() + drainTimeoutMs;
     const left = (): number => Math.max(0, deadline - this.#runtime.env.now());
     const server = this.#runtime.server;
@@ -688,7 +687,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       this.#options.logger.warn({ node: this.name, err: error }, message);
     const [joined, parts] = [this.#joined, this.#parts];
     const leaving = joined?.discovery.leave(Math.min(LEAVE_TIMEOUT_MS, left()));
-    if (joined !== null && this.#failure === null && this.#startup.stage === 'running') {
+    if (joined !== null && this.#failure === null && isRunning) {
       const { replica, transfer } = joined;
       await handOver(replica, transfer, Math.min(left(), this.#options.timing.electionTimeoutMs), warn);
       await until(env, () => replica.idle || this.#failure !== null, left());
@@ -705,6 +704,8 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
         if (joined !== null && this.#failure === null) await Promise.race([flushApplied(store, GROUP, warn), hung]);
         this.#remote.close();
         await this.#runtime.closePeers();
+        if (this.#isTentative) await this.#startup.markGuard!.withdraw();
+        await aborting;
         await store.close();
       });
     }

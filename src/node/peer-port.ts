@@ -34,6 +34,7 @@ export interface PeerPortOptions {
   /** Empty until then. */
   readonly parts: () => readonly MemberPart[];
   readonly phase: () => NodePhase;
+  readonly isReady: () => boolean;
   /** Aborted when the node closes. */
   readonly closed: AbortSignal;
   /** Ends this member, which a peer has refused. `isMutual`: this node refuses that peer too. */
@@ -81,6 +82,8 @@ export async function openPeerPort(options: PeerPortOptions): Promise<PeerPort> 
       ...voteFields(runtime.options, runtime.platform.isFounder === true),
       tolerates: startup.others.tolerated,
       hasLeader: hasLeader(options.phase(), joined()),
+      isServing: options.isReady() && !isEnding(joined()!),
+      ...startup.resumeFields,
     }),
     joining: () => startup.joining,
     history,
@@ -134,6 +137,11 @@ export async function openPeerPort(options: PeerPortOptions): Promise<PeerPort> 
   const { peerId, bootEpoch } = runtime.identity;
   logger.info({ node: name, peerId, bootEpoch, address: runtime.address }, 'listening for peers');
   return { admission, history, copies };
+}
+
+/** True if the leader closes. It may be the last voter. */
+function isEnding({ members, replica }: JoinedNode): boolean {
+  return members.hasSaidGoodbye(replica.softState.leader ?? '');
 }
 
 function hasLeader(phase: NodePhase, joined: JoinedNode | null): boolean {

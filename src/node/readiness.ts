@@ -1,5 +1,7 @@
 /** Readiness of a node: one check for each condition, with the reason if it fails. */
 import { WAITING, type NodePhase } from './node-phase.ts';
+import type { JoinedNode } from './joined-node.ts';
+import type { ResolvedOptions } from './options/options.ts';
 import type { Replica } from './replica/replica.ts';
 import type { Readiness } from '../api/kvorum-node.ts';
 import { STALL_REASONS, type StallReason } from '../api/replica-status.ts';
@@ -51,4 +53,15 @@ export function readinessOf(state: NodeState): Readiness {
     if (state.awaitsPolicy) check('policy', false, 'waiting for the first access policy');
   }
   return { ready: checks.every(({ ok }) => ok), checks };
+}
+
+/** True when the start of a node with `voters` resolves. `isNew`: it has joined in this process. */
+export function hasStarted({ members, replica }: JoinedNode, options: ResolvedOptions, isNew: boolean): boolean {
+  if (members.ownVote.reason === null && replica.caughtUp) return true;
+  if (isNew || !members.ownVote.isStranded) return false;
+  // The program may restart the other members after this one. A log that names this node has the
+  // data up to its admission.
+  const { id, configuration } = replica.core.status();
+  const hasData = [...configuration.voters, ...configuration.votersOutgoing, ...configuration.learners].includes(id);
+  return !options.joins || (hasData && !options.ephemeral);
 }

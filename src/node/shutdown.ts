@@ -26,11 +26,12 @@ export type Warn = (error: unknown, message: string) => void;
  */
 export async function sayGoodbye(
   { env, options }: PeerRuntime,
-  { backups, finalBackup, members: { ownVote: vote } }: JoinedNode,
+  { backups, endWatch, finalBackup, members: { ownVote: vote } }: JoinedNode,
   hasFailed: () => boolean,
 ): Promise<void> {
   const { ephemeral, logger, name: node } = options;
   vote.sayGoodbye();
+  endWatch?.stop();
   if (ephemeral) {
     backups?.stop();
     finalBackup.begin(GOODBYE_MS);
@@ -50,9 +51,9 @@ export async function sayGoodbye(
 }
 
 /** A node that closes before it serves does not lead, and can store no final backup. */
-export function reportEarlyStop({ options }: PeerRuntime, { markGuard, replica }: JoinedNode): void {
+export function reportEarlyStop({ options }: PeerRuntime, { replica }: JoinedNode): void {
   const { id, configuration } = replica.core.status();
-  if (!options.ephemeral || markGuard.reason !== null || configuration.voters.join() !== id) return;
+  if (!options.ephemeral || configuration.voters.join() !== id) return;
   reportLoss(options, 'it has stopped during its start, so the writes since the last backup end with its disk');
 }
 

@@ -77,6 +77,12 @@ export const MemberList = Type.Object({
 
 export const Cluster = Type.Object({
   clusterId: Type.String({ pattern: '^[0-9]*$', description: 'Empty until the node has joined its cluster' }),
+  lineId: Type.Optional(
+    Type.String({
+      pattern: '^[0-9]+$',
+      description: 'Id of the cluster before its first resumption; absent without one',
+    }),
+  ),
   name: Type.String({ description: 'Name of the node that answers' }),
   leader: nullable(Type.String({ description: 'Name of the leader that this node knows' })),
   term: Type.Integer(),

@@ -22,7 +22,7 @@ import { dropForeignPeer, isOfOtherCluster, keepLinksOf } from '../peers/foreign
 import { registerGossipMetrics } from '../gossip/metrics.ts';
 import { commit } from '../identity/identity.ts';
 import { loadContacts, stageContacts } from '../records/join-records.ts';
-import { tokenIssuersOf } from '../records/lineage.ts';
+import { lineOf, tokenIssuersOf } from '../records/lineage.ts';
 import { JoinClient } from '../membership/join-client.ts';
 import { textOfMembers } from '../membership/member-api.ts';
 import type { MemberInfo, Members } from '../../api/members.ts';
@@ -379,7 +379,7 @@ export class Agent extends MemberCalls implements KvorumNode {
     const { credentials, store, transport } = this.#runtime;
     const { logger, name } = this.#options;
     const event = `no member of cluster ${this.clusterId} answers, and cluster ${successor.clusterId} serves at ${address}`;
-    const hasAccess = !credentials.isReceived || tokenIssuersOf(successor.lineage).includes(this.clusterId);
+    const hasAccess = !credentials.isReceived || tokenIssuersOf(successor.lineage).includes(lineOf(this.#map!).id);
     if (!isCertain || !hasAccess) {
       const advice = `Start the members. To join the other cluster instead, move the data of ${name} aside, and start it with the secret or a new join token`;
       this.#failure = new KvorumError('ERR_WRONG_CLUSTER', `${event}. ${advice}`);

@@ -52,6 +52,8 @@ export interface GroupApiOptions {
   readonly clusterId: string;
   /** Other clusters whose access tokens are valid here. */
   readonly tokenIssuers: readonly string[];
+  /** See `AccessApiOptions.lineId`. */
+  readonly lineId: string;
   /** Secrets that this node accepts. */
   readonly secrets: () => readonly string[];
   /** Returns the access policy in force; null without one. */
@@ -88,8 +90,8 @@ export class GroupApi implements Coordination, MemberPart {
     const gate = new AccessGate(options.rules, replica.clock.wallTime);
     const calls = new RequestHandler(replica, env, limits, options.timer, gate);
     const background = new RequestHandler(replica, env, limits, null, gate);
-    const { clusterId, tokenIssuers, secrets } = options;
-    this.access = new AccessApi({ calls, gate, clusterId, tokenIssuers, secrets });
+    const { clusterId, lineId, tokenIssuers, secrets } = options;
+    this.access = new AccessApi({ calls, gate, clusterId, lineId, tokenIssuers, secrets });
     this.#calls = calls;
     const leaderTerm = (): number | null => (replica.loading ? null : replica.leaderTerm);
     this.kv = new KvApi(calls);

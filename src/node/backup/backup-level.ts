@@ -1,7 +1,8 @@
 /**
  * A backup names the lowest feature level that can read its records, not the level of its cluster.
  * `kvorum snapshot save` checks what it saves, so the backup job of an earlier release would fail
- * at a higher level. Nothing is lost, since a restore begins at the highest level of its program.
+ * at a higher level. Nothing is lost, since a restore begins at the highest level of its program,
+ * and a resumption at `clusterLevel` of the header.
  */
 import { storedChecksum } from '../../kv/checksum.ts';
 import { RECORDS_FEATURE_LEVEL } from '../../machine/feature-level.ts';

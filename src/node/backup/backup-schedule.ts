@@ -14,6 +14,7 @@ import type { Logger } from '../../api/kvorum-node.ts';
 import type { Snapshot } from '../../api/snapshot.ts';
 import { LiveMetrics } from '../../base/live-metrics.ts';
 import { messageOf } from '../../errors.ts';
+import type { Lineage } from '../../storage/snapshot-file/snapshot-format.ts';
 import type { BackupPlan } from '../options/backup-options.ts';
 import type { Environment } from '../platform/env.ts';
 import type { MemberPart } from '../types/member-part.ts';
@@ -38,7 +39,7 @@ export interface BackupScheduleOptions {
   /** Clock of the cluster. */
   readonly wallTime: () => number;
   readonly clusterId: string;
-  readonly ancestors: readonly string[];
+  readonly lineage?: Lineage | undefined;
   /** Returns 0 on the leader, and a place from 1 on other members. Null: this one is unhealthy. */
   readonly turn: () => number | null;
   /** True if the cluster has neither keys nor counters. */
@@ -135,13 +136,14 @@ export class BackupSchedule implements MemberPart {
   }
 
   async #backUp(repository: Repository, progress: Progress): Promise<void> {
-    const { clusterId, confirm, env, logger, name: node, plan, snapshot, wallTime } = this.#options;
+    const { clusterId, confirm, env, lineage, logger, name: node, plan, snapshot, wallTime } = this.#options;
     const backups = await listBackups(repository);
     this.#isOnDataDisk = (await repository.isOnDataDisk?.()) ?? false;
     const last = backups.findLast((backup) => backup.clusterId === clusterId && backup.isVerified);
     if (last !== undefined && this.#isRecent(last)) {
       return this.#succeeded(last, env.now() - Math.max(0, wallTime() - last.timeMs));
     }
+    if (this.#options.turn() === null) return;
     if (last === undefined) this.#refuseEmpty(repository, backups);
     const startMs = env.now();
     const backup = nextBackup(backups, { clusterId, timeMs: wallTime(), isManual: false });
@@ -151,7 +153,7 @@ export class BackupSchedule implements MemberPart {
     logger.info({ node, file: repository.addressOf(backup.name), revision: taken.revision, bytes }, 'backup stored');
     this.#succeeded(backup, startMs);
     this.#isCleaningUp = true;
-    await dropOlder(repository, backup, backups, plan.keep, progress);
+    await dropOlder(repository, backup, backups, plan.keep, progress, plan.resume ? { clusterId, lineage } : null);
   }
 
   #isRecent({ timeMs }: Backup): boolean {
@@ -161,7 +163,8 @@ export class BackupSchedule implements MemberPart {
 
   /** Machines that have lost their disks form an empty cluster. Its operator wants a restore. */
   #refuseEmpty(repository: Repository, backups: readonly Backup[]): void {
-    const { ancestors, clusterId, isEmpty } = this.#options;
+    const { clusterId, isEmpty, lineage } = this.#options;
+    const { ancestors = [] } = lineage ?? {};
     const newest = backups.at(-1);
     if (newest === undefined || [clusterId, ...ancestors].includes(newest.clusterId) || !isEmpty()) return;
     const advice = 'If this cluster has lost its data, restore that one. Otherwise give it a place of its own';

@@ -14,26 +14,29 @@ import { isJoint } from '../../raft/change.ts';
 import type { Replica } from '../replica/replica.ts';
 import type { MemberPart } from '../types/member-part.ts';
 import { storeMark } from './final-mark.ts';
-import type { MarkGuard } from './mark-guard.ts';
-import type { RepositoryAttempts } from './repository-attempts.ts';
-import { listBackups, nextBackup } from './repository/catalog.ts';
-import type { Repository } from './repository/repository.ts';
-import { storeBackup, type Progress } from './store-backup.ts';
+import { RepositoryAttempts, type AttemptOptions } from './repository-attempts.ts';
+import { listBackups, nextBackup, type Backup } from './repository/catalog.ts';
+import { reasonOf, type Repository } from './repository/repository.ts';
+import { readBack, storeChecksum, write, type Progress } from './store-backup.ts';
 
 /** Wait for a spare before writes stop. A spare that has the data takes over in this time. */
 const HANDOVER_MS = 2000;
 /** Time that is left for the mark. The wait for a spare ends then, and so does the verification. */
 const MARK_MS = 4000;
+/** Limit on the deletion of older backups after the mark. The next cluster continues it. */
+const CLEAN_UP_MS = 2000;
 /** A scheduled backup in progress has taken the next number, and must not count as the newer. */
 const NUMBER_STEP = 2;
 
-export interface FinalBackupOptions {
+export interface FinalBackupOptions extends Omit<AttemptOptions, 'open'> {
   readonly replica: Replica;
   readonly clusterId: string;
-  readonly now: () => number;
   /** Null without the option `backup`. */
-  readonly attempts: RepositoryAttempts | null;
-  readonly guard: MarkGuard;
+  readonly open: ((signal: AbortSignal, timeLeftMs: () => number) => Promise<Repository>) | null;
+  /** Resolves when the next start on this disk is certain to end the mark of this backup. */
+  readonly remember: (name: string) => Promise<void>;
+  /** Deletes older backups, if a short wake must do that. Its scheduled backup may never end. */
+  readonly cleanUp: ((repository: Repository, latest: Backup, progress: Progress) => Promise<void>) | null;
   /** True if a member that stays may still take the vote. */
   readonly hasSpare: () => boolean;
   readonly snapshot: () => Promise<Snapshot>;
@@ -44,46 +47,57 @@ export interface FinalBackupOptions {
 interface WriteStop {
   readonly term: number;
   readonly index: number;
-  backup: { readonly name: string; readonly revision: number; readonly bytes: number } | null;
+  backup: (Backup & { readonly revision: number; readonly bytes: number }) | null;
 }
 
 export class FinalBackup implements MemberPart {
-  /** The cluster has ended with this node, which has nothing left to wait for. */
-  isOver = false;
   readonly #options: FinalBackupOptions;
+  readonly #attempts: RepositoryAttempts | null;
+  /** Resolves when only the time for the mark is left. */
+  readonly #late = Promise.withResolvers<void>();
+  /** Time from which the node need not wait. Infinity until the cluster has ended. */
+  #overMs = Infinity;
   #closing: { readonly startMs: number; readonly endMs: number } | null = null;
   #writeStop: WriteStop | null = null;
 
   constructor(options: FinalBackupOptions) {
-    this.#options = options;
+    const { env, open } = (this.#options = options);
+    const timeLeftMs = (): number => (this.#closing?.endMs ?? 0) - env.now();
+    this.#attempts = open && new RepositoryAttempts({ ...options, open: (signal) => open(signal, timeLeftMs) });
+  }
+
+  /** The cluster has ended with this node, which has nothing left to wait for. */
+  get isOver(): boolean {
+    return this.#options.env.now() >= this.#overMs;
   }
 
   /** Called when an ephemeral node says goodbye. It may become the last voter in this time. */
   begin(timeoutMs: number): void {
-    const startMs = this.#options.now();
+    const startMs = this.#options.env.now();
     this.#closing = { startMs, endMs: startMs + timeoutMs };
   }
 
   /** Describes what is lost if the cluster ends now; null if nothing is. */
   get loss(): string | null {
-    const { attempts, guard, replica } = this.#options;
+    const [attempts, { replica }] = [this.#attempts, this.#options];
     const { revision } = replica.machine;
     if (attempts === null)
       return `all data up to revision ${revision} ends with the disks, because the option backup is not set`;
-    if (this.isOver) return null;
+    if (this.#overMs < Infinity) return null;
     const late = isSoleVoter(replica) ? 'the time of close() is over' : 'the votes could not be moved to one node';
-    const cause = guard.reason ?? (attempts.error === null ? late : messageOf(attempts.error));
+    const cause = attempts.error === null ? late : messageOf(attempts.error);
     const backup = this.#writeStop?.term === replica.term ? this.#writeStop.backup : null;
     if (backup !== null) return `the backup ${backup.name} has all writes, but may not be marked as final: ${cause}`;
     return `the writes since the last backup, up to revision ${revision}, end with the disks. No final backup was stored: ${cause}`;
   }
 
   fastTick(): void {
-    const { attempts, guard, hasSpare, now, replica } = this.#options;
+    const [attempts, { env, hasSpare, replica }] = [this.#attempts, this.#options];
     const [closing, term] = [this.#closing, replica.leaderTerm];
-    if (closing === null || this.isOver || term === null || guard.reason !== null || !isSoleVoter(replica)) return;
+    if (closing === null || this.#overMs < Infinity || term === null || !isSoleVoter(replica)) return;
+    if (this.#isLate()) this.#late.resolve();
     const awaitsSpare = replica.holdsBack !== 'all' && !this.#isLate() && hasSpare();
-    if (awaitsSpare && (attempts === null || now() < closing.startMs + HANDOVER_MS)) return;
+    if (awaitsSpare && (attempts === null || env.now() < closing.startMs + HANDOVER_MS)) return;
     // Another leader may have taken writes between two terms of this node.
     if (this.#writeStop?.term !== term)
       this.#writeStop = { term, index: replica.core.status().lastIndex, backup: null };
@@ -93,36 +107,60 @@ export class FinalBackup implements MemberPart {
       if (replica.machine.appliedIndex >= stop.index) attempts.start((...to) => this.#store(stop, ...to));
     } else if (!awaitsSpare) {
       replica.holdsBack = 'all';
-      if (attempts === null) this.isOver = true;
+      if (attempts === null) this.#overMs = env.now();
       else attempts.start((...to) => this.#mark(stop, ...to));
     }
   }
 
   stop(): void {
     this.#closing = null;
-    this.#options.attempts?.stop();
+    this.#attempts?.stop();
   }
 
-  readonly #isLate = (): boolean => this.#closing === null || this.#options.now() >= this.#closing.endMs - MARK_MS;
+  readonly #isLate = (): boolean => this.#closing === null || this.#options.env.now() >= this.#closing.endMs - MARK_MS;
 
   async #store(stop: WriteStop, repository: Repository, progress: Progress): Promise<void> {
     const { clusterId, replica, snapshot } = this.#options;
     const backups = await listBackups(repository);
-    const { name } = nextBackup(backups, { clusterId, timeMs: replica.clock.wallTime(), isManual: false }, NUMBER_STEP);
+    const backup = nextBackup(backups, { clusterId, timeMs: replica.clock.wallTime(), isManual: false }, NUMBER_STEP);
     const taken = await snapshot();
-    const bytes = await storeBackup(repository, name, taken.file, progress, this.#isLate).finally(() => taken.close());
-    stop.backup = { name, revision: taken.revision, bytes };
+    const { sha256, size } = await write(repository, backup.name, taken.file, progress, true).finally(() =>
+      taken.close(),
+    );
+    await Promise.race([this.#verify(repository, backup.name, sha256, progress), this.#late.promise]);
+    stop.backup = { ...backup, revision: taken.revision, bytes: size };
+  }
+
+  /** Rejects only for a damaged file. Any other file stays, since no later backup replaces it. */
+  async #verify(repository: Repository, name: string, sha256: string, progress: Progress): Promise<void> {
+    const step = (): void => {
+      progress.step();
+      if (this.#isLate()) throw new Error('the time of close() is nearly over');
+    };
+    try {
+      await readBack(repository, name, sha256, { ...progress, step });
+      await storeChecksum(repository, name, sha256, progress);
+    } catch (error) {
+      if (reasonOf(error) !== 'damaged') return this.#options.warn(`final backup not verified: ${messageOf(error)}`);
+      await repository.delete(name).catch(progress.warn);
+      throw error;
+    }
   }
 
   async #mark({ backup, index }: WriteStop, repository: Repository, progress: Progress): Promise<void> {
-    const { guard, log, now } = this.#options;
-    const { name, ...size } = backup!;
+    const { cleanUp, env, log, remember, warn } = this.#options;
+    const { bytes, name, revision } = backup!;
     progress.step();
-    const { startMs } = this.#closing!;
-    await guard.remember(name);
+    const { endMs, startMs } = this.#closing!;
+    await remember(name);
     await storeMark(repository, name, index, progress);
-    log({ file: repository.addressOf(name), ...size, durationMs: Math.round(now() - startMs) }, 'final backup stored');
-    this.isOver = true;
+    const durationMs = Math.round(env.now() - startMs);
+    log({ file: repository.addressOf(name), revision, bytes, durationMs }, 'final backup stored');
+    this.#overMs = Math.min(endMs, env.now() + CLEAN_UP_MS);
+    await cleanUp?.(repository, backup!, progress).catch((error: unknown) =>
+      warn(`older backups not deleted: ${messageOf(error)}`),
+    );
+    this.#overMs = env.now();
   }
 }
 

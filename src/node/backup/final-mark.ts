@@ -3,13 +3,23 @@
  *
  *     NAME.final                  the cluster has stopped; the file has the index of its last write
  *     NAME.continued-by-CLUSTER   that cluster has gone on, so the mark has ended
+ *     NAME.withdrawn-by-CLUSTER   that cluster will never go on, so its claim does not count
  *
- * A second file ends the mark, and not a deletion: the upload of the mark may arrive after its
- * writer has restarted. The second file also decides between a disk that returns and a cluster that
- * is founded from the backup. Each stores its file and then lists, so at most one finds no other.
+ * Each step adds a file, and none deletes one, because an upload may arrive after its writer has
+ * given up. The second file is a claim, which decides between a disk that returns and instances
+ * that resume. Each stores its claim and then lists, so at most one finds no other (mark-guard.ts).
  */
 import { KvorumError } from '../../errors.ts';
-import { CONTINUED_BY, FINAL, headerOf, listBackups, newestBackup, type Backup } from './repository/catalog.ts';
+import { descendsFrom, hasResumed, type Descent } from '../records/lineage.ts';
+import {
+  CONTINUED_BY,
+  FINAL,
+  headerOf,
+  listBackups,
+  newestBackup,
+  parseName,
+  WITHDRAWN_BY,
+} from './repository/catalog.ts';
 import { failure, type Repository } from './repository/repository.ts';
 import { storeLine, type Progress } from './store-backup.ts';
 
@@ -20,9 +30,9 @@ export function storeMark(repository: Repository, name: string, index: number, p
 
 /**
  * Returns the name of the newest backup if it has every write. Otherwise rejects with
- * ERR_BOOTSTRAP_CONFLICT, or as `newestBackup`. `successor`: a cluster that has not written yet.
+ * ERR_BOOTSTRAP_CONFLICT, or as `newestBackup`.
  */
-export async function findFinalBackup(repository: Repository, successor?: string): Promise<string> {
+export async function findFinalBackup(repository: Repository): Promise<string> {
   const backups = await listBackups(repository);
   const place = repository.addressOf('');
   if (backups.length === 0)
@@ -38,7 +48,7 @@ export async function findFinalBackup(repository: Repository, successor?: string
     );
   if (final?.isMarked !== true)
     throw refusal('it is not final, so its cluster runs, was killed, or could not store a final backup');
-  const other = final.continuedBy.find((id) => id !== successor);
+  const [other] = final.continuedBy;
   if (other !== undefined) throw refusal(`cluster ${other} has gone on after it, and has stored no backup since`);
   let mark = '';
   for await (const bytes of repository.read(name + FINAL)) mark += Buffer.from(bytes).toString();
@@ -48,32 +58,63 @@ export async function findFinalBackup(repository: Repository, successor?: string
   return name;
 }
 
-/** Ends a mark for one cluster. Rejects with ERR_BOOTSTRAP_CONFLICT if another has ended it too. */
-export async function claimMark(
+/** True if a cluster has stopped with a final backup, and has not gone on since. */
+export async function hasEnded(repository: Repository, cluster: Descent): Promise<boolean> {
+  const newest = (await listBackups(repository)).at(-1);
+  if (newest === undefined) return false;
+  if (newest.clusterId !== cluster.clusterId) return hasResumed(await headerOf(repository, newest.name), cluster);
+  return newest.final?.isMarked === true && newest.final.continuedBy.length === 0;
+}
+
+export interface Claims {
+  /** `obsolete`: the cluster has gone on long ago, and has deleted the backup. */
+  readonly own: 'absent' | 'stored' | 'withdrawn' | 'obsolete';
+  /** Why the cluster must not go on, or null. */
+  readonly rival: string | null;
+}
+
+/** Lists the claims of a backup, for a cluster that has stored it or has restored it. */
+export async function listClaims(
   repository: Repository,
   name: string,
-  clusterId: string,
+  cluster: Descent,
+  claimant: string,
+): Promise<Claims> {
+  const backups = await listBackups(repository);
+  const [address, backup, newest] = [
+    repository.addressOf(name),
+    backups.find((one) => one.name === name),
+    backups.at(-1),
+  ];
+  const { continuedBy = [], withdrawnBy = [] } = backup?.final ?? {};
+  const own = continuedBy.includes(claimant) ? 'stored' : withdrawnBy.includes(claimant) ? 'withdrawn' : 'absent';
+  const lostTo = (id: string): Claims => ({
+    own,
+    rival: `cluster ${id} has gone on after the final backup ${address}`,
+  });
+  const other = continuedBy.find((id) => id !== claimant);
+  if (other !== undefined) return lostTo(other);
+  if (newest?.name === name) return { own, rival: null };
+  if (newest?.clusterId === cluster.clusterId) return { own: backup === undefined ? 'obsolete' : own, rival: null };
+  if (parseName(name)?.clusterId !== cluster.clusterId) return { own, rival: `${address} is not the newest backup` };
+  // The files of former clusters may be deleted. A later backup still names its ancestors.
+  if (newest !== undefined && descendsFrom(await headerOf(repository, newest.name), cluster))
+    return lostTo(newest.clusterId);
+  if (backup === undefined) throw failure('refused', `${address} is missing`);
+  return { own, rival: null };
+}
+
+export function storeClaim(repository: Repository, name: string, claimant: string, progress: Progress): Promise<void> {
+  return storeLine(repository, name + CONTINUED_BY + claimant, claimant, progress);
+}
+
+export function storeWithdrawal(
+  repository: Repository,
+  name: string,
+  claimant: string,
   progress: Progress,
 ): Promise<void> {
-  /** The owner may have deleted the files of former clusters. A later backup still names them. */
-  const successorOf = async (id: string, newest: Backup | undefined): Promise<string | undefined> => {
-    if (newest === undefined || newest.name === name) return undefined;
-    const { lineage } = await headerOf(repository, newest.name);
-    return lineage?.ancestors.includes(id) === true ? newest.clusterId : undefined;
-  };
-  const isClaimed = async (): Promise<boolean> => {
-    const backups = await listBackups(repository);
-    const backup = backups.find((one) => one.name === name);
-    const { continuedBy = [] } = backup?.final ?? {};
-    const rival = continuedBy.find((id) => id !== clusterId) ?? (await successorOf(clusterId, backups.at(-1)));
-    if (rival !== undefined)
-      throw conflict(`cluster ${rival} has gone on after the final backup ${repository.addressOf(name)}`);
-    if (backup === undefined) throw failure('refused', `${repository.addressOf(name)} is missing`);
-    return continuedBy.length > 0;
-  };
-  if (await isClaimed()) return;
-  await storeLine(repository, name + CONTINUED_BY + clusterId, clusterId, progress);
-  if (!(await isClaimed())) throw failure('unreachable', `${repository.addressOf('')} does not list a stored file yet`);
+  return storeLine(repository, name + WITHDRAWN_BY + claimant, claimant, progress);
 }
 
 /**
@@ -84,11 +125,11 @@ export async function endMark(
   repository: Repository,
   clusterId: string,
   progress: Progress,
-  isEphemeral = true,
+  isEphemeral: boolean,
 ): Promise<void> {
   const newest = (await listBackups(repository)).at(-1);
   if (newest === undefined || (newest.final?.continuedBy.includes(clusterId) ?? !isEphemeral)) return;
-  await storeLine(repository, newest.name + CONTINUED_BY + clusterId, clusterId, progress);
+  await storeClaim(repository, newest.name, clusterId, progress);
 }
 
 function conflict(message: string): KvorumError {

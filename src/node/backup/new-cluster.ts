@@ -6,6 +6,9 @@
  * that state: its revisions, lease ids, wait ids and fencing tokens continue from the clock (see
  * first-number.ts). It has another id and its member another key, so members of the old cluster
  * cannot take part.
+ *
+ * The old cluster did nothing after a final backup. So a resumption keeps numbers, history and
+ * leases, and never reads the clock.
  */
 import type { PrivateKey } from '@libp2p/interface';
 import { KvorumError } from '../../errors.ts';
@@ -45,8 +48,10 @@ export interface NewClusterOptions {
   readonly above: number | null;
   /** True: the access tokens of the old cluster are refused. Default false. */
   readonly endTokens?: boolean;
-  /** Default `restore`. */
-  readonly madeBy?: FirstStart;
+  /** Default `restore`. `resumption`: the member must claim the final backup before it runs. */
+  readonly madeBy?: FirstStart | 'resumption';
+  /** Feature level of the new cluster. Default: that of this version. */
+  readonly featureLevel?: number | undefined;
   /** Returns the time in milliseconds since the epoch. Read after the state was copied. */
   readonly wallTime: () => number;
   readonly startId: string;
@@ -75,7 +80,8 @@ const FLUSH_BYTES = 4 * 1024 * 1024;
  * ERR_DATA_VERSION or ERR_CORRUPT, or with the error of `origin`.
  */
 export async function createClusterFrom(store: Store, origin: Origin, options: NewClusterOptions): Promise<NewCluster> {
-  const { group } = options;
+  const { group, featureLevel = FEATURE_LEVEL } = options;
+  const isResumed = options.madeBy === 'resumption';
   const { isImport = false, cluster } = origin;
   const { leadMs = 0 } = cluster ?? {};
   const target = store.group(group);
@@ -92,24 +98,21 @@ export async function createClusterFrom(store: Store, origin: Origin, options: N
   const { revision } = machine;
   const time = machine.time - leadMs;
   const wallTime = options.wallTime();
-  const above = largestNumber(machine, time, wallTime, options.above);
-  const map = await createMember(store, origin, options);
+  const above = isResumed ? null : largestNumber(machine, time, wallTime, options.above);
+  const map = await createMember(store, origin, { ...options, featureLevel });
   const keepsTokens = !isImport && (map.lineage?.tokenIssuers.length ?? 0) > 0;
   const configuration = configurationOf(map);
-  const endedLeases = machine.enterCluster({
-    above,
-    committedRevision,
-    timeMs: wallTime,
-    elapsedMs: elapsedSince(time, wallTime),
-    featureLevel: FEATURE_LEVEL,
-    configuration: encodeConfiguration(configuration),
-    isImport,
-  });
+  const next = { featureLevel, configuration: encodeConfiguration(configuration) };
+  const since = { committedRevision, timeMs: wallTime, elapsedMs: elapsedSince(time, wallTime), isImport };
+  let endedLeases = 0;
+  if (above === null) machine.resumeIn(next);
+  else endedLeases = machine.enterCluster({ ...next, ...since, above });
+  const keepsHistory = isImport || isResumed;
   // Versions that can no longer be read would take part of the quota.
   do {
-    if (!isImport) machine.kv.compact(machine.revision);
+    if (!keepsHistory) machine.kv.compact(machine.revision);
     await flush(store, target, machine);
-  } while (!isImport && machine.kv.supersededVersions > 0);
+  } while (!keepsHistory && machine.kv.supersededVersions > 0);
 
   const { appliedIndex: index, appliedTerm: term } = machine;
   target.log.reset(index, term);
@@ -133,17 +136,29 @@ async function copyState(store: Store, { log, state }: GroupStore, { position, r
 async function createMember(
   store: Store,
   { cluster: former, isImport = false }: Origin,
-  { name, address, createKey, startId, endTokens = false, madeBy = 'restore' }: NewClusterOptions,
+  {
+    name,
+    address,
+    createKey,
+    startId,
+    endTokens = false,
+    madeBy = 'restore',
+    featureLevel,
+  }: NewClusterOptions & { readonly featureLevel: number },
 ): Promise<ClusterMap> {
   const { id, peerId } = await openIdentity(store, createKey, startId);
   // An import from etcd makes a first cluster, for which `kvorum init` has signed its token.
   const tokenIssuers = isImport && !endTokens ? tokenIssuersOf(undefined) : [];
   const map = {
-    ...withFeatureLevel(makeClusterMap([{ id, name, peerId, address }]), FEATURE_LEVEL),
-    lineage: former === undefined ? { ancestors: [], tokenIssuers } : lineageAfter(former, !endTokens),
+    ...withFeatureLevel(makeClusterMap([{ id, name, peerId, address }]), featureLevel),
+    lineage:
+      former === undefined
+        ? { ancestors: [], tokenIssuers }
+        : lineageAfter(former, !endTokens, madeBy === 'resumption'),
   };
   stageClusterMap(store, map);
-  stageFirstStart(store, madeBy);
+  // The claim of the final backup rules out a second cluster, so the first start looks for none.
+  if (madeBy !== 'resumption') stageFirstStart(store, madeBy);
   await commit(store);
   return map;
 }

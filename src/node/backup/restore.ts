@@ -14,7 +14,7 @@ export const GROUP = 1;
 /** Address of a node that was given none. It announces the right one when it starts. */
 export const ANY_ADDRESS = '127.0.0.1:0';
 
-export interface RestoreOptions extends Pick<NewClusterOptions, 'name' | 'above' | 'endTokens'> {
+export interface RestoreOptions extends Pick<NewClusterOptions, 'name' | 'above' | 'endTokens' | 'featureLevel'> {
   /** Empty or new directory. */
   readonly dataDir: string;
   /** HOST:PORT. Null: the node chooses when it starts. */

@@ -102,10 +102,19 @@ export class SnapshotExporter implements MemberPart {
       const record = records.find(({ key }) => isMetaKey(key));
       if (record === undefined)
         throw this.#report(new KvorumError('ERR_CORRUPT', 'the meta record of the state is missing'));
-      const { time, kv } = decodeMeta(record.value);
+      const { featureLevel: clusterLevel, time, kv } = decodeMeta(record.value);
       const { featureLevel, ...saved } = atBackupLevel(state, record.value);
       const { index, term, sum } = saved.position;
-      const header = { ...this.#options.cluster(), index, term, revision: kv.revision, time, featureLevel, sum };
+      const header = {
+        ...this.#options.cluster(),
+        index,
+        term,
+        revision: kv.revision,
+        time,
+        featureLevel,
+        clusterLevel,
+        sum,
+      };
       return {
         revision: kv.revision,
         file: snapshotFile(header, saved),

@@ -22,7 +22,9 @@ import { FRAME } from '../peers/frame-kinds.ts';
 import { commit } from '../identity/identity.ts';
 import { decodePledgeRequest, encodePledgeAnswer } from './founding/founding-frames.ts';
 import type { Pledge } from './founding/pledge.ts';
-import { isProvenMember } from '../peers/hello-fields.ts';
+import type { Waiting } from './founding/resumer.ts';
+import { hasResumed } from '../records/lineage.ts';
+import { fieldsOf, isProvenMember } from '../peers/hello-fields.ts';
 import { decodeJoined, encodeJoin } from './join-frames.ts';
 import type { Invitation, JoinRole } from './join-frames.ts';
 import { stageAgentKey, stageCaughtUpAt, stageContacts, stageSecret } from '../records/join-records.ts';
@@ -59,6 +61,8 @@ const ATTEMPT_MS = 10_000;
 const REPEAT_MS = 1000;
 /** Time for which a silent address delays the first request: as long as a dial may take. */
 const ANSWERS_MS = DIAL_TIMEOUT_MS;
+/** The same before a resumption. It only saves work, because the claim of the backup decides. */
+const RESUME_ANSWERS_MS = 1000;
 const POLL_INTERVAL_MS = 200;
 /** Time without a connected member after which a refused join token is final. */
 const BAD_TOKEN_AFTER_MS = 10_000;
@@ -268,13 +272,7 @@ export class JoinClient {
     if (pledge === undefined || this.#settle === null || this.#done) return;
     if (peer === undefined || !isProvenMember(peer.hello, peer.credential)) return;
     // The founder may lack this address, or a link to it.
-    const taken = this.#table.rows.find(
-      (row) => (this.#clusterAt(row) ?? peer.hello.clusterId) !== peer.hello.clusterId,
-    );
-    const member = this.#transport!.peers().find(
-      ({ hello, credential }) => isProvenMember(hello, credential) && hello.extra['isFounder'] !== true,
-    );
-    const address = (taken ?? member)?.address;
+    const address = this.#clusterAddress(peer.hello.clusterId);
     const obstacle = address === undefined ? null : `a cluster answers at ${address}`;
     this.#transport!.send(
       from,
@@ -282,12 +280,39 @@ export class JoinClient {
       encodePledgeAnswer(pledge.answer(peer, decodePledgeRequest(frame), obstacle)),
     );
     if (this.#pending?.id === from && pledge.founder !== from) this.#pending = null;
+    pledge.resumer?.tick(this.#waiting);
   }
+
+  /** Returns the address of a member of any cluster other than that of a founder. */
+  #clusterAddress(founded: string | null): string | undefined {
+    const taken = this.#table.rows.find((row) => (this.#clusterAt(row) ?? founded) !== founded);
+    const member = this.#transport!.peers().find(
+      ({ hello, credential }) => isProvenMember(hello, credential) && hello.extra['isFounder'] !== true,
+    );
+    return (taken ?? member)?.address;
+  }
+
+  readonly #waiting: Waiting = {
+    isFree: () => {
+      const { env, pledge } = this.#options;
+      if (this.#settle === null || this.#done || this.#pending !== null || pledge?.founder !== null) return false;
+      const hasAnswers = this.#table.isResolved && this.#table.rows.every(({ result }) => result !== 'pending');
+      const isEarly = env.now() - this.#startedMs < RESUME_ANSWERS_MS;
+      return (hasAnswers || !isEarly) && this.#clusterAddress(null) === undefined;
+    },
+    others: () =>
+      this.#table.rows.flatMap(({ refusal, result }) => {
+        const hello = result === 'refused' ? refusal?.hello : null;
+        return hello?.clusterId === null && fieldsOf(hello).resumes === true ? hello.id : [];
+      }),
+    leave: (next) => this.#giveUp(next),
+  };
 
   #askNext(): void {
     const transport = this.#transport;
     const { env } = this.#options;
     if (this.#settle === null || transport === null || this.#done) return;
+    this.#options.pledge?.resumer?.tick(this.#waiting);
     const pending = this.#pending;
     if (pending !== null && env.now() < pending.untilMs) {
       if (env.now() >= pending.repeatMs) this.#send(pending.id, pending.request, pending.untilMs);
@@ -296,7 +321,9 @@ export class JoinClient {
     if (this.#pending !== null) this.#tried.add(this.#pending.id);
     this.#pending = null;
     const reached = new Set([...this.#reached, this.#options.pledge?.founder]);
-    const members = transport.peers().filter(({ id, hello }) => hello.clusterId !== null && reached.has(id));
+    const members = transport
+      .peers()
+      .filter(({ id, hello }) => hello.clusterId !== null && reached.has(id) && !this.#hasEnded(hello));
     if (members.length > 0 && members.every(({ id }) => this.#tried.has(id))) this.#tried.clear();
     const next = members.find(({ id }) => !this.#tried.has(id));
     if (next === undefined) {
@@ -323,7 +350,7 @@ export class JoinClient {
     if (role === 'agent' || this.#options.clusterId !== undefined) return true;
     const answers = this.#table.rowsOf(addresses).map((row) => ({ ...row, clusterId: this.#clusterAt(row) }));
     const clusters = new Map<string, string>();
-    for (const { address, clusterId } of answers) {
+    for (const { address, clusterId } of answers.filter((row) => !this.#hasEnded(this.#helloAt(row)))) {
       if (typeof clusterId === 'string' && !clusters.has(clusterId)) clusters.set(clusterId, address);
     }
     if (clusters.size > 1) {
@@ -334,6 +361,21 @@ export class JoinClient {
     }
     const isFirstRequest = this.#nextRequest === 1 && env.now() - this.#startedMs < ANSWERS_MS;
     return !isFirstRequest || (this.#table.isResolved && answers.every(({ clusterId }) => clusterId !== undefined));
+  }
+
+  /** True for a member of a cluster from whose final backup another cluster has resumed. */
+  #hasEnded(hello: Hello | null | undefined): boolean {
+    const map = hello ? fieldsOf(hello).map : undefined;
+    if (map === undefined) return false;
+    return this.#table.rows.some((row) => {
+      const other = this.#helloAt(row);
+      const later = other ? fieldsOf(other).map : undefined;
+      return later !== undefined && hasResumed(later, map);
+    });
+  }
+
+  #helloAt({ id, refusal, result }: AddressRow): Hello | null | undefined {
+    return id === undefined ? (result === 'refused' ? refusal?.hello : null) : this.#transport?.peer(id)?.hello;
   }
 
   /** Cluster of the node at an address: null if there is none, undefined before an answer. */

@@ -27,7 +27,7 @@ import { decodeVote, encodeVote, knowsEphemeral, knowsVotes, type VoteMessage } 
 import { VoteKeeper, type VoteKeeperOptions } from './votes/vote-keeper.ts';
 
 export interface MemberManagerOptions
-  extends NodeContext, Pick<VoteKeeperOptions, 'own' | 'zoneOf'>, Pick<OwnVoteOptions, 'isNew' | 'obstacle'> {
+  extends NodeContext, Pick<VoteKeeperOptions, 'own' | 'zoneOf'>, Pick<OwnVoteOptions, 'isNew'> {
   readonly map: ClusterMap;
   readonly replica: Replica;
   readonly electionTimeoutMs: number;

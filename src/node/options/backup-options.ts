@@ -19,6 +19,7 @@ export interface BackupPlan {
   readonly to: string | BucketAddress;
   readonly everyMs: number;
   readonly keep: number;
+  readonly resume: boolean;
 }
 
 /** Returns true for text such as `s3://…`, which is no path. */
@@ -52,10 +53,13 @@ export function parsePlace(place: string): BackupPlan['to'] {
 }
 
 /** Returns null without the option. Throws ERR_CONFIG. */
-export function resolveBackup({ backup, role }: NodeOptions, dataDir: string): BackupPlan | false | null {
+export function resolveBackup(
+  { backup, ephemeral, initialCluster, join, role }: NodeOptions,
+  dataDir: string,
+): BackupPlan | false | null {
   if (backup === undefined || backup === false) return backup ?? null;
   // Programs in JavaScript can pass anything.
-  const { to, every = DEFAULT_EVERY_MS, keep = DEFAULT_KEEP, ...others } = { ...backup };
+  const { to, every = DEFAULT_EVERY_MS, keep = DEFAULT_KEEP, resume = false, ...others } = { ...backup };
   if (typeof to !== 'string' || to.trim() === '') throw bad('backup.to must be a folder or s3://BUCKET/PREFIX');
   const [unknown] = Object.keys(others);
   if (unknown !== undefined) throw bad(`backup.${unknown} is not an option`);
@@ -67,12 +71,15 @@ export function resolveBackup({ backup, role }: NodeOptions, dataDir: string): B
   if (!Number.isInteger(keep) || keep < 1 || keep > MAX_KEPT_BACKUPS) {
     throw bad(`backup.keep must be a whole number from 1 to ${MAX_KEPT_BACKUPS}, not ${JSON.stringify(keep)}`);
   }
-  if (hasScheme(to)) return { to: parseBucketAddress(to), everyMs, keep };
+  if (typeof resume !== 'boolean') throw bad(`backup.resume must be true or false, not ${JSON.stringify(resume)}`);
+  if (resume && (ephemeral !== true || join === undefined || initialCluster !== undefined))
+    throw bad('backup.resume is for equal instances: it needs ephemeral and join, and excludes initialCluster');
+  if (hasScheme(to)) return { to: parseBucketAddress(to), everyMs, keep, resume };
   const folder = path.resolve(to);
   if (path.join(folder, path.sep).startsWith(path.join(path.resolve(dataDir), path.sep))) {
     throw bad(`the folder for backups, ${folder}, is in the data directory, and would be lost with it`);
   }
-  return { to: folder, everyMs, keep };
+  return { to: folder, everyMs, keep, resume };
 }
 
 function bad(message: string): KvorumError {

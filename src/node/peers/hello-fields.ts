@@ -12,6 +12,10 @@ export interface HelloFields {
   /** The member was restored, still waits in its first start, and may never serve. */
   readonly firstStart: boolean;
   readonly hasLeader: boolean | undefined;
+  /** The member is ready, and its cluster is not about to end. */
+  readonly isServing: boolean | undefined;
+  /** The node has `backup.resume`. Undefined: it cannot resume, not even at an order. */
+  readonly resumes: boolean | undefined;
   /** Ids of the clusters beside which the cluster of the member has worked. */
   readonly tolerates: readonly string[];
   /** Group → last index in the log. */
@@ -29,7 +33,7 @@ export function fieldsOf(hello: Hello): ParsedFields {
 }
 
 function parse({ clusterId, extra }: Hello): ParsedFields {
-  const { bootstrap, firstStart, hasLeader, join, lastIndex, process, role, tolerates } = extra;
+  const { bootstrap, firstStart, hasLeader, isServing, join, lastIndex, process, resumes, role, tolerates } = extra;
   const map = parseClusterMap((bootstrap as { readonly map?: unknown } | null | undefined)?.map);
   const indexes = typeof lastIndex === 'object' && lastIndex !== null ? Object.entries(lastIndex) : undefined;
   return {
@@ -38,6 +42,8 @@ function parse({ clusterId, extra }: Hello): ParsedFields {
     process: typeof process === 'string' ? process : undefined,
     firstStart: firstStart === true,
     hasLeader: typeof hasLeader === 'boolean' ? hasLeader : undefined,
+    isServing: typeof isServing === 'boolean' ? isServing : undefined,
+    resumes: typeof resumes === 'boolean' ? resumes : undefined,
     tolerates: Array.isArray(tolerates) ? tolerates.slice(-MAX_TOLERATED).filter(isU64) : [],
     lastIndex: indexes && Object.fromEntries(indexes.filter(([, index]) => typeof index === 'number')),
     map: map?.clusterId === clusterId ? map : undefined,

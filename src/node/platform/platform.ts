@@ -28,8 +28,12 @@ export interface Slicing {
 
 /** Task of the node of `kvorum found --if-needed`. */
 export interface Resumption {
-  /** Name of the final backup that the node has restored. Null: it only asks for their place. */
+  /** Name of the final backup that the node has restored. Null: it has no data. */
   readonly backup: string | null;
+  /** Without data: limit on the wait for a cluster that serves. */
+  readonly timeoutMs?: number;
+  /** Without data: the command has options for a restore, so it gives no order to an instance. */
+  readonly restoresItself?: boolean;
 }
 
 export interface Platform {

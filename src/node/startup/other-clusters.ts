@@ -13,6 +13,7 @@ import type { AddressRow } from '../peers/address-table.ts';
 import { fieldsOf, mayHaveLeader } from '../peers/hello-fields.ts';
 import type { PeerRuntime } from '../peers/peer-runtime.ts';
 import type { ClusterMap } from '../records/cluster-map.ts';
+import { descendsFrom, type Descent } from '../records/lineage.ts';
 import { loadTolerated, stageTolerated } from '../records/stop-mark.ts';
 import type { Replica } from '../replica/replica.ts';
 
@@ -139,8 +140,13 @@ export class OtherClusters {
 
 /** Returns what the cluster of the peer is to the cluster `own`. */
 export function relationOf(hello: Hello, own: ClusterMap): Relation {
-  const [theirs, ours] = [fieldsOf(hello).map?.lineage?.ancestors ?? [], own.lineage?.ancestors ?? []];
-  if (theirs.includes(own.clusterId)) return 'successor';
-  if (ours.includes(hello.clusterId ?? '')) return 'predecessor';
-  return ours.some((id) => theirs.includes(id)) ? 'sibling' : 'unrelated';
+  const other = fieldsOf(hello).map ?? { clusterId: hello.clusterId ?? '' };
+  if (descendsFrom(other, own)) return 'successor';
+  if (descendsFrom(own, other)) return 'predecessor';
+  const theirs = originsOf(other);
+  return originsOf(own).some((id) => theirs.includes(id)) ? 'sibling' : 'unrelated';
+}
+
+function originsOf({ lineage }: Descent): readonly string[] {
+  return [...(lineage?.ancestors ?? []), ...(lineage?.lines ?? []).map(({ id }) => id)];
 }

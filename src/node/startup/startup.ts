@@ -11,11 +11,16 @@ import { describeDialFailure, type DialFailure } from '../../transport/dial-fail
 import { BACKOFF_MAX_MS, DIAL_TIMEOUT_MS, REFUSED_RETRY_MS } from '../../transport/limits.ts';
 import type { Channel, Hello, PeerCredential, PeerEvent } from '../../transport/types.ts';
 import { BackupGuard } from '../backup/backup-guard.ts';
+import { loadOpenMark, MarkGuard, placeOf, type OpenMark } from '../backup/mark-guard.ts';
 import { openRepository } from '../backup/repository/open-repository.ts';
 import { commit } from '../identity/identity.ts';
 import { Bootstrap } from '../membership/bootstrap.ts';
 import { Canvass } from '../membership/founding/canvass.ts';
 import { Pledge } from '../membership/founding/pledge.ts';
+import { ResumeOrder } from '../membership/founding/resume-order.ts';
+import { Resumer } from '../membership/founding/resumer.ts';
+import { OrderResult } from '../membership/founding/resumption.ts';
+import { StartOver } from '../membership/founding/start-over.ts';
 import { JoinClient } from '../membership/join-client.ts';
 import type { MemberConnections } from '../membership/member-connections.ts';
 import type { ResolvedOptions } from '../options/options.ts';
@@ -25,7 +30,7 @@ import { FRAME } from '../peers/frame-kinds.ts';
 import { fieldsOf, isAgent, isClient, isProvenMember, lastIndexOf, mayHaveLeader } from '../peers/hello-fields.ts';
 import type { PeerRuntime } from '../peers/peer-runtime.ts';
 import { MAX_MEMBERS, type ClusterMap } from '../records/cluster-map.ts';
-import { loadFirstStart, stageFirstStart } from '../records/lineage.ts';
+import { hasResumed, loadFirstStart, stageFirstStart } from '../records/lineage.ts';
 import { loadStopMark, stageStopMark, type StopMark } from '../records/stop-mark.ts';
 import { stageFirstEntries } from '../replica/first-entry.ts';
 import { isAlone } from '../replica/repair/repairer.ts';
@@ -43,6 +48,7 @@ interface Member {
   readonly connections: MemberConnections;
   /** Stops the running node. */
   readonly fail: (error: KvorumError) => void;
+  readonly startOver: (next: StartOver) => void;
 }
 
 /** The longest gap between two dials of a member, and a second for the handshake. */
@@ -60,9 +66,12 @@ export class Startup implements MemberPart {
   stage: StartStage = 'opening';
   /** Set on a node that is to join a running cluster, or has joined one since it started. */
   joining: JoinClient | null = null;
+  /** Set on a member that must end the mark of a final backup before its replica runs. */
+  readonly markGuard: MarkGuard | null;
+  readonly #resumer: Resumer | null;
   readonly #runtime: PeerRuntime;
   readonly #options: ResolvedOptions;
-  readonly #canvass: Canvass | null;
+  readonly #canvass: Canvass | ResumeOrder | null;
   readonly #isSole: boolean;
   /** The addresses of the options, until the connections of a member take them over. */
   readonly #table: AddressTable;
@@ -84,8 +93,10 @@ export class Startup implements MemberPart {
     const { initialCluster, join, name, signal } = (this.#options = options);
     const [log, { isFounder, resumption }] = [this.#log, platform];
     this.#isSole = Object.keys(initialCluster).length === 1;
-    this.#canvass =
-      isFounder === true ? new Canvass({ env, id: identity.id, addresses: join ?? [], signal, log, resumption }) : null;
+    const founding = { env, id: identity.id, addresses: join ?? [], signal, log, resumption };
+    this.#canvass = isFounder === true ? new (resumption?.backup === null ? ResumeOrder : Canvass)(founding) : null;
+    const mayResume = options.role === 'voter' && options.voters !== null && platform.replaceStore !== undefined;
+    this.#resumer = mayResume && options.backup ? new Resumer(runtime, options.backup) : null;
     this.others = new OtherClusters(runtime, staged);
     this.#table = new AddressTable({
       env,
@@ -107,6 +118,8 @@ export class Startup implements MemberPart {
       stage: (map) => stageFirstEntries(group, store.group(group), map),
       schedule: (delayMs, task) => env.after(delayMs, task),
     });
+    const [cluster, mark] = [this.bootstrap.map, this.#openMark(group)];
+    this.markGuard = cluster && mark && new MarkGuard({ options, platform, cluster, mark, store });
     // A node whose data belongs to a cluster restarts as a member, whatever its options say.
     if (this.bootstrap.map !== null || decideStart(this.#emptyFacts()).action !== 'join') return;
     credentials.assertAny();
@@ -116,6 +129,35 @@ export class Startup implements MemberPart {
   /** True for a restored member that has never served. */
   get isFirstStart(): boolean {
     return loadFirstStart(this.#runtime.store) !== null;
+  }
+
+  /** Fields of the Hello about resumptions. */
+  get resumeFields(): Readonly<Record<string, unknown>> {
+    const { resumed } = this.markGuard?.mark ?? {};
+    return { resumes: this.#resumer !== null && this.#resumes, ...(resumed && { resumed }) };
+  }
+
+  /**
+   * Claims the final backup that this disk has stored or restored. Call it before the peer port
+   * opens, so that no instance meets a cluster that may yet withdraw. Rejects as `MarkGuard.run`,
+   * or with `StartOver`.
+   */
+  async claimBackup(): Promise<void> {
+    if (this.markGuard!.mark.name === null) return;
+    try {
+      await this.#endMark();
+    } catch (error) {
+      if (!KvorumError.is(error, 'ERR_BOOTSTRAP_CONFLICT')) throw error;
+      if (this.#resumes || this.markGuard!.mark.resumed !== undefined) throw new StartOver(error.message);
+      const advice = 'That backup has all data of this node: start it with an empty data directory';
+      throw new KvorumError(error.code, `${error.message}. ${advice}`);
+    }
+  }
+
+  /** Ends all work on backups. Resolves when the data directory is free of it. Never rejects. */
+  async abort(): Promise<void> {
+    this.markGuard?.stop();
+    await this.#resumer?.stop();
   }
 
   /** Throws if the member has a stop mark. Call it before the peer port opens. */
@@ -134,9 +176,11 @@ export class Startup implements MemberPart {
     try {
       if (this.#canvass !== null) {
         if (this.bootstrap.map === null) await this.#formAlone();
-        await this.#canvass.run(transport);
+        const result = await this.#canvass.run(transport);
+        if (result !== undefined) throw new OrderResult(result);
       } else if (this.bootstrap.map !== null) this.stage = 'looking';
       if (this.isFirstStart) await this.#checkRestored();
+      if (this.markGuard?.mark.name === null) await this.#endMark();
       return this.bootstrap.map ?? (await (this.joining === null ? this.#form() : this.#join(this.joining)));
     } finally {
       this.#backups?.stop();
@@ -153,7 +197,7 @@ export class Startup implements MemberPart {
     for (const { hello, credential } of transport.peers()) this.#noteMember(hello, credential);
     while (this.stage === 'looking') {
       const decision = decideStart(this.#memberFacts(member));
-      if (decision.action === 'stop') throw await this.#stop(decision.reason);
+      if (decision.action === 'stop') throw this.#startOver() ?? (await this.#stop(decision.reason));
       if (decision.action !== 'wait') break;
       const doubt = 'waiting until the members give up another process of this member. If it runs, stop one of the two';
       await this.#wait(decision.reason === 'doubted' ? doubt : null);
@@ -336,8 +380,8 @@ export class Startup implements MemberPart {
   }
 
   #joinClient(addresses: readonly string[], isWiped: boolean): JoinClient {
-    const { env, options, platform } = this.#runtime;
-    const pledge = options.voters === null || isWiped ? null : new Pledge(options, env, platform.openRepository);
+    const { options, platform } = this.#runtime;
+    const pledge = options.voters === null || isWiped ? null : new Pledge(options, platform, this.#resumer);
     return JoinClient.of(this.#runtime, { addresses, isWiped, ...(pledge && { pledge }) });
   }
 
@@ -350,6 +394,35 @@ export class Startup implements MemberPart {
   }
 
   // A node with data.
+
+  get #resumes(): boolean {
+    const { backup } = this.#options;
+    return backup !== null && backup !== false && backup.resume;
+  }
+
+  #openMark(group: number): OpenMark | null {
+    const [{ identity, store }, { map }] = [this.#runtime, this.bootstrap];
+    const [stored, place] = [loadOpenMark(store), placeOf(this.#options.backup)];
+    if (stored !== undefined) return stored || null;
+    const { voters, votersOutgoing } = store.group(group).log.configurations.at(-1)?.configuration ?? {};
+    const isRestored = map?.lineage !== undefined && map.members[0]?.id === identity.id;
+    const isSoleVoter = voters?.join() === identity.id && votersOutgoing?.length === 0;
+    return this.#options.ephemeral && isRestored && isSoleVoter && place !== null ? { place, name: null } : null;
+  }
+
+  async #endMark(): Promise<void> {
+    const { waits } = this.#runtime;
+    await this.markGuard!.run((reason) => waits.report(reason, undefined, 'warn'), this.#options.signal);
+    waits.current = null;
+  }
+
+  /** With `backup.resume`, a member need not stop for a cluster that has all its writes. */
+  #startOver(): StartOver | null {
+    const own = this.bootstrap.map!;
+    const later = this.others.rivals.find((other) => hasResumed(fieldsOf(other).map ?? other, own));
+    if (!this.#resumes || later === undefined) return null;
+    return new StartOver(`cluster ${later.clusterId} has resumed from the final backup of cluster ${own.clusterId}`);
+  }
 
   /**
    * A restore on each of three machines, as etcd requires, makes three clusters. If they meet,
@@ -446,6 +519,8 @@ export class Startup implements MemberPart {
     const decision = decideStart(this.#memberFacts(member));
     // A member with peers is not disowned later, when it happens to be alone.
     if (decision.action !== 'stop') return void (this.#disowned = null);
+    const next = this.#startOver();
+    if (next !== null) return member.startOver(next);
     this.#stop(decision.reason).then(member.fail, (cause: unknown) =>
       member.fail(new KvorumError('ERR_STORE_POISONED', messageOf(cause), { cause })),
     );

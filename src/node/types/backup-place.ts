@@ -35,4 +35,9 @@ export interface Repository {
   isOnDataDisk?(): Promise<boolean>;
 }
 
-export type OpenRepository = (at: string | BucketAddress, signal: AbortSignal, dataDir?: string) => Promise<Repository>;
+export type OpenRepository = (
+  at: string | BucketAddress,
+  signal: AbortSignal,
+  dataDir?: string,
+  timeLeftMs?: () => number,
+) => Promise<Repository>;

@@ -34,12 +34,30 @@ export interface Lineage {
   readonly ancestors: readonly string[];
   /** Those whose access tokens are still valid. */
   readonly tokenIssuers: readonly string[];
+  /** The last ancestor in each line of clusters. Absent in the files of 0.7.0 and before. */
+  readonly lines?: readonly LinePosition[];
+  /** The cluster has resumed the final backup of its last ancestor, and continues that line. */
+  readonly isResumed?: true;
+}
+
+/** Position of a cluster in a line, in which each cluster has resumed the one before. */
+export interface LinePosition {
+  /** Id of the first cluster of the line. */
+  readonly id: string;
+  readonly resumptions: number;
 }
 
 /** Returns `{ lineage }`, or nothing for any other value. */
 export function lineageIn(value: unknown): { readonly lineage?: Lineage } {
-  const { ancestors, tokenIssuers } = (value ?? {}) as Partial<Record<keyof Lineage, unknown>>;
-  return isIdList(ancestors) && isIdList(tokenIssuers) ? { lineage: { ancestors, tokenIssuers } } : {};
+  const { ancestors, tokenIssuers, lines, isResumed } = (value ?? {}) as Partial<Record<keyof Lineage, unknown>>;
+  if (!isIdList(ancestors) || !isIdList(tokenIssuers)) return {};
+  const hasLines = Array.isArray(lines) && lines.length > 0 && lines.every(isLinePosition);
+  return { lineage: { ancestors, tokenIssuers, ...(hasLines && { lines, ...(isResumed === true && { isResumed }) }) } };
+}
+
+function isLinePosition(value: unknown): value is LinePosition {
+  const { id, resumptions } = (value ?? {}) as Partial<Record<keyof LinePosition, unknown>>;
+  return typeof id === 'string' && Number.isSafeInteger(resumptions);
 }
 
 function isIdList(value: unknown): value is string[] {
@@ -57,6 +75,8 @@ export interface SnapshotHeader {
   /** State-machine time: that of the last command, in milliseconds since the epoch. */
   readonly time: number;
   readonly featureLevel: number;
+  /** Feature level of the cluster, which may be higher. Absent in the files of 0.7.0 and before. */
+  readonly clusterLevel?: number | undefined;
   /** Sum of the records. Absent in the files of earlier releases. */
   readonly sum?: number | undefined;
   /** Lead of `time` over the clock, after a clock that was ahead. Absent: none. */
@@ -100,8 +120,13 @@ export function parseHeader(line: Uint8Array): SnapshotHeader {
   }
   const isValid = typeof clusterId === 'string' && NUMBERS.every((name) => Number.isSafeInteger(fields[name]));
   if (!isValid) throw damagedAt(0, 'its first line is incomplete');
-  const { index, term, revision, time, featureLevel, sum, leadMs, lineage } = fields as unknown as SnapshotHeader;
-  const optional = { ...(Number.isSafeInteger(sum) && { sum }), ...(Number.isSafeInteger(leadMs) && { leadMs }) };
+  const { index, term, revision, time, featureLevel, clusterLevel, sum, leadMs, lineage } =
+    fields as unknown as SnapshotHeader;
+  const optional = {
+    ...(Number.isSafeInteger(clusterLevel) && { clusterLevel }),
+    ...(Number.isSafeInteger(sum) && { sum }),
+    ...(Number.isSafeInteger(leadMs) && { leadMs }),
+  };
   return { clusterId, index, term, revision, time, featureLevel, ...optional, ...lineageIn(lineage) };
 }
 

@@ -80,13 +80,12 @@ class Member {
       for (const part of PARTS) yield Buffer.from(part);
     }
     const schedule = new BackupSchedule({
-      plan: { to: 'memory', everyMs: EVERY_MS, keep: KEEP },
+      plan: { to: 'memory', everyMs: EVERY_MS, keep: KEEP, resume: false },
       name: 'n',
       logger: { debug() {}, info() {}, warn() {}, error: (_, message) => void this.errors.push(message) },
       env,
       wallTime: () => world.time.now + world.clockOffsetMs,
       clusterId,
-      ancestors: [],
       turn: () => peers().indexOf(this),
       isEmpty: () => this.#isEmpty,
       isAnotherAtWork: async () => {

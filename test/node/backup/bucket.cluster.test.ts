@@ -10,7 +10,7 @@ import { startNode, type NodeOptions } from '../../../src/index.ts';
 import { BucketClient } from '../../../src/node/backup/repository/bucket-client.ts';
 import { BucketRepository, PART_BYTES } from '../../../src/node/backup/repository/bucket-repository.ts';
 import { listBackups } from '../../../src/node/backup/repository/catalog.ts';
-import { storeBackup } from '../../../src/node/backup/store-backup.ts';
+import { storeBackup, write } from '../../../src/node/backup/store-backup.ts';
 import { resolveOptions } from '../../../src/node/options/options.ts';
 import { until } from '../../integration/until.ts';
 import { KEYS, NO_AWS } from '../../support/s3/aws-variables.ts';
@@ -23,8 +23,8 @@ let bucket: FakeBucket;
 beforeEach(async () => void (bucket = await FakeBucket.start()));
 afterEach(() => bucket.close());
 
-const open = (variables = bucket.variables): BucketRepository =>
-  new BucketRepository({ bucket: 'bb', key: 'p' }, variables);
+const open = (variables = bucket.variables, timeLeftMs?: () => number): BucketRepository =>
+  new BucketRepository({ bucket: 'bb', key: 'p' }, variables, undefined, timeLeftMs);
 
 async function* fileOf(...parts: readonly Buffer[]): AsyncGenerator<Buffer> {
   yield* parts;
@@ -76,9 +76,24 @@ describe('a bucket', () => {
       refuse(response, status, 'Refused');
       return true;
     };
-    const [result] = await Promise.allSettled([storeBackup(open(), 'a', fileOf(...parts), QUIET, () => true)]);
+    const [result] = await Promise.allSettled([write(open(), 'a', fileOf(...parts), QUIET, true)]);
     const isWhole = bucket.objects.get('p/a')?.equals(Buffer.concat(parts));
     expect([result.status === 'fulfilled', isWhole, bucket.uploads.size]).toEqual([isStored, isStored || undefined, 0]);
+  });
+
+  test('before a deadline, a silent request is repeated, and the repetition may take longer', async () => {
+    let requests = 0;
+    bucket.intercept = (_, response) => {
+      if (++requests > 1) setTimeout(() => response.end(), 1200);
+      return true;
+    };
+    await write(
+      open(undefined, () => 4000),
+      'a',
+      fileOf(Buffer.from('x')),
+      QUIET,
+    );
+    expect(requests).toBe(2);
   });
 
   test('a server that answers the list of uploads with 404 has none', async () => {

@@ -23,7 +23,9 @@ export class SimulatedBucket {
       .filter((name) => name.endsWith('.kvorum'))
       .sort()
       .at(-1);
-    return this.files.has(`${newest}.final`) && !names.some((name) => name.startsWith(`${newest}.continued`));
+    const isClaim = (name: string): boolean =>
+      name.startsWith(`${newest}.continued`) && !this.files.has(name.replace('.continued', '.withdrawn'));
+    return this.files.has(`${newest}.final`) && !names.some(isClaim);
   }
 
   /** A request takes effect even if the process of `env` has ended meanwhile. */

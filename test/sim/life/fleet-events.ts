@@ -51,6 +51,7 @@ const isEphemeral = ({ options }: FleetWorld): boolean => options.ephemeral === 
 
 /** Runs the Job of a deploy. It must not refuse once the former instances have ended. */
 async function runJob(world: FleetWorld): Promise<void> {
+  if (world.resumes && world.random.chance(0.8)) return;
   if (world.random.chance(0.3))
     await world.cluster.run(Promise.allSettled([world.foundIfNeeded(), world.foundIfNeeded()]));
   await world.ended();
@@ -61,6 +62,19 @@ function closeAll(world: FleetWorld): void {
   const spreadMs = world.random.pick([0, 300, 1500, 5000]);
   for (const instance of world.instances)
     world.cluster.time.schedule(spreadMs * world.random.float(), () => void world.close(instance));
+}
+
+/** Lets time pass until some moment of a resumption, which a request to the bucket may mark. */
+async function passSome(world: FleetWorld): Promise<void> {
+  const { bucket, cluster, random } = world;
+  const { delayMs } = bucket;
+  const part = random.pick(['.kvorum', '.continued', '.continued', '.withdrawn', null, null]);
+  let isReached = part === null;
+  bucket.delayMs = (name) => ((isReached ||= name.includes(part!)), delayMs(name));
+  for (const endMs = cluster.now + 15_000; !isReached && cluster.now < endMs && !world.instances.some(isReady);)
+    await cluster.advance(20);
+  bucket.delayMs = delayMs;
+  await cluster.advance(random.between(0, random.pick([10, 100, 100, 1000, 3000])));
 }
 
 /** The release crashes within the 30 s of a newcomer. */
@@ -109,6 +123,37 @@ export const FLEET_EVENTS = {
       assert(world.bucket.isFinal, 'the last voter has stored no final backup');
       world.start(world.random.pick([1, 1, 2, 3, 5, world.random.between(6, 20)]));
       await runJob(world);
+    },
+  },
+  /** Instances and commands stop at any moment, with slow storage and wrong clocks. */
+  interruptResumptions: {
+    isForAnySize: true,
+    isPossible: ({ resumes }) => resumes,
+    async play(world) {
+      const { bucket, random, writeMs } = world;
+      const [{ delayMs }, slowestMs, diskMs] = [bucket, random.pick([20, 600, 2000]), random.pick([0.3, 0.3, 20])];
+      bucket.delayMs = () => random.between(5, slowestMs);
+      world.writeMs = () => diskMs;
+      closeAll(world);
+      await world.until(() => world.instances.length === 0, 'all instances close');
+      for (let step = 0; step < 8; step++) {
+        if (random.chance(0.75)) await world.ended();
+        for (const instance of Array.from({ length: random.between(1, 3) }, () => world.add())) {
+          if (random.chance(0.3)) instance.jumpClock(random.pick([-3, -0.01, 0.01, 3]) * 86_400_000);
+          // An instance that is missing in the name of the others takes no turn.
+          if (random.chance(0.5)) world.hide(instance, random.between(0, 8000));
+          void instance.start();
+        }
+        if (random.chance(0.3)) void Promise.allSettled([world.foundIfNeeded()]);
+        await passSome(world);
+        for (const founder of world.founders) if (random.chance(0.5)) founder.crash();
+        const stopped = world.some(world.instances, random.chance(0.75) ? Infinity : random.between(1, 3));
+        for (const instance of stopped) void world.close(instance);
+      }
+      world.start();
+      await world.ended();
+      [bucket.delayMs, world.writeMs] = [delayMs, writeMs];
+      for (const founder of world.founders) founder.crash();
     },
   },
   /** `maxUnavailable: 100%`. The new instances come in time for the vote, or too late. */

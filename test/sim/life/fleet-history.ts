@@ -1,7 +1,8 @@
 /**
  * Histories of a fleet that scales, deploys and loses instances under load. All calls must be
  * linearizable, and after each event the wanted votes must be with running instances. Two of
- * three seeds have `ephemeral` and backups, and also scale to one and to zero.
+ * three seeds have `ephemeral` and backups, and also scale to one and to zero. Half of these resume
+ * automatically. An outside service must keep its locks, leases, watches, entities and runs.
  */
 import assert from 'node:assert/strict';
 import { check, type Operation } from '../../../src/checker/index.ts';
@@ -12,8 +13,10 @@ import { KvorumError, messageOf } from '../../../src/errors.ts';
 import type { SimNode } from '../../../src/testing/sim-node.ts';
 import { SimTransport } from '../../../src/testing/sim-transport.ts';
 import { BUCKET } from '../../node/backup/simulated-bucket.ts';
+import { FleetCustomer } from './fleet-customer.ts';
 import { FLEET_EVENTS, type FleetEvent, type FleetEventName } from './fleet-events.ts';
 import { FleetWorld } from './fleet-world.ts';
+import { isReady } from './life-world.ts';
 
 const EVENTS_OF_A_HISTORY = 8;
 const CALL_EVERY_MS = 250;
@@ -30,14 +33,21 @@ export async function playFleet(
 ): Promise<readonly string[]> {
   // With a short log, new instances get a snapshot.
   const limits = seed % 4 < 2 ? { logKeepBytes: 16_384 } : {};
-  const backup = { to: BUCKET, every: seed % 5 === 0 ? '5s' : '1h', keep: 2 } as const;
+  const backup = {
+    to: BUCKET,
+    every: seed % 5 === 0 ? '5s' : '1h',
+    keep: 2,
+    ...(seed % 3 === 0 && { resume: true }),
+  } as const;
   const ephemeral = seed % 3 === 1 ? {} : { ephemeral: true, backup };
   const world = new FleetWorld(seed, { voters: seed % 2 === 0 ? 3 : 5, limits, ...ephemeral }, log);
   world.bucket.delayMs = () => world.random.pick([5, 20, 100, 600]);
   const played: FleetEventName[] = [];
+  const faults = new Set<string>();
+  const customer = seed % 3 === 1 ? null : new FleetCustomer(world);
   try {
     await world.begin(world.random.between(3, 7));
-    const faults = new Set<string>();
+    if (customer !== null) await world.cluster.run(customer.start());
     const history = startCalls(world, faults);
     while (played.length < (events?.length ?? EVENTS_OF_A_HISTORY)) {
       const name = events?.[played.length] ?? drawEvent(world);
@@ -46,9 +56,10 @@ export async function playFleet(
       await playEvent(world, FLEET_EVENTS[name]);
     }
     await checkHistory(world, history);
-    return [...faults];
+    await customer?.check();
+    return [...faults, ...(customer?.faults ?? [])];
   } catch (error) {
-    return [`${messageOf(error)} (after ${played.join(', ')})`];
+    return [`${messageOf(error)} (after ${played.join(', ')})`, ...faults, ...(customer?.faults ?? [])];
   } finally {
     world.cluster.close();
   }
@@ -56,6 +67,7 @@ export async function playFleet(
 
 function drawEvent(world: FleetWorld): FleetEventName {
   if (world.random.chance(world.instances.length > 8 ? 0.5 : 0.1)) return 'scale';
+  if (world.resumes && world.random.chance(0.3)) return 'interruptResumptions';
   const all = Object.entries(FLEET_EVENTS) as [FleetEventName, FleetEvent][];
   const fitting = all.filter(([, event]) => world.instances.length >= 3 || event.isForAnySize === true);
   return world.random.pick(fitting.filter(([, event]) => event.isPossible?.(world) ?? true))[0];
@@ -92,6 +104,8 @@ function startCalls(world: FleetWorld, faults: Set<string>): Operation[] {
   const history: Operation[] = [];
   const call = (): void => {
     time.schedule(CALL_EVERY_MS * 2 * random.float(), call);
+    const serving = world.instances.filter(isReady).map(({ node }) => node.clusterId);
+    if (new Set(serving).size > 1) faults.add('two clusters serve at the same time');
     if (world.instances.length === 0) return;
     const client = history.length;
     const [key, input] = [`key/${Math.floor(client / CALLS_OF_A_KEY)}`, random.chance(0.5) ? String(client) : null];

@@ -40,6 +40,7 @@ export class FleetWorld {
   platform: (node: SimNode) => Partial<NodePlatform> = () => ({});
   #started = 0;
   readonly #closing = new Set<SimNode>();
+  readonly #hidden = new Set<SimNode>();
   readonly #resumptions = new WeakMap<SimNode, Resumption>();
   readonly #env = {
     now: () => this.cluster.now,
@@ -100,6 +101,12 @@ export class FleetWorld {
     instance.crash();
   }
 
+  /** Leaves an instance out of the DNS name for a while, as a cache does. */
+  hide(instance: SimNode, forMs: number): void {
+    this.#hidden.add(instance);
+    this.cluster.time.schedule(forMs, () => this.#hidden.delete(instance));
+  }
+
   /** Starts a stopped instance again, on its disk. */
   restart(instance: SimNode): void {
     this.instances.push(instance);
@@ -111,17 +118,16 @@ export class FleetWorld {
     return backup === undefined ? this.#founder() : this.cluster.run(this.#founder(backup));
   }
 
-  /** Does what `kvorum found --if-needed` does. Resolves with true if it has founded a cluster. */
-  async foundIfNeeded(): Promise<boolean> {
+  /** Does what `kvorum found --if-needed` does. Resolves with true if it has made a cluster. */
+  async foundIfNeeded(restoresItself = false): Promise<boolean> {
     const run = async (backup: string | null): Promise<readonly string[]> => {
       const founder = await this.#founder(this.bucket.files.get(backup ?? ''));
-      this.#resumptions.set(founder, { backup });
-      const voters = await this.found(founder);
-      this.predecessors = this.cluster.nodes.filter((node) => !this.instances.includes(node));
-      return voters;
+      this.#resumptions.set(founder, { backup, timeoutMs: 60_000, restoresItself });
+      return await this.found(founder);
     };
     const open = () => Promise.resolve(this.bucket.open(this.#env));
-    return typeof (await foundIfNeeded({ ask: () => run(null), open, found: (_, backup) => run(backup) })) !== 'string';
+    const result = await foundIfNeeded({ ask: () => run(null), open, found: (_, backup) => run(backup) });
+    return !('resumed' in result) || result.resumed !== null;
   }
 
   async #founder(backup?: Buffer): Promise<SimNode> {
@@ -135,15 +141,26 @@ export class FleetWorld {
   async found(founder: SimNode): Promise<readonly string[]> {
     const { time } = this.cluster;
     const late = new AbortController();
-    time.schedule(20_000, () => late.abort());
+    if (this.#resumptions.get(founder)?.backup !== null) time.schedule(20_000, () => late.abort());
     founder.options = { ...founder.options, signal: late.signal };
     await founder.start();
     if (founder.failure !== null) throw founder.failure;
+    if (!founder.alive) throw new Error(`${founder.name} was killed`);
     try {
       return await withdraw(founder.node, this.#env, new AbortController().signal, this.#resumptions.has(founder));
     } finally {
       await founder.close();
     }
+  }
+
+  get resumes(): boolean {
+    const { backup } = this.options;
+    return typeof backup === 'object' && backup.resume === true;
+  }
+
+  /** Nodes of the commands that are running. */
+  get founders(): SimNode[] {
+    return this.cluster.nodes.filter(({ alive, name }) => alive && name.startsWith('founder'));
   }
 
   get leader(): SimNode | undefined {
@@ -174,7 +191,8 @@ export class FleetWorld {
 
   /** Waits until the instances that got SIGTERM have ended. */
   async ended(): Promise<void> {
-    const hasEnded = (node: SimNode): boolean => !node.alive || this.instances.includes(node);
+    const hasEnded = (node: SimNode): boolean =>
+      !node.alive || this.instances.includes(node) || this.founders.includes(node);
     await this.until(() => this.cluster.nodes.every(hasEnded), 'the stopped instances have ended', 25_000);
   }
 
@@ -220,7 +238,7 @@ export class FleetWorld {
 
   /** Kubernetes keeps a pod in the DNS name until its process has ended. */
   get #published(): SimNode[] {
-    return [...this.instances, ...this.#closing];
+    return [...this.instances, ...this.#closing].filter((one) => !this.#hidden.has(one));
   }
 
   #leave(instance: SimNode, how: string): void {
@@ -234,6 +252,8 @@ export class FleetWorld {
       if (/^(?:peer is up|the link to|the process of|a member |listening)/u.test(message)) return;
       this.moves += changes.filter((change) => !change.endsWith('removed')).length;
       this.lines.push(message);
+      if (message === 'restoring the final backup')
+        this.predecessors = this.cluster.nodes.filter((one) => !this.instances.includes(one));
       this.log(`    ${node}@${host}: ${message} ${changes.join()}`);
     };
     const logger = { debug() {}, info: line, warn: line, error: line };

@@ -65,6 +65,8 @@ export interface AccessApiOptions {
   readonly clusterId: string;
   /** Other clusters whose access tokens are valid here. Default: none. */
   readonly tokenIssuers?: readonly string[];
+  /** Cluster id in new tokens, which stays the same at each resumption. Default: `clusterId`. */
+  readonly lineId?: string;
   /** Secrets that this node accepts; the first one makes tokens. */
   readonly secrets: () => readonly string[];
 }
@@ -184,7 +186,7 @@ export class AccessApi implements NodeAccess {
     password: string,
     options: LoginOptions = {},
   ): Promise<{ readonly token: string; readonly id: string }> {
-    const { calls, clusterId, gate, secrets } = this.#options;
+    const { calls, clusterId, gate, lineId = clusterId, secrets } = this.#options;
     await runAs(null, () => calls.confirm(options));
     const bearer = this.authenticate(password);
     const isPrincipal = rulesOf(this.policy() ?? OPEN_POLICY, name) !== null;
@@ -199,14 +201,14 @@ export class AccessApi implements NodeAccess {
     // If the password has changed since the read, this token has ended already.
     const id = passwordTokenId(newTokenId(), stored.id);
     const expiresMs = Math.round(gate.now() + PASSWORD_TOKEN_TTL_MS);
-    return { token: createAccessToken(secret, { clusterId, name, id, expiresMs }), id };
+    return { token: createAccessToken(secret, { clusterId: lineId, name, id, expiresMs }), id };
   }
 
   async createToken(
     name: string,
     { ttlMs, ...options }: CallOptions & { readonly ttlMs?: number | undefined } = {},
   ): Promise<{ readonly token: string; readonly id: string; readonly expiresMs: number }> {
-    const { calls, clusterId, gate, secrets } = this.#options;
+    const { calls, clusterId, gate, lineId = clusterId, secrets } = this.#options;
     const lifetime = checkMs('ttlMs', ttlMs, 1000, MAX_TOKEN_TTL_MS, DEFAULT_TOKEN_TTL_MS);
     await calls.confirm(options);
     this.#checkAdmin();
@@ -217,7 +219,7 @@ export class AccessApi implements NodeAccess {
     if (access === null || !Object.hasOwn(access.record.policy.principals, name)) {
       throw new KvorumError('ERR_NOT_FOUND', `the access policy has no principal ${JSON.stringify(name)}`);
     }
-    return newAccessToken(secret, { clusterId, name, expiresMs: Math.round(gate.now() + lifetime) }, lifetime);
+    return newAccessToken(secret, { clusterId: lineId, name, expiresMs: Math.round(gate.now() + lifetime) }, lifetime);
   }
 
   async revoke(token: string, options: CallOptions = {}): Promise<{ readonly id: string }> {

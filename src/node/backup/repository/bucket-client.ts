@@ -15,6 +15,8 @@ const ATTEMPTS = 4;
 /** Longest pause after the first attempt. It doubles with each further one. */
 const FIRST_PAUSE_MS = 250;
 const IDLE_MS = 30_000;
+/** Shortest timeout before a deadline. A healthy server seldom takes longer for a response. */
+const MIN_IDLE_MS = 1000;
 /** Sources of roles renew their credentials at least five minutes before these expire. */
 const CREDENTIALS_MS = 60_000;
 /** Servers refuse a signature whose time is off by 15 minutes, some by 5. */
@@ -47,6 +49,7 @@ export class BucketClient {
   readonly #bucket: string;
   readonly #variables: Variables;
   readonly #signal: AbortSignal | undefined;
+  readonly #timeLeftMs: () => number;
   readonly #endpoint: URL | undefined;
   readonly #ca: Buffer | undefined;
   #region: string;
@@ -55,7 +58,13 @@ export class BucketClient {
   #found: { readonly credentials: AwsCredentials; readonly atMs: number } | null = null;
 
   /** Throws ERR_CONFIG. */
-  constructor(bucket: string, variables: Variables, signal: AbortSignal | undefined) {
+  constructor(
+    bucket: string,
+    variables: Variables,
+    signal: AbortSignal | undefined,
+    timeLeftMs = (): number => Infinity,
+  ) {
+    this.#timeLeftMs = timeLeftMs;
     this.#bucket = bucket;
     this.#variables = variables;
     this.#signal = signal;
@@ -99,7 +108,7 @@ export class BucketClient {
       let problem: KvorumError;
       let mayHelp = true;
       try {
-        const response = await this.#exchange(request, url, credentials);
+        const response = await this.#exchange(request, url, credentials, this.#idleMs(attempt));
         const status = response.statusCode ?? 0;
         const text = status < 300 && !readsText ? '' : await textOf(response);
         // The end of an upload reports its error after the status 200.
@@ -116,7 +125,21 @@ export class BucketClient {
     }
   }
 
-  async #exchange(request: BucketRequest, url: URL, credentials: AwsCredentials): Promise<IncomingMessage> {
+  /**
+   * Returns the timeout of an attempt. The first silence is most likely one bad connection, so it
+   * gets a quarter of the time that is left. A second one shows a slow server, which needs more.
+   */
+  #idleMs(attempt: number): number {
+    const shareMs = Math.round(this.#timeLeftMs() * (attempt === 1 ? 1 / 4 : 2 / 3));
+    return Math.min(IDLE_MS, Math.max(MIN_IDLE_MS, shareMs));
+  }
+
+  async #exchange(
+    request: BucketRequest,
+    url: URL,
+    credentials: AwsCredentials,
+    idleMs: number,
+  ): Promise<IncomingMessage> {
     const { method, payload } = request;
     const signer = new AwsV4Signer({
       ...credentials,
@@ -134,7 +157,7 @@ export class BucketClient {
     });
     const headers = Object.fromEntries((await signer.sign()).headers);
     const body = payload?.bytes;
-    return await exchange({ method, url, headers, body, idleMs: IDLE_MS, ca: this.#ca, signal: this.#signal });
+    return await exchange({ method, url, headers, body, idleMs, ca: this.#ca, signal: this.#signal });
   }
 
   async #credentials(): Promise<AwsCredentials> {

@@ -20,8 +20,8 @@ export class BucketRepository implements Repository {
   readonly #prefix: string;
 
   /** Throws ERR_CONFIG. */
-  constructor({ bucket, key }: BucketAddress, variables: Variables, signal?: AbortSignal) {
-    this.#client = new BucketClient(bucket, variables, signal);
+  constructor({ bucket, key }: BucketAddress, variables: Variables, signal?: AbortSignal, timeLeftMs?: () => number) {
+    this.#client = new BucketClient(bucket, variables, signal, timeLeftMs);
     this.#bucket = bucket;
     this.#prefix = key === '' ? '' : `${key}/`;
   }

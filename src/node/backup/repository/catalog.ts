@@ -16,7 +16,8 @@
 import { KvorumError } from '../../../errors.ts';
 import type { SnapshotHeader } from '../../../storage/snapshot-file/snapshot-format.ts';
 import { SnapshotReader } from '../../../storage/snapshot-file/snapshot-reader.ts';
-import type { Repository } from './repository.ts';
+import { descendsFrom, type Descent } from '../../records/lineage.ts';
+import { reasonOf, type Repository } from './repository.ts';
 
 const NAME = /^(\d{6,15})-(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z-(\d{1,20})(-manual)?\.kvorum$/u;
 
@@ -27,6 +28,9 @@ export const CHECKSUM = '.sha256';
 export const FINAL = '.final';
 /** Part of the name of the file that ends a mark. The id of a cluster follows it. */
 export const CONTINUED_BY = '.continued-by-';
+/** Part of the name of the file that cancels the former one, permanently. The same id follows. */
+export const WITHDRAWN_BY = '.withdrawn-by-';
+const CLAIM = /^(.+)\.(continued|withdrawn)-by-(\d+)$/u;
 
 export interface Backup {
   readonly name: string;
@@ -39,8 +43,14 @@ export interface Backup {
 
 export interface ListedBackup extends Backup {
   readonly isVerified: boolean;
-  /** Whether its cluster has stopped with this backup, and the clusters that have gone on since. */
-  readonly final?: { readonly isMarked: boolean; readonly continuedBy: readonly string[] };
+  readonly final?: {
+    /** Its cluster has stopped with this backup. */
+    readonly isMarked: boolean;
+    /** Claimants that have gone on since, or are about to. */
+    readonly continuedBy: readonly string[];
+    /** Claimants that will never go on. */
+    readonly withdrawnBy: readonly string[];
+  };
 }
 
 /** Returns null for the name of any other file. */
@@ -62,24 +72,24 @@ export function nextBackup(backups: readonly Backup[], of: Omit<Backup, 'name' |
 export async function listBackups(repository: Repository): Promise<ListedBackup[]> {
   const backups: Backup[] = [];
   const others = new Set<string>();
-  const continuations = new Map<string, string[]>();
+  const claims = new Map<string, string[]>();
   for await (const name of repository.list()) {
     const backup = parseName(name);
-    const [continued = '', clusterId = ''] = name.split(CONTINUED_BY);
+    const [, claimed, kind, id] = CLAIM.exec(name) ?? [];
     if (backup !== null) backups.push(backup);
-    else if (/^\d+$/u.test(clusterId))
-      continuations.set(continued, [...(continuations.get(continued) ?? []), clusterId]);
+    else if (id !== undefined) claims.set(`${kind} ${claimed}`, [...(claims.get(`${kind} ${claimed}`) ?? []), id]);
     else if (name.endsWith(`.kvorum${CHECKSUM}`) || name.endsWith(`.kvorum${FINAL}`)) others.add(name);
   }
   return backups
     .map((backup): ListedBackup => {
-      const continuedBy = continuations.get(backup.name) ?? [];
+      const withdrawnBy = claims.get(`withdrawn ${backup.name}`) ?? [];
+      const continuedBy = (claims.get(`continued ${backup.name}`) ?? []).filter((id) => !withdrawnBy.includes(id));
       const isMarked = others.has(backup.name + FINAL);
-      const isFinal = isMarked || continuedBy.length > 0;
+      const isFinal = isMarked || continuedBy.length + withdrawnBy.length > 0;
       return {
         ...backup,
         isVerified: others.has(backup.name + CHECKSUM),
-        ...(isFinal && { final: { isMarked, continuedBy } }),
+        ...(isFinal && { final: { isMarked, continuedBy, withdrawnBy } }),
       };
     })
     .sort((a, b) => a.number - b.number || a.timeMs - b.timeMs);
@@ -94,16 +104,23 @@ export async function newestBackup(repository: Repository, backups: readonly Bac
   const newest = backups.at(-1)!;
   const byCluster = new Map(backups.map((backup) => [backup.clusterId, backup]));
   if (byCluster.size === 1) return newest;
-  const ancestors = await ancestorsOf(repository, newest, byCluster);
+  const { ancestors, descents } = await ancestorsOf(repository, newest, byCluster);
   // An ancestor that still makes backups is alive, and the newer cluster is a copy for a drill.
   const first = backups.find(({ clusterId }) => clusterId === newest.clusterId)!;
-  // A founding from an earlier backup leaves a stopped cluster behind that is no ancestor.
-  const hasGivenWay = (own: string, continuedBy: readonly string[]): boolean =>
-    !continuedBy.includes(own) && continuedBy.some((id) => id === newest.clusterId || ancestors.has(id));
-  const isContinued = ({ clusterId, number, final }: Backup & Pick<ListedBackup, 'final'>): boolean =>
-    number < first.number &&
-    (ancestors.has(clusterId) || (final?.isMarked === true && hasGivenWay(clusterId, final.continuedBy)));
-  const candidates = [...byCluster.values()].filter((backup) => !isContinued(backup));
+  const continued = new Set([newest.clusterId, ...ancestors]);
+  const isContinued = async ({ clusterId, name, final }: Backup & Pick<ListedBackup, 'final'>): Promise<boolean> => {
+    if (continued.has(clusterId)) return true;
+    // A founding from an earlier backup leaves stopped clusters behind that are no ancestors.
+    const successors = final?.isMarked === true && !final.continuedBy.includes(clusterId) ? final.continuedBy : [];
+    if (successors.some((id) => continued.has(id))) return true;
+    const descent = await descentOf(repository, name);
+    return descent !== null && descents.some((later) => descendsFrom(later, descent));
+  };
+  const candidates: Backup[] = [];
+  for (const backup of [...byCluster.values()].sort((a, b) => b.number - a.number)) {
+    if (backup.number < first.number && (await isContinued(backup))) continued.add(backup.clusterId);
+    else candidates.unshift(backup);
+  }
   if (candidates.length === 1) return newest;
   const lines = candidates.map(({ name, clusterId }) => `\n  ${repository.addressOf(name)} (cluster ${clusterId})`);
   throw new KvorumError(
@@ -113,22 +130,33 @@ export async function newestBackup(repository: Repository, backups: readonly Bac
 }
 
 /**
- * A header names only the latest ancestors, and a service that scales to zero each night soon has
- * more. The header of the oldest one names those before it.
+ * Returns the ancestors that the newest backup names, and the headers that were read for them. A
+ * header of 0.7.0 has no line, and names only the latest ancestors. Then the header of the oldest
+ * one names those before it.
  */
 async function ancestorsOf(
   repository: Repository,
   newest: Backup,
   byCluster: ReadonlyMap<string, Backup>,
-): Promise<ReadonlySet<string>> {
-  const ancestors = new Set<string>();
+): Promise<{ readonly ancestors: ReadonlySet<string>; readonly descents: readonly Descent[] }> {
+  const [ancestors, descents] = [new Set<string>(), [] as Descent[]];
   const isExplained = (id: string): boolean => id === newest.clusterId || ancestors.has(id);
   for (let next: Backup | undefined = newest; next !== undefined && ![...byCluster.keys()].every(isExplained);) {
-    const named: readonly string[] = (await headerOf(repository, next.name)).lineage?.ancestors ?? [];
+    const descent: Descent | null = await (next === newest ? headerOf : descentOf)(repository, next.name);
+    const named: readonly string[] = descent?.lineage?.ancestors ?? [];
+    if (descent !== null) descents.push(descent);
     [next] = named.flatMap((id) => (isExplained(id) ? [] : (byCluster.get(id) ?? [])));
-    for (const id of named) ancestors.add(id);
+    for (const id of [...named, ...(descent?.lineage?.lines ?? []).map((line) => line.id)]) ancestors.add(id);
   }
-  return ancestors;
+  return { ancestors, descents };
+}
+
+/** Returns null for a backup that is damaged, archived or deleted, and so proves no relation. */
+export function descentOf(repository: Repository, name: string): Promise<Descent | null> {
+  return headerOf(repository, name).catch((error: unknown) => {
+    if (KvorumError.is(error, 'ERR_CORRUPT') || reasonOf(error) === 'refused') return null;
+    throw error;
+  });
 }
 
 /**

@@ -13,11 +13,11 @@ import { KvorumError } from '../../../errors.ts';
 import type { NodeId } from '../../../raft/types.ts';
 import { describeDialFailure, type DialFailure } from '../../../transport/dial-failure.ts';
 import type { Hello, Peer, PeerEvent, Transport } from '../../../transport/types.ts';
-import { AddressTable, failureOf } from '../../peers/address-table.ts';
+import { AddressTable, failureOf, type AddressRow } from '../../peers/address-table.ts';
 import type { Environment } from '../../platform/env.ts';
 import type { Resumption } from '../../platform/platform.ts';
 import { fieldsOf } from '../../peers/hello-fields.ts';
-import { knowsEphemeral, voteOptionsOf } from '../votes/vote-frames.ts';
+import { voteOptionsOf } from '../votes/vote-frames.ts';
 import { decodePledgeAnswer, encodePledgeRequest, type PledgeAnswer, type PledgeRequest } from './founding-frames.ts';
 import { foundFromBackup } from './pledge.ts';
 
@@ -30,11 +30,11 @@ export interface CanvassOptions {
   readonly resumption: Resumption | undefined;
 }
 
-const ASK_EVERY_MS = 100;
-const LOG_EVERY_MS = 2000;
+export const ASK_EVERY_MS = 100;
+export const LOG_EVERY_MS = 2000;
 /** Attempts to give the pledges back, before a founder that has failed ends. */
 const RELEASE_ATTEMPTS = 20;
-const UNANSWERED = 'not all instances have answered yet';
+export const UNANSWERED = 'not all instances have answered yet';
 
 export class Canvass {
   readonly #options: CanvassOptions;
@@ -52,7 +52,7 @@ export class Canvass {
   /**
    * Resolves when the cluster may be founded. Rejects with ERR_BOOTSTRAP_CONFLICT,
    * ERR_WRONG_SECRET, or with ERR_TIMEOUT at the signal. The details of a conflict have the
-   * `clusterId` of the instances, or the `place` that a resumption has asked for.
+   * `clusterId` of the instances.
    */
   async run(transport: Transport): Promise<void> {
     const { addresses, env, log, signal } = this.#options;
@@ -107,6 +107,8 @@ export class Canvass {
     const answer = decodePledgeAnswer(bytes);
     if (answer.round === this.#request.round) this.#answers.set(from, answer);
     if (answer.refusal !== null) this.#conflict ??= conflict(answer.refusal);
+    if (answer.backups === null && answer.objection === null && this.#options.resumption !== undefined)
+      this.#conflict ??= conflict('an instance lacks the option backup, so it cannot claim the final backup');
     if (answer.backups !== null && this.#options.resumption === undefined)
       this.#conflict ??= new KvorumError('ERR_BOOTSTRAP_CONFLICT', foundFromBackup(answer.backups));
   }
@@ -115,7 +117,7 @@ export class Canvass {
   #step(transport: Transport): string | null {
     const { id: ownId } = this.#options;
     const instances = this.#instances(transport);
-    const shortage = this.#shortage(transport, instances);
+    const shortage = shortageOf(transport, this.#table!.rows, this.#options.resumption !== undefined);
     if (shortage !== null) {
       this.#bind(false);
       return shortage;
@@ -130,7 +132,6 @@ export class Canvass {
       return `another \`kvorum found\` has reached ${names}. If that command has ended, restart these instances`;
     }
     if (answers.some(({ round }) => round === undefined)) return UNANSWERED;
-    this.#checkResumption(instances);
     if (!this.#request.isBinding) this.#bind(true);
     else if (answers.every(({ pledgedTo }) => pledgedTo === ownId)) {
       if (this.#request.isFounding) return null;
@@ -140,49 +141,8 @@ export class Canvass {
     return delayed === undefined ? UNANSWERED : `${delayed.name}: ${delayed.delay}`;
   }
 
-  /** Throws unless the instances can claim the restored backup. All of them have answered. */
-  #checkResumption(instances: readonly Peer[]): void {
-    const { resumption } = this.#options;
-    if (resumption === undefined) return;
-    const advice = 'Run `kvorum found [BACKUP]` without --if-needed';
-    const places = instances.map(({ id, hello, name }) => {
-      const { backups } = this.#answers.get(id)!;
-      if (!knowsEphemeral(hello)) throw conflict(`${name} runs a release without final backups. ${advice}`);
-      if (backups === null) throw conflict(`${name} lacks the option backup, so it has no final backup. ${advice}`);
-      return backups;
-    });
-    const [place, other] = new Set(places);
-    if (other !== undefined) throw conflict(`the instances have different places for backups: ${place} and ${other}`);
-    if (resumption.backup === null) throw conflict(`no backup of ${place} is restored yet`, { place });
-  }
-
-  /** Returns why the linked instances are too few, or why an address may hide a cluster. */
-  #shortage(transport: Transport, instances: readonly Peer[]): string | null {
-    const silent: string[] = [];
-    for (const row of this.#table!.rows) {
-      const [{ address, id, refusal }, failure] = [row, failureOf(row)];
-      if (failure !== null) {
-        if (failure !== 'self') silent.push(`${address}: ${describeDialFailure(failure)}`);
-        continue;
-      }
-      const peer = id === undefined ? undefined : transport.peer(id);
-      if (peer === undefined) return `${address}: ${refusal?.message ?? 'no answer yet'}`;
-      if (!instances.includes(peer)) return `${peer.name} at ${address} lacks the option voters`;
-    }
-    const wanted = new Set(instances.map(({ hello }) => voteOptionsOf(hello).voters!));
-    if (wanted.size > 1) return `the instances want different numbers of voters: ${[...wanted].join(' and ')}`;
-    const [voters = 0] = wanted;
-    const candidates = instances.filter(({ hello }) => fieldsOf(hello).join === 'voter').length;
-    const isResuming = this.#options.resumption !== undefined;
-    if (2 * candidates > (isResuming ? 0 : voters) && instances.length > silent.length) return null;
-    const least = isResuming ? 'one' : `a majority of ${voters === 0 ? 'the' : voters} voters`;
-    const needed = `${least}, and most addresses, must answer`;
-    return [`${candidates} instances could vote, but ${needed}`, ...silent].join('; ');
-  }
-
   #instances(transport: Transport): Peer[] {
-    const ids = new Set(this.#table!.rows.map(({ id }) => id));
-    return transport.peers().filter(({ id, hello }) => ids.has(id) && voteOptionsOf(hello).voters !== null);
+    return instancesAt(transport, this.#table!.rows);
   }
 
   #bind(isBinding: boolean, isFounding = false): void {
@@ -195,6 +155,36 @@ export class Canvass {
     for (const { id } of this.#instances(transport)) transport.send(id, 'client', encodePledgeRequest(this.#request));
     return new Promise((resolve) => this.#options.env.after(ASK_EVERY_MS, resolve));
   }
+}
+
+/** Returns the waiting instances at these addresses. */
+export function instancesAt(transport: Transport, rows: readonly AddressRow[]): Peer[] {
+  const ids = new Set(rows.map(({ id }) => id));
+  return transport.peers().filter(({ id, hello }) => ids.has(id) && voteOptionsOf(hello).voters !== null);
+}
+
+/** Returns why the linked instances are too few, or why an address may hide a cluster. */
+export function shortageOf(transport: Transport, rows: readonly AddressRow[], isResuming: boolean): string | null {
+  const instances = instancesAt(transport, rows);
+  const silent: string[] = [];
+  for (const row of rows) {
+    const [{ address, id, refusal }, failure] = [row, failureOf(row)];
+    if (failure !== null) {
+      if (failure !== 'self') silent.push(`${address}: ${describeDialFailure(failure)}`);
+      continue;
+    }
+    const peer = id === undefined ? undefined : transport.peer(id);
+    if (peer === undefined) return `${address}: ${refusal?.message ?? 'no answer yet'}`;
+    if (!instances.includes(peer)) return `${peer.name} at ${address} lacks the option voters`;
+  }
+  const wanted = new Set(instances.map(({ hello }) => voteOptionsOf(hello).voters!));
+  if (wanted.size > 1) return `the instances want different numbers of voters: ${[...wanted].join(' and ')}`;
+  const [voters = 0] = wanted;
+  const candidates = instances.filter(({ hello }) => fieldsOf(hello).join === 'voter').length;
+  if (2 * candidates > (isResuming ? 0 : voters) && instances.length > silent.length) return null;
+  const least = isResuming ? 'one' : `a majority of ${voters === 0 ? 'the' : voters} voters`;
+  const needed = `${least}, and most addresses, must answer`;
+  return [`${candidates} instances could vote, but ${needed}`, ...silent].join('; ');
 }
 
 export function conflict(reason: string, details = {}): KvorumError {

@@ -1,8 +1,12 @@
 /** Frames between `kvorum found` and the instances that wait for a cluster. */
 import { isCount } from '../../../base/count.ts';
+import type { ErrorCode } from '../../../errors.ts';
 import type { NodeId } from '../../../raft/types.ts';
 import { FRAME, malformedFrame, packFrame, unpackBody } from '../../peers/frame-kinds.ts';
 import type { Resumption } from '../../platform/platform.ts';
+
+/** Errors of a resumption that need a person. */
+export const RESTORE_ERRORS = ['ERR_BOOTSTRAP_CONFLICT', 'ERR_CONFIG', 'ERR_CORRUPT', 'ERR_DATA_VERSION'] as const;
 
 export interface PledgeRequest {
   /** Grows with each change of the request, so that a late frame changes nothing. */
@@ -12,6 +16,8 @@ export interface PledgeRequest {
   /** The founder has all pledges. An instance confirms when it has ended a final backup's mark. */
   readonly isFounding: boolean;
   readonly resumption: Resumption | undefined;
+  /** The instance is to resume from the final backup itself. */
+  readonly isOrder?: boolean;
 }
 
 export interface PledgeAnswer {
@@ -22,22 +28,32 @@ export interface PledgeAnswer {
   readonly objection: string | null;
   /** Place with backups, which forbid an empty cluster. For a resumption: the place in any case. */
   readonly backups: string | null;
-  /** Why the mark of a final backup has not ended yet. */
+  /** Why the mark of a final backup has not ended yet, or the instance has not resumed yet. */
   readonly delay: string | null;
-  /** Why the backup of a resumption is not final any more. */
+  /** Why no cluster can resume. */
   readonly refusal: string | null;
+  readonly refusalCode: ErrorCode;
+  readonly isRestoring: boolean;
 }
 
-export function encodePledgeRequest({ round, isBinding, isFounding, resumption }: PledgeRequest): Uint8Array[] {
-  return packFrame(FRAME.pledge, [round, isBinding, isFounding, resumption !== undefined, resumption?.backup ?? null]);
+export function encodePledgeRequest({
+  round,
+  isBinding,
+  isFounding,
+  resumption,
+  isOrder,
+}: PledgeRequest): Uint8Array[] {
+  const task = [resumption !== undefined, resumption?.backup ?? null, isOrder === true];
+  return packFrame(FRAME.pledge, [round, isBinding, isFounding, ...task]);
 }
 
 /** Throws ERR_INVALID_ARGUMENT. */
 export function decodePledgeRequest(bytes: Uint8Array): PledgeRequest {
   // A founder of 0.6.0 sends two fields, and founds as soon as it has the pledges.
-  const [round, isBinding, isFounding = isBinding, resumes, backup = null] = unpackBody(bytes, 'pledge');
+  const [round, isBinding, isFounding = isBinding, resumes, backup = null, isOrder] = unpackBody(bytes, 'pledge');
   if (!isCount(round) || typeof isBinding !== 'boolean' || !isTextOrNull(backup)) throw malformedFrame('pledge');
-  return { round, isBinding, isFounding: isFounding === true, resumption: resumes === true ? { backup } : undefined };
+  const resumption = resumes === true ? { backup } : undefined;
+  return { round, isBinding, isFounding: isFounding === true, resumption, isOrder: isOrder === true };
 }
 
 export function encodePledgeAnswer({
@@ -47,17 +63,23 @@ export function encodePledgeAnswer({
   backups,
   delay,
   refusal,
+  refusalCode,
+  isRestoring,
 }: PledgeAnswer): Uint8Array[] {
-  return packFrame(FRAME.pledge, [round, pledgedTo, objection, backups, delay, refusal]);
+  return packFrame(FRAME.pledge, [round, pledgedTo, objection, backups, delay, refusal, refusalCode, isRestoring]);
 }
 
 /** Throws ERR_INVALID_ARGUMENT. */
 export function decodePledgeAnswer(bytes: Uint8Array): PledgeAnswer {
-  const [round, pledgedTo, objection, backups, delay = null, refusal = null] = unpackBody(bytes, 'pledge');
+  const [round, pledgedTo, objection, backups, delay = null, refusal = null, code, restores] = unpackBody(
+    bytes,
+    'pledge',
+  );
   if (!isCount(round) || !isTextOrNull(pledgedTo) || !isTextOrNull(objection) || !isTextOrNull(backups))
     throw malformedFrame('pledge');
   if (!isTextOrNull(delay) || !isTextOrNull(refusal)) throw malformedFrame('pledge');
-  return { round, pledgedTo, objection, backups, delay, refusal };
+  const refusalCode = RESTORE_ERRORS.find((one) => one === code) ?? 'ERR_BOOTSTRAP_CONFLICT';
+  return { round, pledgedTo, objection, backups, delay, refusal, refusalCode, isRestoring: restores === true };
 }
 
 function isTextOrNull(value: unknown): value is string | null {

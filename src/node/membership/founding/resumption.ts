@@ -1,42 +1,45 @@
 /** Steps of `kvorum found --if-needed`, which founds a cluster only if that loses no write. */
-import { invariant, KvorumError } from '../../../errors.ts';
+import { KvorumError } from '../../../errors.ts';
 import { findFinalBackup } from '../../backup/final-mark.ts';
 import type { Repository } from '../../backup/repository/repository.ts';
 import { conflict } from './canvass.ts';
+import type { Serving, Unable } from './resume-order.ts';
 
 export interface ResumptionSteps<Founded> {
-  /** Runs a founder without data, whose `Resumption` names no backup. Rejects as `Canvass.run`. */
+  /** Runs a founder without data, whose `Resumption` names no backup. Always rejects. */
   readonly ask: () => Promise<unknown>;
   readonly open: (place: string) => Promise<Repository>;
   /** Restores a backup, and runs a founder whose `Resumption` names it. */
-  readonly found: (repository: Repository, backup: string) => Promise<Founded>;
+  readonly found: (repository: Repository, backup: string, featureLevel: number) => Promise<Founded>;
 }
 
-/**
- * Resolves with the id of the cluster that the instances have, or with the result of `found`.
- * Rejects with ERR_BOOTSTRAP_CONFLICT if a person must decide, or as the steps.
- */
-export async function foundIfNeeded<Founded>({
-  ask,
-  open,
-  found,
-}: ResumptionSteps<Founded>): Promise<Founded | string> {
-  try {
-    const place = await ask().catch((error: unknown) => detailOf(error, 'place'));
-    invariant(typeof place === 'string', 'a founder without a backup has resumed a cluster');
-    const repository = await open(place);
-    const backup = await findFinalBackup(repository).catch((error: unknown) => {
-      throw KvorumError.is(error, 'ERR_BOOTSTRAP_CONFLICT') ? conflict(error.message) : error;
-    });
-    return await found(repository, backup);
-  } catch (error) {
-    return detailOf(error, 'clusterId');
+/** Ends the start of a founder without data, which never enters a cluster. */
+export class OrderResult extends Error {
+  readonly result: Serving | Unable;
+
+  constructor(result: Serving | Unable) {
+    super('the founder has its result');
+    this.result = result;
   }
 }
 
-/** Throws the error again, unless it is a conflict with this detail. */
-function detailOf(error: unknown, key: 'clusterId' | 'place'): string {
-  const detail = KvorumError.is(error, 'ERR_BOOTSTRAP_CONFLICT') ? error.details[key] : null;
-  if (typeof detail !== 'string') throw error;
-  return detail;
+/**
+ * Resolves with the cluster that serves. If no instance can resume, as in release 0.7.0, the
+ * command restores the backup, and resolves with the result of `found`. Rejects as
+ * `ResumeOrder.run`, or as the steps.
+ */
+export async function foundIfNeeded<Founded>(steps: ResumptionSteps<Founded>, retries = 1): Promise<Founded | Serving> {
+  const outcome = await steps.ask().catch((error: unknown) => error);
+  if (!(outcome instanceof OrderResult)) throw outcome;
+  const { result } = outcome;
+  if ('clusterId' in result) return result;
+  const repository = await steps.open(result.place);
+  const backup = await findFinalBackup(repository).catch((error: unknown) => {
+    throw KvorumError.is(error, 'ERR_BOOTSTRAP_CONFLICT') ? conflict(error.message) : error;
+  });
+  return await steps.found(repository, backup, result.featureLevel).catch((error: unknown) => {
+    const hasMetCluster = KvorumError.is(error, 'ERR_BOOTSTRAP_CONFLICT') && 'clusterId' in error.details;
+    if (!hasMetCluster || retries === 0) throw error;
+    return foundIfNeeded(steps, retries - 1);
+  });
 }

@@ -24,8 +24,6 @@ export interface OwnVoteOptions extends Pick<NodeContext, 'env' | 'identity' | '
   /** This node has joined a running cluster since it started. */
   readonly isNew: boolean;
   readonly own: VoteOptions;
-  /** Returns a reason to wait that the leader does not know, or null. */
-  readonly obstacle: () => string | null;
   readonly send: (to: NodeId, message: VoteMessage) => void;
 }
 
@@ -56,8 +54,7 @@ export class OwnVote {
 
   /** Why this member is not ready yet, or should not stop yet; null if it need not wait. */
   get reason(): string | null {
-    const { keeper, obstacle, replica, transport } = this.#options;
-    if (obstacle() !== null) return obstacle();
+    const { keeper, replica, transport } = this.#options;
     if (this.#phase === null || !keeper.isOn) return null;
     const { reason, index = 0 } = this.#verdict ?? {};
     if (reason === null && (this.#phase === 'closing' || replica.machine.appliedIndex >= index)) return null;

@@ -12,6 +12,8 @@ export interface VoteOptions {
   readonly neverVotes: boolean;
   /** It is the node of `kvorum found`. */
   readonly isFounder: boolean;
+  /** Its process has made the cluster from a final backup. */
+  readonly hasResumed?: boolean;
   readonly isEphemeral: boolean;
   readonly version: string | null;
 }
@@ -35,6 +37,7 @@ export function voteOptionsOf(hello: Hello): VoteOptions {
     voters: VOTER_COUNTS.find((count) => count === voters) ?? null,
     neverVotes: neverVotes === true,
     isFounder: isFounder === true,
+    ...(hello.extra['resumed'] !== undefined && { hasResumed: true }),
     isEphemeral: ephemeral === true,
     version: versionsOf(hello).version,
   };

@@ -73,8 +73,9 @@ export function planVotes(
   // Until the members have agreed, each gets a vote, as without the option.
   const wanted = map.wantedVoters ?? Infinity;
   const voters = members.filter(({ isVoter }) => isVoter);
-  // At a founding, there are no older voters to protect.
-  const hasProbation = members.length === all.length && map.wantedVoters !== undefined;
+  // At a founding or a resumption, there are no older voters to protect.
+  const isResuming = voters.some(({ isNewcomer, options }) => isNewcomer && options?.hasResumed === true);
+  const hasProbation = members.length === all.length && map.wantedVoters !== undefined && !isResuming;
   const goal = { wanted, isNew: (member: MemberFacts) => hasProbation && member.isNewcomer };
   let next = chooseVoters(members, goal, (member) => hasLeft(member) || isLost(member));
   // If a closing voter would take the majority with it, the silent ones cannot have their 30 s.

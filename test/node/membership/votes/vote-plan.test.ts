@@ -96,6 +96,8 @@ test('in a full cluster, a new node takes the place of a learner that is gone, a
 
 test.each([
   [{ ephemeral: true }, 'ephemeral needs voters'],
+  [{ backup: { to: 's3://backups/orders', resume: true } }, 'backup.resume is for equal instances'],
+  [{ backup: { to: 's3://backups/orders', resume: 'yes' as never } }, 'backup.resume must be true or false'],
   [{ voters: 3, ephemeral: 'false' as unknown as boolean }, 'ephemeral must be a boolean'],
   [{ voters: 4 }, 'voters must be 3, 5, 7 or 9, not 4'],
   [{ voters: Number.NaN }, 'not NaN'],
