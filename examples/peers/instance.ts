@@ -63,7 +63,7 @@ const node = await startNode({
   secret: KVORUM_SECRET,
   metadata: ZONE ? { zone: ZONE } : undefined,
   dataDir: DATA_DIR,
-  backup: BACKUP_TO ? { to: BACKUP_TO } : undefined,
+  backup: BACKUP_TO ? { to: BACKUP_TO, resume: JOIN !== undefined } : undefined, // survives a scale to zero
   http: { host: HOST, port: Number(API_PORT), token: KVORUM_HTTP_TOKEN }, // for commands and the console
   logger: app.log.child({}, { level: 'info' }),
   signal,

@@ -6,7 +6,7 @@
 #   kubectl exec deployment/orders -- kvorum found --join orders-peers:7201   # once, when the pods run
 #
 # The data ends with the last pod, unless you add BACKUP_TO=s3://BUCKET/PREFIX and the AWS_*
-# variables to the secret. Then you can scale to zero, and apply this file again to resume.
+# variables to the secret. Then you can scale to zero: the next pods resume automatically.
 apiVersion: v1
 kind: Service
 metadata:
@@ -125,43 +125,4 @@ spec:
             - { name: tmp, mountPath: /tmp }
       volumes:
         - { name: data, emptyDir: {} }
-        - { name: tmp, emptyDir: {} }
----
-# Founds the cluster from its final backup after a scale to zero, and does nothing while it runs. The
-# Job fails if a person must decide, as before the first founding: `kubectl logs job/orders-found`.
-apiVersion: batch/v1
-kind: Job
-metadata:
-  name: orders-found
-spec:
-  # `kubectl apply` runs the Job again only if it is gone.
-  ttlSecondsAfterFinished: 0
-  backoffLimit: 10
-  template:
-    spec:
-      restartPolicy: Never
-      automountServiceAccountToken: false
-      enableServiceLinks: false
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 1000
-        seccompProfile: { type: RuntimeDefault }
-      containers:
-        - name: found
-          image: kvorum
-          imagePullPolicy: IfNotPresent
-          command: [kvorum, found, --if-needed, --join, 'orders-peers:7201', --timeout, 10m]
-          workingDir: /tmp
-          envFrom:
-            - secretRef: { name: orders }
-          resources:
-            requests: { cpu: 250m, memory: 512Mi }
-            limits: { memory: 2Gi }
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: { drop: [ALL] }
-          volumeMounts:
-            - { name: tmp, mountPath: /tmp }
-      volumes:
         - { name: tmp, emptyDir: {} }

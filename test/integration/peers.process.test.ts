@@ -70,9 +70,7 @@ test(
 
     expect(await deployment.found('--if-needed')).toContain('nothing to found');
     await deployment.scale(0);
-    await deployment.start(1);
-    expect(await deployment.found('--if-needed')).toContain('founded cluster');
-    await deployment.ready();
+    await deployment.scale(1);
     await customers.checkBooks();
   },
 );

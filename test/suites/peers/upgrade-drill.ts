@@ -96,6 +96,6 @@ export async function redeploy({ deployment, directory }: Stage): Promise<void> 
   await found(deployment, 5);
   await deploy('from the release', current);
   await deployment.scale(0);
-  await found(deployment, 3, '--if-needed');
+  await deployment.scale(3);
   await deploy('through zero, and back to the release', released);
 }

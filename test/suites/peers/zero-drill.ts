@@ -1,9 +1,9 @@
-/** Scales to one and to zero under load, with backups on a real S3 server. */
+/** Scales to one, to zero and back under load, with backups on a real S3 server. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { apiOf, until, type Deployment } from '../../../examples/peers/deployment.ts';
+import { apiOf, until, type Deployment, type Pod } from '../../../examples/peers/deployment.ts';
 import { variablesFor } from '../../support/s3/aws-variables.ts';
 import { startSeaweed } from '../../support/s3/seaweed-server.ts';
 import { openBucketGate } from './bucket-gate.ts';
@@ -27,6 +27,7 @@ export async function zero(stage: Stage): Promise<void> {
     await checkData(stage);
     const stored = new Set<string>();
     for await (const { key } of client.entries({ prefix: 'receipts/' })) stored.add(key);
+    assert.equal((await client.get('reservation'))?.value, 'kept', 'a key with a TTL is lost');
     const lost = receipts.filter((key) => !stored.has(key));
     assert.deepEqual(lost, []);
     console.log(
@@ -43,6 +44,7 @@ export async function zero(stage: Stage): Promise<void> {
 
   await found(deployment, 5);
   await fill(stage);
+  await deployment.client.put('reservation', 'kept', { ttl: '1d' });
   for (const count of [1, 5]) {
     customers.start();
     await deployment.scale(count);
@@ -54,12 +56,17 @@ export async function zero(stage: Stage): Promise<void> {
   console.log(
     `  to 0: a final backup of ${Math.round(Number(bytes) / 1e6)} MB, ${durationMs} ms after the call of close()`,
   );
-  gate.refuses = 'backups';
-  const seconds = await found(deployment, 5, '--if-needed');
-  const goal = customers.paid + 20;
-  customers.start();
-  await until('further orders', () => customers.paid >= goal);
-  await check(`to 5, in ${seconds} s`);
+  for (const count of [5, 1, 3]) {
+    if (count !== 5) await stopAll();
+    // The last cluster stores no scheduled backup, for the kill below.
+    if (count === 3) gate.refuses = 'backups';
+    const writeMs = await wake(deployment, count);
+    const goal = customers.paid + 20;
+    customers.start();
+    await until('further orders', () => customers.paid >= goal);
+    await checkVoters(deployment);
+    await check(`from 0 to ${count}, first write after ${writeMs} ms`);
+  }
 
   await deployment.end(deployment.pods, 'SIGKILL');
   gate.refuses = 'nothing';
@@ -80,17 +87,34 @@ export async function zero(stage: Stage): Promise<void> {
   console.log('  S3 down at the last stop: logged, and refused');
 }
 
-/** Writes to each node until its process has ended. The service stops taking orders before that. */
-async function writeUntilTheEnd({ env, pods }: Deployment, receipts: string[]): Promise<void> {
+/** Starts instances, and runs no command. Resolves with the milliseconds until the first write. */
+async function wake(deployment: Deployment, count: number): Promise<number> {
+  const startMs = performance.now();
+  const scaling = deployment.scale(count);
+  const writing = async (): Promise<number> => {
+    for (; ; await sleep(20))
+      for (const pod of deployment.pods)
+        if (await put(deployment, pod, 'woken')) return Math.round(performance.now() - startMs);
+  };
+  return (await Promise.all([writing(), scaling]))[0];
+}
+
+/** Resolves with false if the node refuses the write, or the connection. */
+async function put({ env }: Deployment, pod: Pod, key: string): Promise<boolean> {
   const request = { method: 'PUT', body: 'paid', headers: { authorization: `Bearer ${env['KVORUM_HTTP_TOKEN']}` } };
+  const response = await fetch(`${apiOf(pod)}/v1/kv/${key}`, request).catch(() => null);
+  await response?.body?.cancel();
+  return response?.ok === true;
+}
+
+/** Writes to each node until its process has ended. The service stops taking orders before that. */
+async function writeUntilTheEnd(deployment: Deployment, receipts: string[]): Promise<void> {
+  const { pods } = deployment;
   const writers = pods.map(async (pod) => {
     let count = 0;
     for (; pods.includes(pod); await sleep(20)) {
       const key = `receipts/${pod.name}-${count}`;
-      // A node that has closed refuses the connection.
-      const response = await fetch(`${apiOf(pod)}/v1/kv/${key}`, request).catch(() => null);
-      await response?.body?.cancel();
-      if (response?.ok === true) count = receipts.push(key);
+      if (await put(deployment, pod, key)) count = receipts.push(key);
     }
     assert.ok(count > 0, `${pod.name} has taken no write`);
   });
