@@ -123,8 +123,12 @@ export class Load {
     return this.#running.map(({ workload, history, endings }) => ({ workload, history, endings }));
   }
 
-  /** Closes the resources of the workloads, too. */
+  /**
+   * Records the operations that are still open, because a history without them looks wrong. Closes
+   * the resources of the workloads, too.
+   */
   async close(): Promise<void> {
+    await this.abandon();
     for (const { history } of this.#running) history.close();
     await Promise.all(this.#running.map(async ({ workload }) => await workload.close?.()));
   }

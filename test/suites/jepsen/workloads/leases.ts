@@ -116,7 +116,10 @@ class Leases implements ActingWorkload {
       if (this.#library === null) throw new Error('unreachable: the workload was opened');
       lease = await this.#library.of(actor).lease({ ttl: ttlMs, signal: giveUp });
     } catch (error) {
-      const { type, error: why } = outcomeOf(error, 'a lease', giveUp);
+      // A lease can end before its grant arrives. It was granted, but its id is unknown.
+      const { type, error: why } = KvorumError.is(error, 'ERR_LEASE_NOT_FOUND')
+        ? { type: 'unknown', error: `client: ${error.code}` }
+        : outcomeOf(error, 'a lease', giveUp);
       life.record(
         { op: 'grant', input: ttlMs, output: null, call, return: null, ...(type === 'fail' ? { fail: true } : {}) },
         why,

@@ -6,11 +6,11 @@
  */
 import { connect, type Client, type Fetch, type WatchOptions } from '../../../../src/client/index.ts';
 import type { Operation } from '../../../../src/checker/index.ts';
-import type { KvClient } from '../kv-client.ts';
+import type { KvClient, NotDone } from '../kv-client.ts';
 import { ALWAYS } from '../kv-client.ts';
 import { outcomeOf } from '../library-clients.ts';
-import { PersistentClient } from '../persistent-client.ts';
-import type { ActingWorkload, Chance, Scene } from '../../../../src/lab/types.ts';
+import { PersistentClient, type Told } from '../persistent-client.ts';
+import type { ActingWorkload, Chance, Invocation, Outcome, Scene } from '../../../../src/lab/types.ts';
 import { ContractError } from '../revision-log.ts';
 
 const PREFIX = 'watch/';
@@ -96,66 +96,44 @@ class Watchers implements ActingWorkload {
     const { chance, nodes, giveUp } = scene;
     const target = chance.pick(nodes);
     const draw = chance.float();
-    const call = scene.nowUs();
-    const client = scene.newClient();
-    const times = (type: 'ok' | 'fail' | 'unknown') => ({
-      call,
-      return: type === 'ok' ? scene.nowUs() : null,
-      ...(type === 'fail' ? { fail: true } : {}),
-    });
     if (draw < 0.6) {
       const [key, value] = [keyOf(chance), `v${++this.#values}`];
-      const result = await this.#client.put(target, key, value, ALWAYS, giveUp);
-      if (result.type === 'refused') throw new Error('unreachable: there was no condition');
-      const [output, end] = result.type === 'written' ? [result.revision, 'ok' as const] : [null, result.type];
-      scene.record(
-        { client, op: 'put', key, input: value, output, ...times(end) },
-        'error' in result ? result.error : undefined,
-      );
+      await recorded(scene, { op: 'put', key, input: value }, async () => {
+        const result = await this.#client.put(target, key, value, ALWAYS, giveUp);
+        if (result.type === 'refused') throw new Error('unreachable: there was no condition');
+        return result.type === 'written' ? { type: 'ok', output: result.revision } : result;
+      });
       return;
     }
     if (draw < 0.8) {
       const key = keyOf(chance);
-      const result = await this.#ask.ask(target, { method: 'DELETE', path: `/v1/kv/${key}` }, giveUp);
-      const isTold = result.type === 'told';
-      const output = isTold ? { revision: result.body['revision'], deleted: result.body['deleted'] } : null;
-      scene.record(
-        { client, op: 'delete', key, input: null, output, ...times(isTold ? 'ok' : result.type) },
-        isTold ? undefined : result.error,
-      );
+      await recorded(scene, { op: 'delete', key, input: null }, async () => {
+        const result = await this.#ask.ask(target, { method: 'DELETE', path: `/v1/kv/${key}` }, giveUp);
+        if (result.type !== 'told') return result;
+        return { type: 'ok', output: { revision: result.body['revision'], deleted: result.body['deleted'] } };
+      });
       return;
     }
     const keys = [...new Set(Array.from({ length: chance.between(2, 4) }, () => keyOf(chance)))];
     const input = keys.map((key) => ({ op: 'put', key, value: `v${++this.#values}` }));
     const json = { then: input.map(({ key, value }) => ({ put: { key, value } })) };
-    const result = await this.#ask.ask(target, { method: 'POST', path: '/v1/txn', json }, giveUp);
-    const isTold = result.type === 'told';
-    const output = isTold ? result.body['revision'] : null;
-    scene.record(
-      { client, op: 'batch', key: PREFIX, input, output, ...times(isTold ? 'ok' : result.type) },
-      isTold ? undefined : result.error,
+    await recorded(scene, { op: 'batch', key: PREFIX, input }, async () =>
+      revisionOf(await this.#ask.ask(target, { method: 'POST', path: '/v1/txn', json }, giveUp)),
     );
   }
 
   async #writeLast(scene: Scene): Promise<void> {
-    const call = scene.nowUs();
     const [target] = scene.nodes;
     if (target === undefined) throw new Error('unreachable: there is a node');
     const value = `v${++this.#values}`;
-    const result = await this.#ask.insist(
-      target,
-      { method: 'PUT', path: `/v1/kv/${END_KEY}`, text: value },
-      scene.giveUp,
+    const request = { method: 'PUT', path: `/v1/kv/${END_KEY}`, text: value } as const;
+    const outcome = await recorded(scene, { op: 'put', key: END_KEY, input: value }, async () =>
+      revisionOf(await this.#ask.insist(target, request, scene.giveUp)),
     );
-    if (result.type !== 'told') {
-      const error = new Error(`the last write was not acknowledged: ${result.error}`);
-      this.#end.reject(error);
-      throw error;
-    }
-    const revision = Number(result.body['revision']);
-    const operation = { client: scene.newClient(), op: 'put', key: END_KEY, input: value, output: revision };
-    scene.record({ ...operation, call, return: scene.nowUs() });
-    this.#end.resolve(revision);
+    if (outcome.type === 'ok') return this.#end.resolve(Number(outcome.output));
+    const error = new Error(`the last write was not acknowledged: ${outcome.error}`);
+    this.#end.reject(error);
+    throw error;
   }
 
   /** One watcher: several watches, each of which continues where the last one ended. */
@@ -260,6 +238,23 @@ class Watchers implements ActingWorkload {
     if (this.#persistent === null) throw new Error('unreachable: the workload was opened');
     return this.#persistent;
   }
+}
+
+/** Records a write however it ends, because a watcher may have seen it. */
+async function recorded(scene: Scene, invocation: Invocation, write: () => Promise<Outcome>): Promise<Outcome> {
+  const [client, call] = [scene.newClient(), scene.nowUs()];
+  let outcome: Outcome = { type: 'unknown', error: 'against the contract' };
+  try {
+    return (outcome = await write());
+  } finally {
+    const open = { client, ...invocation, call, output: null, return: null };
+    if (outcome.type === 'ok') scene.record({ ...open, output: outcome.output, return: scene.nowUs() });
+    else scene.record(outcome.type === 'fail' ? { ...open, fail: true } : open, outcome.error);
+  }
+}
+
+function revisionOf(result: Told | NotDone): Outcome {
+  return result.type === 'told' ? { type: 'ok', output: result.body['revision'] } : result;
 }
 
 function keyOf(chance: Chance): string {
