@@ -35,7 +35,12 @@ export type TxnCompare =
       readonly target: 'shard';
       readonly operator: '=';
       readonly value: number;
-    };
+    }
+  /**
+   * No key of the range was written or deleted after the revision `value`. It does not hold for a
+   * compacted revision. Needs feature level 8.
+   */
+  | (KeySpan & { readonly target: 'range'; readonly operator: '='; readonly value: number });
 
 /** Keys with a prefix, or the keys in [start, end); `end` null or empty: no upper bound. */
 export type KeySpan = { readonly prefix: Key } | { readonly start: Key; readonly end: Key | null };

@@ -44,9 +44,10 @@ export class SharedLeases {
 
   /**
    * Calls `write` with a lease that lasts for at least `ttlMs`. If the lease of another put was
-   * revoked, or could not be granted, this put takes the next one, and in the end its own.
+   * revoked, or could not be granted, this put takes the next one, and in the end its own. `puts`:
+   * number of keys that `write` attaches.
    */
-  async use<T>(ttlMs: number, calls: LeaseCalls, write: (lease: string) => Promise<T>): Promise<T> {
+  async use<T>(ttlMs: number, calls: LeaseCalls, write: (lease: string) => Promise<T>, puts = 1): Promise<T> {
     for (;;) {
       const now = this.#now();
       let mostMs = ttlMs * MAX_LIFE;
@@ -60,7 +61,7 @@ export class SharedLeases {
       );
       // Not the latest end: a later put for the same moment has a shorter TTL, and less time left.
       const lease = known ?? this.#grant(now, leastMs + (mostMs - leastMs) * 0.9, isRenewed, calls);
-      if (++lease.puts === MAX_PUTS_A_LEASE) this.#forget(lease);
+      if ((lease.puts += puts) >= MAX_PUTS_A_LEASE) this.#forget(lease);
       let id: string | null = null;
       try {
         id = await calls.wait(lease.id);

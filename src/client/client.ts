@@ -16,7 +16,7 @@ import type {
   RawEntry,
 } from './transport/api.ts';
 import { Barrier } from './locks/barrier.ts';
-import { checkBounds, checkedKey, copied, deletedSpan, textOfByteKey } from './bytes.ts';
+import { checkBounds, checkedKey, copied, deletedSpan } from './bytes.ts';
 import { Caller } from './calls/caller.ts';
 import type { RunOptions, Send } from './calls/caller.ts';
 import { encoded, schemaCodec } from './codec.ts';
@@ -49,6 +49,7 @@ import type {
 } from './options.ts';
 import { ScopedContext } from './scope.ts';
 import { withLockRuntime } from './locks/lock-loader.ts';
+import type { WithHold } from './locks/lock-runtime.ts';
 import { Services } from './services/services.ts';
 import type { ShardSpaceInfo } from './shards/messages.ts';
 import { listSpaces, ShardSpace } from './shards/space.ts';
@@ -56,11 +57,11 @@ import { txnUploadMs, uploadMs } from '../api/call-timing.ts';
 import { txnRequest, txnResult } from './txn.ts';
 import type { Operation, Transaction, TransactionResult } from './txn.ts';
 import { ACQUIRE, CALL, checkCalls, OBSERVE, refuseOthers } from './calls/unknown-options.ts';
+import { enclosingTransaction } from './transactions/enclosing-transaction.ts';
+import type { KeyTransaction, KitWork, TransactOptions } from './transactions/transaction-types.ts';
 import type { Change, Updated } from './updates/change.ts';
 import { openWatch } from './watch.ts';
 import type { ResyncBatch, Watch, WatchBatch, WatchOptions } from './watch.ts';
-
-type WithHold<O, H, T> = [work: (held: H) => T | Promise<T>] | [options: O, work: (held: H) => T | Promise<T>];
 
 /** Result of `client.put`. */
 export interface PutResult<V = string> {
@@ -195,6 +196,7 @@ export class Client<V = string, I = V> implements AsyncDisposable {
    * const { revision } = await client.put('greeting', 'hello', { condition: 'absent' });
    */
   async put(key: Key, value: I, options: PutOptions = {}): Promise<PutResult<V>> {
+    enclosingTransaction.refuseWrite?.();
     const { prev, lease: given, ttl } = options;
     if (ttl !== undefined && given !== undefined) throw invalidOption('ttl', 'cannot be given with a lease');
     const request = {
@@ -239,10 +241,39 @@ export class Client<V = string, I = V> implements AsyncDisposable {
     change: Change<V, Next>,
     options: Omit<CallOptions, 'once'> = {},
   ): Promise<Updated<V, Next>> {
+    enclosingTransaction.refuseWrite?.();
     const checked = checkedKey(key);
     return withLockRuntime(
       ({ updateKey }) => updateKey(this.#context, checked, { codec: this.#codec, change }, options) as never,
     );
+  }
+
+  /**
+   * Runs `work` as one strictly serializable transaction over JSON values, and resolves with its
+   * result once its writes are committed. If `work` throws, nothing is written. After a conflict,
+   * `work` runs again, until `timeout`, so it must have no effect other than through `tx`.
+   *
+   * With `once`, the transaction takes effect once, and each repetition gets the first result.
+   * An error with the outcome `unknown` leaves open whether it was committed. The reason of
+   * `signal` means no effect. Rejects with ERR_TOO_LARGE above 128 keys and lists, 4 MiB of writes
+   * or 1000 entries in a list, and with ERR_OVERLOADED if 10,000 transactions wait for one commit,
+   * or 100,000 in all.
+   *
+   * @example
+   * await client.transact(async (tx) => {
+   *   const left = (await tx.get<number>('stock/7')) ?? 0;
+   *   if (left === 0) throw new Error('sold out');
+   *   tx.put('stock/7', left - 1);
+   *   tx.put('orders/42', { item: 7 });
+   * }, { once: 'ann/request-1' });
+   */
+  transact<T>(work: (tx: KeyTransaction) => T | Promise<T>, options: TransactOptions = {}): Promise<T> {
+    return withLockRuntime(({ transact }) => transact(this.#context, work, options));
+  }
+
+  /** @internal `transact` for the kit, which has its own prefix for the records of `once`. */
+  transactForKit<T>(work: KitWork<T>, options: TransactOptions, records: string): Promise<T> {
+    return withLockRuntime(({ transact }) => transact(this.#context, work, options, records));
   }
 
   /**
@@ -334,6 +365,7 @@ export class Client<V = string, I = V> implements AsyncDisposable {
     transaction: Transaction<I, T, E>,
     options: CallOptions = {},
   ): Promise<TransactionResult<V, T, E>> {
+    enclosingTransaction.refuseWrite?.();
     refuseOthers(transaction, ['if', 'then', 'else']);
     const request = await txnRequest<I>(transaction, this.#codec);
     const run = { ...runOptions(options), extraMs: txnUploadMs(request) };
@@ -383,15 +415,13 @@ export class Client<V = string, I = V> implements AsyncDisposable {
   }
 
   /** Reads a lease of any client. Rejects with ERR_LEASE_NOT_FOUND. */
-  async leaseInfo(id: string, options: Omit<CallOptions, 'once'> = {}): Promise<LeaseInfo> {
-    return withTextKeys(await this.#read(options, (transport, attempt) => transport.leaseGet(asText(id), attempt)));
+  leaseInfo(id: string, options: Omit<CallOptions, 'once'> = {}): Promise<LeaseInfo> {
+    return withLockRuntime(({ readLease }) => readLease(this.#context, id, options));
   }
 
   /** Lists the leases of all clients, ordered by id: up to 1000 after the id `after`. */
-  async leases(options: Omit<CallOptions, 'once'> & { readonly after?: string } = {}): Promise<readonly LeaseInfo[]> {
-    const { after = null } = options;
-    const leases = await this.#read(options, (transport, attempt) => transport.leaseList(after, attempt));
-    return leases.map(withTextKeys);
+  leases(options: Omit<CallOptions, 'once'> & { readonly after?: string } = {}): Promise<readonly LeaseInfo[]> {
+    return withLockRuntime(({ listLeases }) => listLeases(this.#context, options));
   }
 
   /**
@@ -445,10 +475,7 @@ export class Client<V = string, I = V> implements AsyncDisposable {
   withLock<T>(name: string, work: (lock: Lock) => T | Promise<T>): Promise<T>;
   withLock<T>(name: string, options: LockOptions, work: (lock: Lock) => T | Promise<T>): Promise<T>;
   withLock<T>(name: string | readonly string[], ...more: WithHold<LockOptions, never, T>): Promise<T> {
-    const [options, work] = more.length === 1 ? [{}, more[0]] : more;
-    return withLockRuntime(({ whileHeld }) =>
-      whileHeld(() => this.lock(name as string, options) as Promise<never>, work),
-    );
+    return withLockRuntime(({ withLock }) => withLock(this, name, more));
   }
 
   /**
@@ -473,12 +500,7 @@ export class Client<V = string, I = V> implements AsyncDisposable {
   withElection<T>(name: string, work: (term: Term) => T | Promise<T>): Promise<T>;
   withElection<T>(name: string, options: CampaignOptions, work: (term: Term) => T | Promise<T>): Promise<T>;
   withElection<T>(name: string, ...more: WithHold<CampaignOptions, Term, T>): Promise<unknown> {
-    const [options, work] = more.length === 1 ? [{}, more[0]] : more;
-    return withLockRuntime<unknown>(({ leadRepeatedly, whileHeld }) =>
-      (options as Partial<RepeatOptions> | undefined)?.repeat
-        ? leadRepeatedly(this.#context, this.election(name), options as RepeatOptions, work)
-        : whileHeld(() => this.election(name).campaign(options), work),
-    );
+    return withLockRuntime(({ withElection }) => withElection(this.#context, this.election(name), more));
   }
 
   /**
@@ -566,6 +588,7 @@ export class Client<V = string, I = V> implements AsyncDisposable {
   }
 
   #write<T>(options: CallOptions, send: Send<T>): Promise<T> {
+    enclosingTransaction.refuseWrite?.();
     return this.#context.caller.run('write', runOptions(options), send);
   }
 
@@ -628,6 +651,7 @@ checkCalls(Client.prototype, {
   get: [1, READ],
   put: [2, { ...WRITE, lease: 1, ttl: 1, contentType: 1 }],
   update: [2, CALL],
+  transact: [1, CALL],
   delete: [1, WRITE],
   deleteRange: [1, CALL],
   list: [0, LIST],
@@ -709,8 +733,4 @@ function conditionOf(condition: WriteCondition | undefined): Condition | undefin
   if (condition === 'absent' || condition === 'exists') return { type: condition };
   if (Number.isSafeInteger(condition) && condition >= 0) return { type: 'modRevision', revision: condition };
   throw invalidOption('condition', "must be 'absent', 'exists' or a modRevision");
-}
-
-function withTextKeys(lease: LeaseInfo): LeaseInfo {
-  return { ...lease, keys: lease.keys.map((key) => textOfByteKey(key) ?? '') };
 }

@@ -2,6 +2,7 @@
 import type { ClientContext } from './client-context.ts';
 import type { CallOptions } from './options.ts';
 import { CALL, checkCalls } from './calls/unknown-options.ts';
+import { enclosingTransaction } from './transactions/enclosing-transaction.ts';
 
 /** A counter: an integer that all clients can add to. A retried addition counts once. */
 export class Counter {
@@ -18,6 +19,7 @@ export class Counter {
    * ERR_INVALID_ARGUMENT if the new value would not be a safe integer.
    */
   async add(delta = 1, options: CallOptions = {}): Promise<number> {
+    enclosingTransaction.refuseWrite?.();
     const { value } = await this.#context.run('write', options, (transport, attempt) =>
       transport.call('counters', 'add', [this.name, delta], attempt),
     );

@@ -58,6 +58,7 @@ export {
   put,
   range,
   token,
+  unchanged,
   value,
   version,
 } from './txn.ts';
@@ -108,6 +109,7 @@ export type { ShardWatchOptions } from './shards/space.ts';
 export type { ShardInstance } from './shards/instance.ts';
 export type { ShardCheck, ShardJoinOptions, ShardSpaceOptions } from './shards/options.ts';
 export type { EndOfShard, Shard, ShardErrorContext } from './shards/shard.ts';
+export type { KeyTransaction, TransactOptions } from './transactions/transaction-types.ts';
 export type { Change } from './updates/change.ts';
 export type { Entities, EntityOptions } from './updates/entity-types.ts';
 export type { RouteTarget, ShardOwner } from './shards/routing.ts';

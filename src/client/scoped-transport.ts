@@ -149,6 +149,7 @@ class Scope {
   compare = (compare: TxnCompare): TxnCompare => {
     if (compare.target === 'token') return { ...compare, lock: this.name(compare.lock) };
     if (compare.target === 'shard') return { ...compare, space: this.name(compare.space) };
+    if (compare.target === 'range') return { ...compare, ...this.span(compare) };
     return { ...compare, key: this.key(compare.key) };
   };
 

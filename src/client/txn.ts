@@ -124,6 +124,19 @@ export function owned(shard: {
   return { target: 'shard', space, shard: number, operator: '=', value };
 }
 
+/**
+ * Holds if no key of a range was written or deleted after `revision`, which is usually that of a
+ * `list`. It does not hold if that revision is compacted. The cluster needs feature level 8.
+ *
+ * @example
+ * const { count, revision } = await client.list({ prefix: 'seats/' });
+ * const guard = unchanged({ prefix: 'seats/' }, revision);
+ * if (count < 100) await client.txn({ if: [guard], then: [put('seats/ann', 'booked')] });
+ */
+export function unchanged(span: KeySpan, revision: number): Guard<never> {
+  return { ...checkedSpan(span), target: 'range', operator: '=', value: revision };
+}
+
 // --- operations ----------------------------------------------------------------------------------
 
 /** The write of a key in a transaction, from `put`. */

@@ -47,6 +47,7 @@ export { sqlite } from './database/sqlite.ts';
 export type { SqliteConnection } from './database/sqlite-statement.ts';
 export { kitTableStatements } from './database/tables.ts';
 export type { Database, DatabaseOptions, QueryResult, Sql } from './database/types.ts';
+export type { ServiceTransaction } from './flow/service-transaction.ts';
 export type { TransactionOptions } from './tx/transactions.ts';
 export type { Transaction } from './tx/types.ts';
 export { ERRORS, KvorumError } from '../errors.ts';

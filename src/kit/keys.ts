@@ -88,6 +88,8 @@ export const SERVICE_KINDS = {
   settings: ['s/', 'home', NAME],
   fallbacks: ['fallback/', 'home', /^[^/]+\/[^/]+$/u],
   rateLimits: ['r/', 'home', NAME],
+  /** Results of `service.transact` by their idempotency keys. */
+  onceRecords: ['once/', 'home'],
   /** Flows, topics and settings of the service. */
   declaration: ['declared', 'home'],
   /** Exists if the service must not start in this cluster: see moved-mark.ts. */

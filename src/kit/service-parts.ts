@@ -34,6 +34,7 @@ import { Isolation } from './topic/subscriber/isolation.ts';
 import { Subscriptions } from './topic/subscriptions.ts';
 import type { HandledEvents } from './topic/versions/handled-events.ts';
 import { OUTBOX_RETENTION_MS } from './tx/cleaner.ts';
+import { ServiceTransactions } from './flow/service-transaction.ts';
 import { TransactionPart } from './tx/transaction-part.ts';
 import { Transactions } from './tx/transactions.ts';
 import type { RunTransaction } from './tx/types.ts';
@@ -49,6 +50,7 @@ export interface CellParts {
   readonly outbox: TransactionPart;
   readonly publisher: ClusterPublisher;
   readonly flows: Flows;
+  readonly keyTransactions: ServiceTransactions;
   readonly subscriptions: Subscriptions;
   readonly shards: ShardHost;
   /** Whether this instance has a flow or a handler. */
@@ -212,6 +214,7 @@ export class ServiceParts {
       outbox,
       publisher: new ClusterPublisher(context),
       flows,
+      keyTransactions: new ServiceTransactions(context, capacity),
       subscriptions,
       shards,
       hasWork,

@@ -2,7 +2,7 @@
 import type { Registry } from 'prom-client';
 
 import { durationMs } from '../base/duration-option.ts';
-import type { SchemaInput, SchemaOutput, StandardSchema } from '../client/index.ts';
+import type { SchemaInput, SchemaOutput, StandardSchema, TransactOptions } from '../client/index.ts';
 import { KvorumError } from '../errors.ts';
 import { inBackground } from './background-context.ts';
 import type { Cache, CacheOptions } from './cache/cache.ts';
@@ -30,6 +30,7 @@ import { checkServiceOptions, START_OPTIONS } from './service-options.ts';
 import type { ServiceOptions, StartOptions } from './service-options.ts';
 import { ServiceParts } from './service-parts.ts';
 import type { Setting } from './setting/setting.ts';
+import type { ServiceTransaction } from './flow/service-transaction.ts';
 import type { TransactionOptions } from './tx/transactions.ts';
 import type { Transaction } from './tx/types.ts';
 import type { EventHandler } from './topic/handler.ts';
@@ -335,6 +336,23 @@ export class Service<Db = unknown> implements AsyncDisposable {
    */
   get healthUrl(): string | null {
     return this.#lifecycle.healthUrl;
+  }
+
+  /**
+   * Runs `work` as one transaction of the cluster's keys, like `client.transact`. It needs no
+   * database, and works in producers too. The runs that `tx.start` starts, and the messages of
+   * `tx.send`, are part of the same commit. Rejects with ERR_CONFIG in a service on several cells.
+   *
+   * In a step, `{ once: key }` with the key of the step makes the transaction take effect once.
+   *
+   * @example
+   * await shop.transact((tx) => {
+   *   tx.put(`orders/${id}`, { item, state: 'open' });
+   *   tx.start(expireUnpaid, id, null);
+   * }, { once: `${customer}/${requestId}` });
+   */
+  transact<T>(work: (tx: ServiceTransaction) => T | Promise<T>, options: TransactOptions = {}): Promise<T> {
+    return this.#parts.home.keyTransactions.transact(work, options);
   }
 
   /**

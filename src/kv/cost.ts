@@ -82,7 +82,10 @@ export class CostEstimate implements Cost {
   }
 
   txn({ compare, then, otherwise }: TxnOperation): this {
-    for (const each of compare) if (each.target === 'value') this.work += workOfRecord(this.#sizeOf(each.key));
+    for (const each of compare) {
+      if (each.target === 'value') this.work += workOfRecord(this.#sizeOf(each.key));
+      else if (each.target === 'range') this.work += this.#index.extent(each.start, each.end);
+    }
     for (const step of then) this.#step(step);
     for (const step of otherwise) this.#step(step);
     return this;

@@ -13,6 +13,7 @@ import { evaluate, type Evaluation } from './nested/evaluation.ts';
 import type { NestedTxn } from './nested/types.ts';
 import { Page } from './page.ts';
 import { finish, Sorter, WorkMeter, type Sliced } from './slices.ts';
+import { answerTooLarge, MAX_TXN_ANSWER_BYTES, resultBytes } from './txn.ts';
 import type {
   ByteKey,
   Change,
@@ -130,6 +131,20 @@ export class StoreReader {
     return version === null ? null : this.history.entry(version);
   }
 
+  /** Returns the current entries of several keys. Throws ERR_TOO_LARGE as a transaction does. */
+  *getAll(keys: readonly ByteKey[]): Sliced<{ revision: number; entries: (KvEntry | null)[] }> {
+    const steps = keys.map((key) => ({ type: 'get', key }) as const);
+    const bytes = resultBytes(steps, (key) => alive(this.index.find(key))?.size ?? 0);
+    if (bytes > MAX_TXN_ANSWER_BYTES) throw new KvorumError(...answerTooLarge(bytes));
+    const revision = this.lastRevision;
+    const entries: (KvEntry | null)[] = [];
+    for (const key of keys) {
+      entries.push(this.getAt(key, revision));
+      if (this.meter.endsStep(1)) yield;
+    }
+    return { revision, entries };
+  }
+
   /** Returns the entry as it was at `revision`. Throws like `range`. */
   getAt(key: ByteKey, revision: number): KvEntry | null {
     this.checkRevision(revision);
@@ -197,6 +212,18 @@ export class StoreReader {
       });
     }
     return { revision, entries: yield* this.#entriesOf(query, page), count, more: page.more };
+  }
+
+  /**
+   * Whether no key of a range was written or deleted after `revision`. False for a compacted
+   * revision, because later tombstones may be gone, and for a revision that no write has reached.
+   */
+  *isUnchanged(range: KeyRange, revision: number): Sliced<boolean> {
+    if (revision === this.lastRevision) return true;
+    if (revision > this.lastRevision || revision < this.compactedRevision) return false;
+    let isUnchanged = true;
+    yield* this.#walk(range, (latest) => (isUnchanged = latest.modRevision <= revision));
+    return isUnchanged;
   }
 
   /** Reads values from the disk. Throws ERR_CORRUPT if one is damaged. */

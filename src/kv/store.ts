@@ -27,7 +27,14 @@ import type { NestedTxn } from './nested/types.ts';
 import { decodeSettings, encodeSettings, settingsKey, type StoreSettings } from './settings.ts';
 import { finish, inParts, Sorter, type Sliced } from './slices.ts';
 import { alive, compactedRevision, futureRevision, StoreReader } from './store-reader.ts';
-import { checkTxn, compareHolds, MAX_TXN_ANSWER_BYTES, MAX_TXN_RANGE_BYTES, resultBytes } from './txn.ts';
+import {
+  answerTooLarge,
+  checkTxn,
+  compareHolds,
+  MAX_TXN_ANSWER_BYTES,
+  MAX_TXN_RANGE_BYTES,
+  resultBytes,
+} from './txn.ts';
 import type {
   ByteKey,
   CommandRefusal,
@@ -254,8 +261,12 @@ export class KvStore extends StoreReader {
     this.#assertReady();
     const malformed = checkTxn(operation);
     if (malformed !== null) return this.#refuse('ERR_INVALID_ARGUMENT', malformed);
-    const isMet = (compare: Compare): boolean => compareHolds(compare, this, context);
-    const succeeded = otherConditions && (yield* this.meter.each(operation.compare, isMet));
+    const isMet = (compare: Compare): boolean => compare.target === 'range' || compareHolds(compare, this, context);
+    let succeeded = otherConditions && (yield* this.meter.each(operation.compare, isMet));
+    // Ranges come last, because they take the most work.
+    for (const compare of operation.compare) {
+      if (compare.target === 'range') succeeded &&= yield* this.isUnchanged(compare, compare.revision);
+    }
     const steps = succeeded ? operation.then : operation.otherwise;
     let bytes = 0;
     for (const step of steps) {
@@ -267,8 +278,8 @@ export class KvStore extends StoreReader {
     }
     const answered = resultBytes(steps, (key) => alive(this.index.find(key))?.size ?? 0);
     if (answered > MAX_TXN_ANSWER_BYTES) {
-      const limit = MAX_TXN_ANSWER_BYTES;
-      return this.#refuse('ERR_TOO_LARGE', `The answer would have ${answered} bytes, ${limit} are allowed`, { limit });
+      const [code, message, { details }] = answerTooLarge(answered);
+      return this.#refuse(code, message, details);
     }
     if (!this.#fits(bytes)) {
       const refusal = this.#makeRoom(bytes);

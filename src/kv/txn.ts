@@ -9,6 +9,7 @@ import type {
   Compare,
   CompareOperator,
   KeyMeta,
+  KeyRange,
   KvEntry,
   TxnContext,
   TxnOperation,
@@ -95,7 +96,17 @@ export function resultBytes(steps: readonly TxnStep[], sizeOf: (key: ByteKey) =>
   return bytes;
 }
 
-export function compareHolds(compare: Compare, keys: ComparedKeys, context: TxnContext): boolean {
+/** Arguments of the error for a result above `MAX_TXN_ANSWER_BYTES`. */
+export function answerTooLarge(bytes: number) {
+  const limit = MAX_TXN_ANSWER_BYTES;
+  return [
+    'ERR_TOO_LARGE',
+    `The answer would have ${bytes} bytes, ${limit} are allowed`,
+    { details: { limit } },
+  ] as const;
+}
+
+export function compareHolds(compare: Exclude<Compare, KeyRange>, keys: ComparedKeys, context: TxnContext): boolean {
   switch (compare.target) {
     case 'version':
     case 'createRevision':

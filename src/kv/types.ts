@@ -219,7 +219,9 @@ export type Compare =
       readonly lock: string;
       readonly operator: CompareOperator;
       readonly value: number;
-    };
+    }
+  /** No key of the range was written or deleted after `revision`: see `StoreReader.isUnchanged`. */
+  | ({ readonly target: 'range'; readonly revision: number } & KeyRange);
 
 /** One step of a transaction. Reads see the writes of earlier steps. */
 export type TxnStep =

@@ -5,7 +5,7 @@
  */
 
 /** Highest feature level that this version supports. */
-export const FEATURE_LEVEL = 7;
+export const FEATURE_LEVEL = 8;
 
 /**
  * From this level on, replicas check the callers of commands against the access policy. All members
@@ -27,6 +27,9 @@ export const VALUE_FILES_FEATURE_LEVEL = 6;
  * result, and the shards of a leaving instance go to a newer version at once (ADR 0066).
  */
 export const LONG_LIFE_FEATURE_LEVEL = 7;
+
+/** From this level on, a transaction can have the condition that a range is unchanged. */
+export const RANGE_CONDITION_FEATURE_LEVEL = 8;
 
 /** Lowest level that reads all records of the state. Raise it with a new kind of record. */
 export const RECORDS_FEATURE_LEVEL = 6;

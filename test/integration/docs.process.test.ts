@@ -10,7 +10,7 @@ import { canRun, program } from '../support/needs.ts';
 import { Cluster } from './cluster.ts';
 import { blocks, exampleDirectory, ported, ROOT } from './doc-examples.ts';
 
-const PAGES = ['README.md', 'docs/client.md', 'docs/locks.md', 'docs/services.md'];
+const PAGES = ['README.md', 'docs/transactions.md', 'docs/client.md', 'docs/locks.md', 'docs/services.md'];
 
 async function run(
   directory: string,

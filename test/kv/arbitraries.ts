@@ -73,6 +73,15 @@ const compareArbitrary: fc.Arbitrary<Compare> = fc.oneof(
       value: fc.nat(6),
     }),
   },
+  {
+    weight: 3,
+    arbitrary: fc.record({
+      target: fc.constant('range' as const),
+      start: fc.oneof(fc.constant(''), keyArbitrary),
+      end: endArbitrary,
+      revision: fc.nat(20),
+    }),
+  },
   fc.record({
     target: fc.constant('lease' as const),
     key: keyArbitrary,

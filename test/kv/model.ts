@@ -5,6 +5,7 @@
 import { checkTxn } from '../../src/kv/txn.ts';
 import type {
   Compare,
+  CompareOperator,
   Condition,
   KeyEntry,
   KvEntry,
@@ -322,6 +323,12 @@ export class Model {
 
   #compare(compare: Compare): boolean {
     if (compare.target === 'token') return operate(compare.lock.length, compare.operator, compare.value);
+    if (compare.target === 'range') {
+      const { start, end, revision } = compare;
+      const isLater = (write: Write): boolean =>
+        write.revision > revision && write.key >= start && (end === null || write.key < end);
+      return revision >= this.compactedRevision && revision <= this.revision && !this.#writes.some(isLater);
+    }
     const entry = this.get(compare.key);
     switch (compare.target) {
       case 'value': {
@@ -355,7 +362,7 @@ export class Model {
   }
 }
 
-function operate<T extends number | bigint>(a: T, operator: Compare['operator'], b: T): boolean {
+function operate<T extends number | bigint>(a: T, operator: CompareOperator, b: T): boolean {
   switch (operator) {
     case '=':
       return a === b;

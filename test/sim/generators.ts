@@ -53,6 +53,11 @@ export const GENERATORS = {
     return faults;
   },
 
+  async transact(seed, log) {
+    const { playTransactions } = await import('../client/generated/transact-programs.ts');
+    return await playTransactions(seed, log);
+  },
+
   async life(seed, log) {
     const { playLife } = await import('./life/life-history.ts');
     const { playDeploys } = await import('./life/deploys.ts');

@@ -2,7 +2,7 @@
  * Simplest model of the key-value store: it keeps every version of every key. The effects of the
  * log are applied to it, and compared with the state machine.
  */
-import type { Compare, Condition, TxnStep } from '../../src/kv/types.ts';
+import type { Compare, CompareOperator, Condition, TxnStep } from '../../src/kv/types.ts';
 
 export interface Version {
   readonly revision: number;
@@ -111,6 +111,7 @@ export class NaiveStore {
 
   holds(compare: Compare, tokenOf: (lock: string) => number): boolean {
     if (compare.target === 'token') return ordered(tokenOf(compare.lock), compare.operator, compare.value);
+    if (compare.target === 'range') throw new Error('no workload of this simulation has a condition on a range');
     const found = this.get(compare.key);
     const { operator } = compare;
     switch (compare.target) {
@@ -154,7 +155,7 @@ export class NaiveStore {
   }
 }
 
-function ordered<T extends number | string>(a: T, operator: Compare['operator'], b: T): boolean {
+function ordered<T extends number | string>(a: T, operator: CompareOperator, b: T): boolean {
   switch (operator) {
     case '=':
       return a === b;

@@ -47,6 +47,7 @@ const USAGE = `Usage: npm run sim -- [options]
                    hosts: slow disks, links and processors, and hedged calls;
                    flows: generated flows, edits and faults against a model;
                    owners: generated programs with locks and shards;
+                   transact: functions of transact from several clients, for strict serializability;
                    fleet: equal instances that scale, deploy and lose machines;
                    life: clusters that outlive their machines, with restores and old disks;
                    fuzz: damaged frames and handshakes
@@ -70,6 +71,7 @@ const LAYERS: Readonly<Record<Layer, string>> = {
   hosts: 'sick hosts',
   flows: 'worlds of flows',
   owners: 'owners of locks and shards',
+  transact: 'clients with transactions',
   fleet: 'fleets of equal instances',
   life: 'lives of clusters',
   fuzz: 'damaged frames',

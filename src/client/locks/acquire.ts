@@ -109,13 +109,22 @@ export async function whileHeld<H extends Hold | LockSet, T>(
 }
 
 /** Waits for a grant that is not held afterwards: enters a barrier. */
-export function passBarrier(context: ClientContext, options: AcquireOptions, calls: GrantCalls): Promise<Grant> {
+export function passBarrier(
+  context: ClientContext,
+  { name, parties }: { readonly name: string; readonly parties: number },
+  options: AcquireOptions,
+): Promise<{ readonly token: number }> {
+  const calls: GrantCalls = {
+    what: `barrier ${JSON.stringify(name)}`,
+    acquire: (transport, request, attempt) =>
+      transport.call('barriers', 'enter', [name, { ...request, parties }], attempt),
+  };
   return context.runWithCleanup(async (addCleanup) => {
     const { grant, ownLease } = await whileOpen(context, options, null, (stoppable) =>
       waitForGrant(context, stoppable, calls, addCleanup),
     );
     await ownLease?.close();
-    return grant;
+    return { token: grant.token };
   });
 }
 

@@ -31,19 +31,7 @@ export class Barrier {
    * minute, or a `lease` of yours, the party enters again instead.
    */
   async enter({ wait = Infinity, ...options }: AcquireOptions = {}): Promise<{ readonly token: number }> {
-    const { name, parties } = this;
-    const { token } = await withLockRuntime(({ passBarrier }) =>
-      passBarrier(
-        this.#context,
-        { ...options, wait },
-        {
-          what: `barrier ${JSON.stringify(name)}`,
-          acquire: (transport, request, attempt) =>
-            transport.call('barriers', 'enter', [name, { ...request, parties }], attempt),
-        },
-      ),
-    );
-    return { token };
+    return withLockRuntime(({ passBarrier }) => passBarrier(this.#context, this, { ...options, wait }));
   }
 
   /** Reads how many parties the barrier expects, and how many have entered. */

@@ -21,6 +21,22 @@ const BORROWED_PUTS = 1000;
 
 type Granted = Pick<LeaseAnswer, 'id' | 'ttlMs'>;
 
+interface LeaseUse {
+  /** Number of keys that the write attaches to the lease. */
+  readonly puts: number;
+  /**
+   * Time by which keys with a TTL near the longest one may expire early. Without it, each such
+   * write must renew its lease first.
+   */
+  readonly slackMs: number;
+}
+
+/** Throws ERR_INVALID_ARGUMENT for a TTL that no key can have. */
+export function checkKeyTtl(option: string, ttlMs: number): number {
+  if (ttlMs >= MIN_TTL_MS && ttlMs <= MAX_TTL_MS) return ttlMs;
+  throw invalidOption(option, "must be from '1s' to '24h'; a number is milliseconds");
+}
+
 const BY_CLIENT = new WeakMap<Calls, KeyLeases>();
 
 /** `caller`: that of the client without a scope, so that its scopes share the leases. */
@@ -36,6 +52,8 @@ export class KeyLeases {
   #borrowsLeft = BORROWED_PUTS;
   /** The first request for a loan, which shows whether the members lend. Never rejects. */
   #firstLoan: Promise<unknown> | null = null;
+  /** Last renewal that was acknowledged. */
+  #renewal: { readonly lease: string; readonly sentAt: number } | null = null;
 
   constructor(caller: Calls) {
     this.#caller = caller;
@@ -43,10 +61,13 @@ export class KeyLeases {
   }
 
   /** Calls `write` with a lease that lasts for at least `ttlMs`. */
-  async use<T>(ttlMs: number, run: RunOptions, write: (lease: string, run: RunOptions) => Promise<T>): Promise<T> {
-    if (ttlMs < MIN_TTL_MS || ttlMs > MAX_TTL_MS) {
-      throw invalidOption('ttl', "must be from '1s' to '24h'; a number is milliseconds");
-    }
+  async use<T>(
+    ttlMs: number,
+    run: RunOptions,
+    write: (lease: string, run: RunOptions) => Promise<T>,
+    { puts, slackMs }: LeaseUse = { puts: 1, slackMs: 0 },
+  ): Promise<T> {
+    checkKeyTtl('ttl', ttlMs);
     const caller = this.#caller;
     const { environment, options } = caller;
     const deadline = environment.now() + (run.timeoutMs ?? options.timeoutMs);
@@ -71,16 +92,22 @@ export class KeyLeases {
         // Other puts may wait for the grant, so a short time limit of this one must not end it.
         grant: (leaseMs) => this.grant(leaseMs, { timeoutMs: Math.max(run.timeoutMs ?? 0, options.timeoutMs) }),
         wait: (granted) => withErrorOutcome('none', caller.waitFor(granted, remaining())),
-        renew: (lease) =>
-          withErrorOutcome(
-            'none',
-            caller.run('idempotent', remaining(), (transport, attempt) =>
-              transport.call('leases', 'renew', [lease], attempt),
-            ),
-          ),
+        renew: (lease) => this.#renew(lease, slackMs, remaining()),
       },
       (lease) => write(lease, remaining()),
+      puts,
     );
+  }
+
+  /** Renews a lease, unless that was done in the last `slackMs`. */
+  async #renew(lease: string, slackMs: number, run: RunOptions): Promise<void> {
+    const sentAt = leaseNow(this.#caller.environment);
+    if (this.#renewal?.lease === lease && sentAt < this.#renewal.sentAt + slackMs) return;
+    await withErrorOutcome(
+      'none',
+      this.#caller.run('idempotent', run, (transport, attempt) => transport.call('leases', 'renew', [lease], attempt)),
+    );
+    this.#renewal = { lease, sentAt };
   }
 
   /** Returns a lease for one put; null if the client has to use its own. */

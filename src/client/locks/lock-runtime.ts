@@ -1,4 +1,4 @@
-/** Locks, elections, leases and updates. `lock-loader.ts` loads this file on first use. */
+/** Locks, elections, leases, updates and transactions. `lock-loader.ts` loads them on first use. */
 import { durationMs } from '../../base/duration-option.ts';
 import { warn } from '../../base/warning.ts';
 import { messageOf } from '../../errors.ts';
@@ -7,20 +7,23 @@ import { asText } from '../calls/loose-values.ts';
 import { CALL, checkCalls } from '../calls/unknown-options.ts';
 import type { ClientContext } from '../client-context.ts';
 import type { CallOptions } from '../options.ts';
-import { acquire } from './acquire.ts';
+import { acquire, whileHeld } from './acquire.ts';
 import type { AcquireOptions } from './acquire-options.ts';
 import type { HoldCalls } from './acquisition.ts';
+import type { CampaignOptions, RepeatOptions } from './campaign-options.ts';
 import { HoldHandle } from './hold.ts';
 import type { Lock, LockOptions, LockSet } from './lock.ts';
 import { announceLockRequest } from './lock-requests.ts';
 import { acquireSet } from './lock-set.ts';
+import { leadRepeatedly } from './repeated-election.ts';
 import type { Term } from './term.ts';
 
-export { passBarrier, whileHeld } from './acquire.ts';
+export { passBarrier } from './acquire.ts';
 export { runFenced } from '../fence/fenced-transaction.ts';
-export { leadRepeatedly } from './repeated-election.ts';
 export { updateKey } from '../updates/key-place.ts';
+export { transact } from '../transactions/transact.ts';
 export { keyLeasesOf } from './key-leases.ts';
+export { listLeases, readLease } from './lease-info.ts';
 export { openLiveLease } from './lease.ts';
 
 class LockHandle extends HoldHandle implements Lock {
@@ -52,6 +55,29 @@ class UnawaitedLockHandle extends LockHandle {
     context.track(pending);
     return Promise.resolve();
   }
+}
+
+/** Last arguments of `withLock` and `withElection`. */
+export type WithHold<O, H, T> = [work: (held: H) => T | Promise<T>] | [options: O, work: (held: H) => T | Promise<T>];
+
+export function withLock<T>(
+  client: { lock(name: string, options: LockOptions): Promise<Lock> },
+  name: string | readonly string[],
+  more: WithHold<LockOptions, never, T>,
+): Promise<T> {
+  const [options, work] = more.length === 1 ? [{}, more[0]] : more;
+  return whileHeld(() => client.lock(name as string, options) as Promise<never>, work);
+}
+
+export function withElection<T>(
+  context: ClientContext,
+  election: Parameters<typeof leadRepeatedly>[1],
+  more: WithHold<CampaignOptions, Term, T>,
+): Promise<unknown> {
+  const [options, work] = more.length === 1 ? [{}, more[0]] : more;
+  return (options as Partial<RepeatOptions> | undefined)?.repeat
+    ? leadRepeatedly(context, election, options as RepeatOptions, work)
+    : whileHeld(() => election.campaign(options), work);
 }
 
 /** Acquires one lock, or a set of locks for a list of names. */

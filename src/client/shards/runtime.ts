@@ -60,6 +60,11 @@ export async function createSpace(
   return false;
 }
 
+/** Implements `ShardSpace.delete`. */
+export async function deleteSpace(context: ClientContext, space: string, options: CallOptions): Promise<boolean> {
+  return (await context.run('write', options, (transport, attempt) => transport.shardsDelete(space, attempt))).deleted;
+}
+
 /** Implements `ShardSpace.move`. */
 export async function moveShard(
   context: ClientContext,

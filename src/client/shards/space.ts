@@ -1,6 +1,5 @@
 /** Shard spaces of the client. */
 import type { ClientTransport } from '../transport/api.ts';
-import type { Send } from '../calls/caller.ts';
 import type { ClientContext } from '../client-context.ts';
 import { runOptions } from '../calls/run-options.ts';
 import type { CallOptions } from '../options.ts';
@@ -148,8 +147,8 @@ export class ShardSpace {
    * it has instances.
    */
   async delete(options: CallOptions = {}): Promise<boolean> {
-    const { deleted } = await this.#write(options, (transport, attempt) => transport.shardsDelete(this.name, attempt));
-    return deleted;
+    const { deleteSpace } = await shardRuntime();
+    return deleteSpace(this.#context, this.name, options);
   }
 
   /**
@@ -173,11 +172,7 @@ export class ShardSpace {
 
   #configure(settings: Partial<ShardSpaceSettings>, options: CallOptions): Promise<void> {
     const request = { space: this.name, ...settings };
-    return this.#write(options, (transport, attempt) => transport.shardsConfigure(request, attempt));
-  }
-
-  #write<T>(options: CallOptions, send: Send<T>): Promise<T> {
-    return this.#context.caller.run('write', runOptions(options), send);
+    return this.#context.run('write', options, (transport, attempt) => transport.shardsConfigure(request, attempt));
   }
 }
 

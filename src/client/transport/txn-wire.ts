@@ -32,6 +32,7 @@ export function txnJson(request: TxnRequest): Json {
 function compareJson(compare: TxnCompare): Json {
   const { target, operator: op } = compare;
   if (target === 'token') return { lock: compare.lock, target, op, value: compare.value };
+  if (target === 'range') return { ...spanJson(compare), target, op, value: compare.value };
   if (target === 'shard') {
     const { space, shard, value } = compare;
     return { space, shard, target, op, value };

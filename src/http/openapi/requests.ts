@@ -151,11 +151,15 @@ export const TXN_DELETE = {
   prev,
 };
 
-export const TXN_RANGE = {
+export const TXN_SPAN = {
   prefix: textField('All keys with this prefix; empty: all keys'),
   start: textField('Start of the range, inclusive'),
   end,
   keyEncoding,
+};
+
+export const TXN_RANGE = {
+  ...TXN_SPAN,
   limit: integerField('Maximum number of entries', 1, MAX_PAGE, { default: DEFAULT_PAGE }),
   keysOnly: flagField('Leave out values and content types'),
 };

@@ -205,6 +205,18 @@ const TxnCompare = Type.Union(
       },
       strict,
     ),
+    Type.Object(
+      {
+        prefix: Type.Optional(Type.String({ description: 'All keys with this prefix, in place of start and end' })),
+        start: Type.Optional(Type.String()),
+        end: Type.Optional(Type.String()),
+        keyEncoding: Type.Optional(Type.Enum(['utf8', 'base64url'])),
+        target: Type.Literal('range'),
+        op: Type.Literal('='),
+        value: count('Revision after which no key of the range was written or deleted. False if it is compacted'),
+      },
+      strict,
+    ),
   ],
   { description: 'One condition' },
 );

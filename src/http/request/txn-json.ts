@@ -19,7 +19,7 @@ import { entriesJson, entryJson } from './entry-json.ts';
 import { keyOfOption } from './key-path.ts';
 import type { KeyEncoding } from './key-path.ts';
 import { checkName } from './name-path.ts';
-import { MOVE_SHARD, TXN_DELETE, TXN_GET, TXN_PUT, TXN_RANGE } from '../openapi/requests.ts';
+import { MOVE_SHARD, TXN_DELETE, TXN_GET, TXN_PUT, TXN_RANGE, TXN_SPAN } from '../openapi/requests.ts';
 
 const OPERATORS: readonly CompareOperator[] = ['=', '!=', '<', '>'];
 const NUMERIC = ['version', 'createRevision', 'modRevision'] as const;
@@ -68,6 +68,7 @@ function compareOf(item: unknown, path: string): TxnCompare {
     return { lock, target: 'token', operator: operatorOf(given, path), value: numberOf(given, path) };
   }
   if (Object.hasOwn(given, 'space')) return shardCompareOf(given, path);
+  if (given['target'] === 'range') return rangeCompareOf(given, path);
   refuseOthers(given, ['key', 'keyEncoding', 'target', 'op', 'value', 'encoding'], path);
   if (!Object.hasOwn(given, 'key')) throw invalidField(at('key'), 'is missing (or "lock" or "space")');
   const key = keyOf(text.parse(given['key'], at('key')), encodingOf(given, path), at('key'));
@@ -101,6 +102,15 @@ function shardCompareOf(given: Readonly<Record<string, unknown>>, path: string):
   if (given['target'] !== 'shard') throw invalidField(at('target'), 'of a space must be shard');
   if (given['op'] !== '=') throw invalidField(at('op'), 'of a shard must be =');
   return { space, shard, target: 'shard', operator: '=', value: numberOf(given, path) };
+}
+
+/** Parses the condition that a range is unchanged since a revision. */
+function rangeCompareOf(given: Readonly<Record<string, unknown>>, path: string): TxnCompare {
+  refuseOthers(given, [...Object.keys(TXN_SPAN), 'target', 'op', 'value'], path);
+  const { target: _, op, value: __, ...bounds } = given;
+  if (op !== '=') throw invalidField(join(path, 'op'), 'of a range must be =');
+  const span = spanOf(parseFields(bounds, TXN_SPAN, path), path);
+  return { ...span, target: 'range', operator: '=', value: numberOf(given, path) };
 }
 
 function operatorOf(given: Readonly<Record<string, unknown>>, path: string): CompareOperator {

@@ -37,6 +37,8 @@ export class OpenRequests {
   /** Each refusal that says nothing about an earlier request, such as 401, is a conflict. */
   readonly #isStrict: boolean;
   #wasAborted = false;
+  /** Last error that has shown that the idempotency key of the step has had no effect. */
+  noEffect: { readonly error: unknown } | null = null;
 
   constructor(isRepetition: boolean, isStrict = false) {
     this.#isStrict = isStrict;
@@ -100,6 +102,11 @@ export class OpenRequests {
     return error instanceof Error && this.#errors?.has(error) === true;
   }
 
+  /** Whether the error rules out an effect of the step, which has sent no other request. */
+  rulesOutEffect(error: unknown): boolean {
+    return this.noEffect !== null && this.noEffect.error === error && !this.hasSent;
+  }
+
   isConflict(error: unknown): boolean {
     return error instanceof Error && this.#errors?.get(error) === true;
   }
@@ -114,6 +121,12 @@ export class OpenRequests {
 export function sendTracked<T>(request: string | symbol | null, call: () => Promise<T>): Promise<T> {
   const requests = storage.getStore()?.requests;
   return requests === undefined ? call() : requests.send(request, call);
+}
+
+/** Notes that a transaction with the key of the running step has no record, and has thrown. */
+export function noteNoEffect(error: unknown): void {
+  const requests = storage.getStore()?.requests;
+  if (requests !== undefined) requests.noEffect = { error };
 }
 
 /** Returns null unless the function of a step or undo is the caller. */

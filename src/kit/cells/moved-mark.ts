@@ -51,12 +51,13 @@ export function getMarks(keys: ServiceKeys): GetOperation[] {
   return marksOf(keys).map((key) => get(key));
 }
 
-function marksOf(keys: ServiceKeys): string[] {
+/** Returns the keys of the marks that refuse such work. */
+export function marksOf(keys: ServiceKeys): string[] {
   return keys.isInCell ? [keys.moved] : [keys.moved, keys.movedToCells];
 }
 
 /** Throws ERR_CONFIG if a response to `getMarks` has a mark. */
-export function throwIfMoved(responses: readonly { readonly entry: Entry | null }[]): void {
+export function throwIfMoved(responses: readonly { readonly entry: Pick<Entry, 'key' | 'value'> | null }[]): void {
   const [entry] = responses.flatMap((response) => response.entry ?? []);
   if (entry === undefined) return;
   const service = decodeURIComponent(entry.key.split('/').at(-2)!);

@@ -62,7 +62,11 @@ export const DECISION_CAUSE = 'decision';
 export const NOW = 0;
 
 /** Starts a run if its id does not exist. */
-function startWrite({ keys, environment, instance }: RequestContext, start: RunStart, given?: string): FlowItemWrite {
+export function startWrite(
+  { keys, environment, instance }: RequestContext,
+  start: RunStart,
+  given?: string,
+): FlowItemWrite {
   const { flow, id, input, isAwaited = false, caller, firstSentAt, startVersion } = start;
   const { mayRepeat = currentContext().idempotencyKey !== undefined && currentStep()?.mayBeRestored !== false } = start;
   const key = keys.run(checkPart('flow', flow), checkPart('id', id));
@@ -87,7 +91,7 @@ function startWrite({ keys, environment, instance }: RequestContext, start: RunS
 }
 
 /** Adds a message to a run that exists. */
-function messageWrite(
+export function messageWrite(
   context: RequestContext,
   { flow, id, message, data }: RunMessage,
   messageId: string,

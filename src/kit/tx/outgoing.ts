@@ -155,12 +155,7 @@ export class OutgoingTransaction implements Transaction {
     const trace = needsSpan ? traceOfStart(this.#envelope.tracer, item.flow, item.id) : traceOf(this.#trace);
     const what = item.type === 'start' ? `the input of ${item.flow}` : `the data of ${item.message}`;
     const body = jsonText(what, { ...item, ...trace });
-    const bytes = Buffer.byteLength(body);
-    if (bytes > MAX_FLOW_ITEM_BYTES) {
-      throw new KvorumError('ERR_TOO_LARGE', `${what} has ${bytes} bytes; the limit is ${MAX_FLOW_ITEM_BYTES}`, {
-        details: { limit: MAX_FLOW_ITEM_BYTES },
-      });
-    }
+    checkItemSize(what, body);
     this.#push([null, shardOf(item.id), body]);
   }
 
@@ -168,6 +163,15 @@ export class OutgoingTransaction implements Transaction {
     if (this.#isWritten) throw hasEnded();
     this.#rows.push(row);
   }
+}
+
+/** Throws ERR_TOO_LARGE for the JSON of a start or message that exceeds the limit. */
+export function checkItemSize(what: string, json: string): void {
+  const bytes = Buffer.byteLength(json);
+  if (bytes <= MAX_FLOW_ITEM_BYTES) return;
+  throw new KvorumError('ERR_TOO_LARGE', `${what} has ${bytes} bytes; the limit is ${MAX_FLOW_ITEM_BYTES}`, {
+    details: { limit: MAX_FLOW_ITEM_BYTES },
+  });
 }
 
 /** Validates an event, and returns its row. */

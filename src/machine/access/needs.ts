@@ -173,6 +173,7 @@ function needsOfNestedStep(step: NestedStep): readonly Need[] {
 }
 
 function needOfCompare(compare: Compare): Need {
+  if (compare.target === 'range') return needRange('read', compare.start, compare.end);
   return compare.target === 'token' ? needName('read', compare.lock) : needKey('read', compare.key);
 }
 

@@ -96,7 +96,7 @@ export class GroupApi implements Coordination, MemberPart {
     const leaderTerm = (): number | null => (replica.loading ? null : replica.leaderTerm);
     this.kv = new KvApi(calls);
     this.etcd = new EtcdApi(calls, this.access, this.#closed.signal);
-    this.#txn = new TxnApi(calls);
+    this.#txn = new TxnApi(calls, this.access);
     this.#keeper = new LeaseExpirer({
       calls: background,
       clock: replica.clock,

@@ -345,6 +345,9 @@ function compare(given: unknown): TxnCompare {
       const [space, shard] = [text(fields['space'], 'space'), number(fields['shard'], 'shard')];
       return { target, space, shard, operator: known, value: number(wanted, 'value') };
     }
+    case 'range':
+      if (known !== '=') throw invalid('operator of a range must be =');
+      return { target, ...span(fields), operator: known, value: number(wanted, 'value') };
     case 'value':
       return { target, key: key(fields['key']), operator: known, value: value(wanted) };
     case 'lease':

@@ -9,6 +9,7 @@ import { list } from './workloads/list.ts';
 import { locks } from './workloads/locks.ts';
 import { putGet } from './workloads/put-get.ts';
 import { register } from './workloads/register.ts';
+import { transact } from './workloads/transact.ts';
 import { txn } from './workloads/txn.ts';
 import { watch } from './workloads/watch.ts';
 
@@ -21,6 +22,7 @@ export const WORKLOADS: Readonly<Record<string, (client: KvClient) => Workload |
   delete: deletes,
   increments,
   txn,
+  transact,
   locks,
   leases,
   watch,

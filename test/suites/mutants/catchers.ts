@@ -172,6 +172,11 @@ const shardTests = vitest('shard tests', [
   'test/node/shards',
   'test/machine/',
 ]);
+const transactionTests = vitest('transaction tests', [
+  'test/client/transactions/',
+  'test/kit/tx/service-transact',
+  'test/kv/store.property',
+]);
 const kitTests = vitest('kit tests', [
   'test/kit/tx/',
   'test/kit/flow/',
@@ -192,14 +197,15 @@ export const TESTS: Readonly<Record<Area, readonly Catcher[]>> = {
   gossip: [gossipTests, gossipDriverTests],
   members: [membersTests, nodeTests],
   shards: [shardTests],
+  transactions: [transactionTests],
   kit: [kitTests, cellTests],
   flows: [kitTests],
 };
 
 /** The Raft cores alone, then whole nodes with clients whose history is checked. */
 export function simulators(area: Area, { core, cluster }: Seeds): readonly Catcher[] {
-  // The tests of gossip and of the kit contain simulations of their own.
-  if (area === 'gossip' || area === 'kit') return [];
+  // The tests of gossip, transactions and the kit contain simulations of their own.
+  if (area === 'gossip' || area === 'transactions' || area === 'kit') return [];
   if (area === 'flows') return [generatedFlows];
   // Small clusters with nothing but shards. Four of their seeds take as long as one of a whole
   // cluster.

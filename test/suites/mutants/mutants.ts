@@ -44,7 +44,7 @@ const program = new Command('npm run mutants --')
   .option('--only <name...>', 'these defects (a name, or a part of one)')
   .option(
     '--area <area>',
-    'defects of one area: raft, machine, storage, replica, transport, gossip, members, shards, kit, flows',
+    'defects of one area: raft, machine, storage, replica, transport, gossip, members, shards, transactions, kit, flows',
   )
   .addOption(new Option('--room <area>', 'the same as --area').hideHelp())
   .option('--list', 'name the defects and the rules that they break', false)

@@ -13,6 +13,7 @@ export type Area =
   | 'gossip'
   | 'members'
   | 'shards'
+  | 'transactions'
   | 'kit'
   | 'flows';
 

@@ -297,7 +297,8 @@ export async function attempt(
       const isCutShort = control.isEnded && CancelledError.is(error);
       const hasOnlyWaited = wasCertain && !reads.isKeyRead && !requests.hasSent;
       const isLastConflict = isLast && doubt === undefined;
-      const isSettled = (isCutShort ? hasOnlyWaited : isRefused || isCertain()) && !requests.hasOpen(isLastConflict);
+      const hasNoEffect = isRefused || isCertain() || requests.rulesOutEffect(error);
+      const isSettled = (isCutShort ? hasOnlyWaited : hasNoEffect) && !requests.hasOpen(isLastConflict);
       let isEnd = isLast || (isRefused && !isOpen);
       if (isEnd && doubt !== undefined && !control.isEnded && (!isSettled || overruns.has(key))) {
         doubt.isOpen = true;

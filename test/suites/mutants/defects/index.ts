@@ -23,6 +23,7 @@ import { replication } from './replication.ts';
 import { shards } from './shards.ts';
 import { starts } from './starts.ts';
 import { storage } from './storage.ts';
+import { transactions } from './transactions.ts';
 import { transport } from './transport.ts';
 import { updates } from './updates.ts';
 import { waits } from './waits.ts';
@@ -46,6 +47,7 @@ export const DEFECTS: readonly Defect[] = [
   ...fleets,
   ...shards,
   ...updates,
+  ...transactions,
   ...kit,
   ...flows,
   ...copies,

@@ -40,7 +40,6 @@ export async function storeEarly(
   message: StoredMessage,
 ): Promise<boolean> {
   const { client, keys } = context;
-  const expires = nextExpiry(context);
   const { succeeded } = await client.txn({
     if: [
       missing(keys.run(run.flow, run.id)),
@@ -48,12 +47,23 @@ export async function storeEarly(
       missing(messageKey(context, run, messageId)),
       ...notMoved(keys),
     ],
-    then: [
-      putText(messageKey(context, run, messageId), JSON.stringify({ ...message, expires } satisfies StoredMessage)),
-      putText(expiryTimer(context, run, messageId, expires), ''),
-    ],
+    then: earlyPuts(context, run, messageId, message),
   });
   return succeeded;
+}
+
+/** Returns the writes of a message whose run does not exist, and of the timer that removes it. */
+export function earlyPuts(
+  context: RequestContext,
+  run: RunId,
+  messageId: string,
+  message: StoredMessage,
+): readonly [PutOperation, PutOperation] {
+  const expires = nextExpiry(context);
+  return [
+    putText(messageKey(context, run, messageId), JSON.stringify({ ...message, expires } satisfies StoredMessage)),
+    putText(expiryTimer(context, run, messageId, expires), ''),
+  ];
 }
 
 export function expiryTimer({ keys }: RequestContext, { flow, id }: RunId, messageId: string, due: number): string {

@@ -1,0 +1,103 @@
+/**
+ * The rules of a shop. Each change is one transaction, so any instance can make it, and a request
+ * that is sent twice takes effect once.
+ */
+// Your project imports 'kvorum/client' and 'kvorum/kit'.
+import type { Duration, KeyTransaction } from '../../src/client/index.ts';
+import type { Service } from '../../src/kit/index.ts';
+
+export interface Order {
+  readonly customer: string;
+  readonly item: string;
+  readonly cents: number;
+  readonly state: 'open' | 'paid' | 'expired';
+}
+
+export const PRICE_CENTS = 500;
+const MAX_OPEN_ORDERS = 3;
+
+/** A request that the shop refuses. Fastify responds with its `statusCode`. */
+class Refusal extends Error {
+  readonly statusCode = 409;
+}
+
+/** Adds to the number at a key, which must not become negative. */
+async function add(tx: KeyTransaction, key: string, amount: number): Promise<number> {
+  const total = ((await tx.get<number>(key)) ?? 0) + amount;
+  if (total < 0) throw new Refusal(`${key} has too little`);
+  tx.put(key, total);
+  return total;
+}
+
+/** Ends an open order, and removes it from the index. */
+function close(tx: KeyTransaction, id: string, order: Order, state: 'paid' | 'expired'): void {
+  tx.put(`orders/${id}`, { ...order, state });
+  tx.delete(`open-orders/${order.customer}/${id}`);
+}
+
+/** Declares the flow of the shop. Call it before `service.start`. */
+export function openShop(service: Service, payWithin: Duration) {
+  const expireUnpaid = service.flow('expire-unpaid', async (run, id: string) => {
+    await run.sleep(payWithin, { name: 'time to pay' });
+    const expire = async (tx: KeyTransaction): Promise<void> => {
+      const order = await tx.get<Order>(`orders/${id}`);
+      if (order?.state !== 'open') return;
+      close(tx, id, order, 'expired');
+      await add(tx, `stock/${order.item}`, 1);
+    };
+    await run.step('expire', ({ key }) => service.transact(expire, { once: key }), { attempts: Infinity });
+  });
+
+  return {
+    restock: (request: string, item: string, pieces: number) =>
+      service.transact(async (tx) => ({ stock: await add(tx, `stock/${item}`, pieces) }), {
+        once: `restock/${request}`,
+      }),
+
+    /** Reserves one piece. The order, its index entry and its expiry are committed together. */
+    order: (request: string, customer: string, item: string) =>
+      service.transact(
+        async (tx) => {
+          const open = await tx.list({ prefix: `open-orders/${customer}/` });
+          if (open.length >= MAX_OPEN_ORDERS) throw new Refusal('pay your open orders first');
+          await add(tx, `stock/${item}`, -1);
+          const id = crypto.randomUUID();
+          tx.put(`orders/${id}`, { customer, item, cents: PRICE_CENTS, state: 'open' } satisfies Order);
+          tx.put(`open-orders/${customer}/${id}`, true);
+          tx.start(expireUnpaid, id, id);
+          return { id };
+        },
+        { once: `order/${customer}/${request}` },
+      ),
+
+    /**
+     * Books a payment. Money that pays no open order goes to the customer's wallet. A provider may
+     * repeat its webhook for days, longer than `once` remembers, so each payment is stored.
+     */
+    pay: (payment: string, id: string, cents: number) =>
+      service.transact(async (tx) => {
+        const [known, order] = await Promise.all([tx.get(`payments/${payment}`), tx.get<Order>(`orders/${id}`)]);
+        if (known !== null) return;
+        if (order === null) throw new Refusal(`there is no order ${id}`);
+        tx.put(`payments/${payment}`, { order: id, cents });
+        const charged = order.state === 'open' && cents >= order.cents ? order.cents : 0;
+        if (charged > 0) {
+          close(tx, id, order, 'paid');
+          await add(tx, 'revenue', charged);
+        }
+        if (cents > charged) await add(tx, `wallets/${order.customer}`, cents - charged);
+      }),
+
+    transfer: (request: string, from: string, to: string, cents: number) =>
+      service.transact(
+        async (tx) => {
+          const left = await add(tx, `wallets/${from}`, -cents);
+          await add(tx, `wallets/${to}`, cents);
+          return { left };
+        },
+        { once: `transfer/${from}/${request}` },
+      ),
+
+    find: (id: string) => service.transact((tx) => tx.get<Order>(`orders/${id}`)),
+  };
+}

@@ -1,0 +1,144 @@
+/**
+ * `service.transact`: a transaction of the cluster's keys that also starts runs and sends messages.
+ * A run and a message are keys too, so they are part of the same commit.
+ */
+import { randomId } from '../../base/random-id.ts';
+import type { KeyTransaction, TransactOptions } from '../../client/index.ts';
+import type { KitAttempt } from '../../client/transactions/transaction-types.ts';
+import { KvorumError } from '../../errors.ts';
+import { currentContext } from '../calls/call-context.ts';
+import { noteNoEffect } from '../calls/open-requests.ts';
+import { traceOfStart } from '../calls/spans.ts';
+import { marksOf, throwIfMoved } from '../cells/moved-mark.ts';
+import type { StoredMessage } from './records.ts';
+import { messageWrite, startWrite } from './requests.ts';
+import type { RunMessage, RunStart } from './requests.ts';
+import { earlyPuts } from './run/waits/early-messages.ts';
+import { nameOfFlow, versionOfFlow } from '../flow-name.ts';
+import { sortable } from '../keys.ts';
+import type { KitContext } from '../types.ts';
+import { checkItemSize } from '../tx/outgoing.ts';
+import type { FlowItemWrite, StartableFlow, StartCapacity } from '../tx/types.ts';
+
+/** Transaction of `service.transact`. Its starts and messages are committed with its writes. */
+export interface ServiceTransaction extends KeyTransaction {
+  /**
+   * Starts a run of a flow, unless a run with this id exists. If that run has finished, `onError`
+   * gets ERR_RUN_FINISHED.
+   */
+  start<Input>(this: void, flow: StartableFlow<Input>, id: string, input: NoInfer<Input>): void;
+  /**
+   * Sends a message to a run. If the run has not started, the message waits for a day. If the run
+   * has finished, `onError` gets ERR_RUN_FINISHED.
+   */
+  send(this: void, flow: StartableFlow<unknown>, id: string, message: string, data?: unknown): void;
+}
+
+export class ServiceTransactions {
+  readonly #context: KitContext;
+  readonly #capacity: StartCapacity;
+  /** A run takes the messages of one commit in the order of their ids. */
+  #messageCount = 0;
+
+  constructor(context: KitContext, capacity: StartCapacity) {
+    this.#context = context;
+    this.#capacity = capacity;
+  }
+
+  /** Implements `Service.transact`. */
+  async transact<T>(work: (tx: ServiceTransaction) => T | Promise<T>, options: TransactOptions): Promise<T> {
+    const { cell, client, keys, service } = this.#context;
+    if (cell !== undefined) {
+      const message =
+        `a transaction cannot span the ${cell.count} cells of the service ${service}: use ` +
+        'cells.of(name).transact() for the keys of one cell, or service.tx() with a database';
+      throw new KvorumError('ERR_CONFIG', message, { details: { option: 'cluster' } });
+    }
+    let thrown: { readonly error: unknown } | undefined;
+    const call = async (tx: KeyTransaction, attempt: KitAttempt): Promise<T> => {
+      try {
+        return await work(this.#extend(tx, attempt));
+      } catch (error) {
+        thrown = { error };
+        throw error;
+      }
+    };
+    try {
+      return await client.transactForKit(typeof work === 'function' ? call : work, options, keys.onceRecords);
+    } catch (error) {
+      if (thrown !== undefined && error === thrown.error && hasKeyOfStep(options)) noteNoEffect(error);
+      throw error;
+    }
+  }
+
+  #extend(tx: KeyTransaction, attempt: KitAttempt): ServiceTransaction {
+    const context = this.#context;
+    return {
+      ...tx,
+      start: (given, id, input) =>
+        attempt.guarded(() => {
+          const flow = nameOfFlow(given, context.service);
+          const trace = traceOfStart(context.tracer, flow, id);
+          const start = { flow, id, input, startVersion: versionOfFlow(given), ...trace };
+          const write = startWrite(context, start);
+          checkItemSize(`the input of ${flow}`, write.then[0].value);
+          attempt.beforeEnd(() => this.#start(attempt, start, write));
+        }),
+      send: (given, id, name, data = null) =>
+        attempt.guarded(() => {
+          const message = { flow: nameOfFlow(given, context.service), id, message: name, data };
+          const messageId = sortable(++this.#messageCount) + randomId(context.environment);
+          const write = messageWrite(context, message, messageId);
+          checkItemSize(`the data of ${name}`, write.then[0].value);
+          attempt.beforeEnd(() => this.#send(attempt, message, messageId, write));
+        }),
+    };
+  }
+
+  async #start(attempt: KitAttempt, start: RunStart, write: FlowItemWrite): Promise<void> {
+    const { keys } = this.#context;
+    await this.#checkNotMoved(attempt);
+    const isFull = (await this.#capacity.room()) === 0;
+    // Most ids are new, so a start needs no read unless it would be refused.
+    if ((await attempt.find(keys.run(start.flow, start.id), !isFull)) !== null) return;
+    if ((await attempt.find(keys.finished(start.flow, start.id), !isFull)) !== null) {
+      return this.#reportFinished(attempt, start, 'so this start has no effect: give each run an id of its own');
+    }
+    if (isFull) throw this.#capacity.refusal();
+    for (const { key, value } of write.then) attempt.putText(key as string, value);
+    attempt.onCommit(() => this.#capacity.take(1));
+  }
+
+  async #send(attempt: KitAttempt, message: RunMessage, messageId: string, write: FlowItemWrite): Promise<void> {
+    const { keys } = this.#context;
+    await this.#checkNotMoved(attempt);
+    let puts = write.then;
+    if ((await attempt.find(keys.run(message.flow, message.id))) === null) {
+      if ((await attempt.find(keys.finished(message.flow, message.id))) !== null) {
+        return this.#reportFinished(attempt, message, `and does not get the message ${message.message}`);
+      }
+      puts = earlyPuts(this.#context, message, messageId, JSON.parse(write.then[0].value) as StoredMessage);
+    }
+    for (const { key, value } of puts) attempt.putText(key as string, value);
+  }
+
+  async #checkNotMoved(attempt: KitAttempt): Promise<void> {
+    for (const key of marksOf(this.#context.keys)) {
+      const value = await attempt.find(key, true);
+      if (value !== null) throwIfMoved([{ entry: { key, value } }]);
+    }
+  }
+
+  #reportFinished(attempt: KitAttempt, { flow, id }: RunStart | RunMessage, consequence: string): void {
+    const error = new KvorumError('ERR_RUN_FINISHED', `the run ${id} of ${flow} has finished, ${consequence}`);
+    attempt.onCommit(() => this.#context.report(error, { part: `flow ${flow}`, key: id }));
+  }
+}
+
+/** Whether the transaction is the idempotent effect of the step that calls it. */
+function hasKeyOfStep({ once }: TransactOptions): boolean {
+  const { idempotencyKey } = currentContext();
+  return (
+    idempotencyKey !== undefined && (typeof once === 'object' ? once.key : once)?.includes(idempotencyKey) === true
+  );
+}

@@ -1,0 +1,470 @@
+/** The rules of `transact`, one by one. histories.slow.test.ts has the faults. */
+import { AsyncLocalStorage } from 'node:async_hooks';
+import { beforeEach, describe, expect, test } from 'vitest';
+
+import {
+  json,
+  put,
+  unchanged,
+  type Client,
+  type KeyTransaction,
+  type KvorumError,
+  type TransactOptions,
+} from '../../../src/client/index.ts';
+import { simCluster, type SimCluster } from '../../../src/testing/index.ts';
+import { linkedClient, type LinkedClient } from '../generated/lock-link.ts';
+
+const INVALID = 'ERR_INVALID_ARGUMENT';
+/** Only the node knows that this key is too long. */
+const LONG_KEY = 'k'.repeat(5000);
+let cluster: SimCluster;
+let client: Client;
+let link: LinkedClient['link'];
+/** Another process, with JSON values. */
+let other: Client<unknown>;
+
+beforeEach(async () => {
+  cluster = await simCluster({ seed: 1, nodes: 1 });
+  ({ client, link } = linkedClient(cluster));
+  other = cluster.client().with(json());
+  return () => cluster.close();
+});
+
+/** Resolves with the value or the error code of each call. */
+const all = (...calls: Promise<unknown>[]): Promise<unknown[]> =>
+  cluster.run(Promise.all(calls.map((call) => call.catch((error: KvorumError) => error.code ?? error.message))));
+const stored = async (key: string): Promise<unknown> => (await cluster.run(other.get(key)))?.value ?? null;
+const applied = (): number | null => cluster.nodes[0]!.node.cluster().members[0]!.appliedIndex;
+const sleep = (ms: number): Promise<void> => new Promise((resolve) => void cluster.time.schedule(ms, resolve));
+const times = <T>(length: number, make: (at: number) => T): T[] => Array.from({ length }, (_, at) => make(at));
+
+async function add(tx: KeyTransaction, key = 'n'): Promise<number> {
+  const next = ((await tx.get<number>(key)) ?? 0) + 1;
+  tx.put(key, next);
+  return next;
+}
+const count = (options?: TransactOptions): Promise<number> => client.transact((tx) => add(tx), options);
+
+/** Makes `write` happen in another process, after the reads of the first attempt. */
+function interrupted<T>(read: (tx: KeyTransaction) => Promise<T>, write: () => Promise<unknown>): Promise<T> {
+  const reached = Promise.withResolvers<void>();
+  const written = reached.promise.then(write);
+  return client.transact(async (tx) => {
+    const result = await read(tx);
+    reached.resolve();
+    await written;
+    tx.put('done', true);
+    return result;
+  });
+}
+
+describe('isolation', () => {
+  test('reads see the writes of their transaction, and lists are ordered by bytes', async () => {
+    await all(other.put('p/b', 1), other.put('p/c', 2), other.put('q', 3));
+    const seen = client.transact(async (tx) => {
+      tx.put('p/\u{1F600}', 4);
+      tx.put('p/\uFFFD', { at: new Date(0) });
+      tx.put('p/a', 5);
+      tx.delete('p/c');
+      return [await tx.get('p/a'), await tx.get('p/c'), await tx.list({ prefix: 'p/' })];
+    });
+    const entries = { 'p/a': 5, 'p/b': 1, 'p/\uFFFD': { at: '1970-01-01T00:00:00.000Z' }, 'p/\u{1F600}': 4 };
+    const listed = Object.entries(entries).map(([key, value]) => ({ key, value }));
+    expect(await all(seen)).toEqual([[5, null, listed]]);
+    expect((await cluster.run(other.list({ prefix: 'p/' }))).entries).toMatchObject(listed);
+    expect(await all(other.get('p/a'))).toMatchObject([{ contentType: 'application/json' }]);
+  });
+
+  test('a later read sees the revision of the first one', async () => {
+    await all(other.put('a', 1), other.put('b', 1));
+    const reading = client.transact(async (tx) => {
+      const a = await tx.get('a');
+      await sleep(100);
+      return [a, await tx.get('b'), await tx.list({ prefix: 'b' })];
+    });
+    await cluster.advance(50);
+    await all(other.put('b', 2));
+    expect(await all(reading)).toEqual([[1, 1, [{ key: 'b', value: 1 }]]]);
+  });
+
+  test.each([
+    ['added', () => other.put('p/b', 1), 2],
+    ['deleted', () => other.delete('p/a'), 0],
+    ['deleted and compacted', () => other.delete('p/a').then(({ revision }) => other.compact(revision)), 0],
+  ])('a key that is %s after a list is a conflict', async (_, write, length) => {
+    await all(other.put('p/a', 1));
+    expect(await all(interrupted(async (tx) => (await tx.list({ prefix: 'p/' })).length, write))).toEqual([length]);
+  });
+
+  test('a write outside the list is no conflict', async () => {
+    let attempts = 0;
+    const read = (tx: KeyTransaction): Promise<unknown> => (attempts++, tx.list({ prefix: 'p/' }));
+    await all(interrupted(read, () => other.put('p0', 1)));
+    expect(attempts).toBe(1);
+  });
+
+  test('the condition unchanged holds within a scope until a key of its range is written', async () => {
+    const shop = client.scoped('shop/');
+    const { revision } = await cluster.run(shop.put('seats/ann', 'x'));
+    const book = (key: string): Promise<boolean> =>
+      cluster
+        .run(shop.txn({ if: [unchanged({ prefix: 'seats/' }, revision)], then: [put(key, 'x')] }))
+        .then(({ succeeded }) => succeeded);
+    await all(client.put('seats/outside', 'x'));
+    expect([await book('other'), await book('seats/bob'), await book('other')]).toEqual([true, true, false]);
+  });
+
+  test('a transaction whose revision is compacted runs again', async () => {
+    let attempts = 0;
+    const reading = client.transact(async (tx) => {
+      await tx.get('a');
+      if (++attempts === 1) await sleep(100);
+      return await tx.get('b');
+    });
+    await cluster.advance(50);
+    await all(other.put('b', 2).then(({ revision }) => other.compact(revision)));
+    expect([...(await all(reading)), attempts]).toEqual([2, 2]);
+  });
+
+  test('a transaction that only reads, or throws, adds nothing to the log', async () => {
+    const before = applied();
+    const fail = async (tx: KeyTransaction): Promise<never> => {
+      await add(tx);
+      throw new Error('mine');
+    };
+    const both = client.transact((tx) => Promise.all([tx.get('a'), tx.get('b')]));
+    expect(await all(both, client.transact(fail, { once: 'a' }))).toEqual([[null, null], 'mine']);
+    expect([before, applied()]).toEqual([expect.any(Number), before]);
+  });
+
+  test('a put keeps the lease of its key, whether or not the key was read, until a deletion', async () => {
+    const lease = await cluster.run(other.lease());
+    await all(...['read', 'blind', 'deleted'].map((key) => other.put(key, 0, { lease })));
+    await all(
+      client.transact(async (tx) => {
+        await add(tx, 'read');
+        tx.put('blind', 1);
+        tx.delete('deleted');
+        tx.put('deleted', 1);
+      }),
+    );
+    expect(await all(other.get('read'), other.get('blind'), other.get('deleted'))).toMatchObject(
+      [lease.id, lease.id, null].map((id) => ({ value: 1, lease: id })),
+    );
+  });
+});
+
+describe('once', () => {
+  test('repetitions get the first result, at the same time and in another process', async () => {
+    const work = async (tx: KeyTransaction): Promise<object> => ({ n: await add(tx), at: new Date(0) });
+    const send = (by: Pick<Client, 'transact'>): Promise<unknown> => by.transact(work, { once: 'ann/1' });
+    const results = [...(await all(send(client), send(client), send(other))), ...(await all(send(other)))];
+    expect(results).toEqual(times(4, () => ({ n: 1, at: '1970-01-01T00:00:00.000Z' })));
+    expect(await stored('n')).toBe(1);
+  });
+
+  test('a repetition gets the first result even if its function throws now', async () => {
+    const buy = async (tx: KeyTransaction): Promise<void> => {
+      if ((await add(tx)) > 1) throw new Error('sold out');
+    };
+    for (const _ of [1, 2]) expect(await all(client.transact(buy, { once: 'a' }))).toEqual([undefined]);
+    expect(await all(client.transact(buy, { once: 'b' }))).toEqual(['sold out']);
+    expect(await all(other.get('once/b'))).toEqual([null]);
+  });
+
+  test('scopes have records of their own', async () => {
+    const calls = ['x/', 'y/'].map((scope) => client.scoped(scope).transact((tx) => add(tx), { once: 'a' }));
+    expect(await all(...calls)).toEqual([1, 1]);
+    const { entries } = await cluster.run(other.keys());
+    expect(entries.map(({ key }) => key)).toEqual(['x/n', 'x/once/a', 'y/n', 'y/once/a']);
+  });
+
+  test('a record expires after its TTL, by default after a day, and outlives its client', async () => {
+    await all(count({ once: { key: 'short', ttl: '1m' } }), count({ once: 'long' }));
+    await all(client.close());
+    const records = async (): Promise<number> => await cluster.run(other.count({ prefix: 'once/' }));
+    await cluster.advance('59s');
+    expect(await records()).toBe(2);
+    await cluster.advance('10s');
+    expect(await records()).toBe(1);
+    const { lease } = (await cluster.run(other.get('once/long')))!;
+    expect([await stored('n'), await cluster.run(other.leaseInfo(lease!))]).toMatchObject([
+      2,
+      { ttlMs: 24 * 3_600_000 },
+    ]);
+  });
+
+  test('a record costs no further write, and shares its lease with about 10,000 others', async () => {
+    for (const once of ['a', 'b', 'c']) await all(count({ once }));
+    const before = applied();
+    for (const once of ['d', 'e']) await all(count({ once }));
+    expect(applied()).toBe(before! + 2);
+    for (const round of [0, 1]) await all(...times(5200, (at) => count({ once: `${round}-${at}` })));
+    const sizes = new Map<string | null, number>();
+    const tally = async (): Promise<void> => {
+      for await (const { lease } of other.entries({ prefix: 'once/' })) sizes.set(lease, (sizes.get(lease) ?? 0) + 1);
+    };
+    await cluster.run(tally());
+    expect(Math.max(...sizes.values())).toBeLessThan(10_000 + 128);
+  });
+});
+
+describe('shared commits', () => {
+  test('contended transactions run in their order and share commits, even across scopes', async () => {
+    const calls = times(100, (at) =>
+      at % 2 === 0 ? client.transact((tx) => add(tx, 's/n')) : client.scoped('s/').transact((tx) => add(tx)),
+    );
+    expect(await all(...calls)).toEqual(times(100, (at) => at + 1));
+    expect((await cluster.run(other.get('s/n')))!.version).toBeLessThanOrEqual(2);
+  });
+
+  test('transactions that list and add to one range share commits', async () => {
+    const book = async (tx: KeyTransaction, seat: number): Promise<boolean> => {
+      if ((await tx.list({ prefix: 'seats/' })).length === 30) return false;
+      tx.put(`seats/${seat}`, true);
+      return true;
+    };
+    const results = await all(...times(40, (at) => client.transact((tx) => book(tx, at))));
+    expect(results.filter(Boolean)).toHaveLength(30);
+    const { entries } = await cluster.run(other.keys({ prefix: 'seats/' }));
+    expect(new Set(entries.map(({ modRevision }) => modRevision)).size).toBeLessThanOrEqual(2);
+  });
+
+  test('a transaction that throws, hangs, is too large or is refused fails alone', async () => {
+    const spoiled = (spoil: (tx: KeyTransaction, n: number) => unknown): Promise<unknown> =>
+      client.transact(async (tx) => spoil(tx, await add(tx)));
+    const calls = [
+      count(),
+      spoiled((_, n) => (n > 1 ? Promise.reject(new Error('mine')) : null)),
+      count(),
+      spoiled((tx) => tx.put('large', 'x'.repeat(1_600_000))),
+      spoiled((tx) => tx.put('small', 1)),
+      spoiled((tx) => tx.put(LONG_KEY, 1)),
+      spoiled((_, n) => (n > 1 ? new Promise(() => undefined) : null)),
+      count(),
+    ];
+    const [number, large] = [expect.any(Number) as unknown, 'ERR_TOO_LARGE'];
+    expect(await all(...calls)).toEqual([number, 'mine', number, large, undefined, large, 'ERR_TIMEOUT', number]);
+    expect(await stored('n')).toBe(4);
+  });
+
+  test('a value that is too large is refused even if the next transaction replaces it', async () => {
+    const set = (size: number): Promise<unknown> =>
+      client.transact(async (tx) => (await tx.get('k'), tx.put('k', 'x'.repeat(size))));
+    expect(await all(set(1_600_000), set(1))).toEqual(['ERR_TOO_LARGE', undefined]);
+  });
+
+  test('no error rests on a write that is never committed', async () => {
+    const buy = async (tx: KeyTransaction, extra: string): Promise<void> => {
+      if ((await add(tx)) > 1) throw new Error('sold out');
+      tx.put(extra, 1);
+    };
+    const calls = [LONG_KEY, 'order'].map((extra) => client.transact((tx) => buy(tx, extra)));
+    expect(await all(...calls)).toEqual(['ERR_TOO_LARGE', undefined]);
+  });
+
+  test('a slow function delays only the transactions that conflict with it', async () => {
+    const ended: string[] = [];
+    const call = (name: string, keys: readonly string[], ms = 0): Promise<unknown> =>
+      client
+        .transact(async (tx) => {
+          for (const key of keys) await add(tx, key);
+          if (ms > 0) await sleep(ms);
+        })
+        .then(() => ended.push(name));
+    const slow = call('slow', ['a'], 1000);
+    await cluster.advance(500);
+    await all(call('first', ['a']));
+    // The slow function has had a conflict, and runs again.
+    await cluster.advance(700);
+    const calls = [call('behind', ['a', 'b']), call('free', ['b']), slow];
+    await all(...calls);
+    expect(ended).toEqual(['first', 'free', 'slow', 'behind']);
+  });
+
+  test('a slow function is not starved by the fast ones of its client', async () => {
+    let isOver = false;
+    const loop = async (): Promise<void> => {
+      for (; !isOver;) await count();
+    };
+    const slow = client.transact(async (tx) => {
+      const n = await tx.get('n');
+      await sleep(300);
+      tx.put('copy', n);
+    });
+    const results = await all(
+      slow.finally(() => (isOver = true)),
+      loop(),
+      loop(),
+    );
+    expect(results[0]).toBeUndefined();
+  });
+
+  test('each of ten clients on one key gets its share, even if one of them is nearer', async () => {
+    const endsAt = cluster.now + 3000;
+    const counts = times(10, () => 0);
+    const clients = times(10, (at) => linkedClient(cluster, { timeout: '2s' }, at === 0 ? 1 : 4).client);
+    const loop = async (at: number): Promise<void> => {
+      for (; cluster.now < endsAt; counts[at]!++) await clients[at]!.transact((tx) => add(tx));
+    };
+    expect(new Set(await all(...times(20, (at) => loop(at % 10))))).toEqual(new Set([undefined]));
+    const total = (await stored('n')) as number;
+    expect(counts.reduce((a, b) => a + b)).toBe(total);
+    expect(Math.min(...counts)).toBeGreaterThan(total / 30);
+  });
+
+  test('a timeout names the contended key', async () => {
+    let writes = 0;
+    const losing = client.transact(
+      async (tx) => {
+        await Promise.all([tx.get('quiet'), add(tx, 'hot')]);
+        await sleep(20);
+      },
+      { timeout: 500 },
+    );
+    const failure = losing.catch((error: unknown) => error);
+    for (; writes < 200; writes++) await all(other.put('hot', writes), sleep(5));
+    expect(await failure).toMatchObject({ code: 'ERR_TIMEOUT', message: expect.stringContaining('"hot"') as unknown });
+  });
+
+  test('each attempt runs in the asynchronous context of its caller', async () => {
+    const user = new AsyncLocalStorage<string>();
+    const calls = ['ann', 'bob', 'cy'].map((name) =>
+      user.run(name, () => client.transact(async (tx) => (await add(tx), user.getStore()))),
+    );
+    expect(await all(...calls)).toEqual(['ann', 'bob', 'cy']);
+  });
+});
+
+describe('failures', () => {
+  test('an abort before the commit has no effect, and an abort during it waits for the outcome', async () => {
+    const [early, late] = [new AbortController(), new AbortController()];
+    const calls = [
+      client.transact(async (tx) => (await add(tx, 'early'), early.abort(new Error('early'))), {
+        signal: early.signal,
+      }),
+      client.transact(async (tx) => void (link.pausedUntil = cluster.now + 100 * (await add(tx))), {
+        signal: late.signal,
+      }),
+    ];
+    cluster.time.schedule(50, () => late.abort());
+    expect([...(await all(...calls)), await stored('early'), await stored('n')]).toEqual(['early', undefined, null, 1]);
+  });
+
+  test('a commit whose response is lost is unknown, and a repetition with once finds it', async () => {
+    // The session and the lease of the records exist after these calls.
+    for (const once of ['x', 'y', 'z']) await all(count({ once }));
+    const lost = client.transact(async (tx) => ((link.losesAnswers = (await add(tx)) > 0), 'first'), { once: 'a' });
+    expect(await all(lost.catch(({ outcome }: KvorumError) => outcome))).toEqual(['unknown']);
+    expect(await all(other.transact(() => 'second', { once: 'a' }))).toEqual(['first']);
+    expect(await stored('n')).toBe(4);
+  });
+
+  test('transactions whose response is lost with their session are unknown, and not tried again', async () => {
+    await all(count());
+    const losing = async (tx: KeyTransaction): Promise<void> => {
+      if ((await add(tx)) === 3) link.losesAnswers = true;
+    };
+    const calls = [1, 2].map(() => client.transact(losing).catch(({ outcome }: KvorumError) => outcome));
+    await cluster.advance(100);
+    for (const { id } of await cluster.run(other.leases())) await cluster.run(other.revoke(id));
+    link.losesAnswers = false;
+    expect([...(await all(...calls)), await stored('n')]).toEqual(['unknown', 'unknown', 3]);
+  });
+
+  test('closing the client ends the waiting transactions', async () => {
+    const calls = times(1000, () => count());
+    const results = await all(
+      ...calls,
+      calls[0]!.then(() => client.close()),
+    );
+    expect(new Set(results.filter((each) => typeof each === 'string'))).toEqual(new Set(['ERR_CLOSED']));
+    expect(await all(count())).toEqual(['ERR_CLOSED']);
+  });
+});
+
+describe('mistakes', () => {
+  const ignoring = (call: (tx: KeyTransaction) => unknown) => async (tx: KeyTransaction) => {
+    tx.put('partial', 1);
+    await Promise.allSettled([(async () => await call(tx))()]);
+  };
+
+  test.each<[string, (tx: KeyTransaction) => unknown, string]>([
+    ['a Map', (tx) => tx.put('k', { items: new Map() }), INVALID],
+    ['NaN', (tx) => tx.put('k', [Number.NaN]), INVALID],
+    ['undefined', (tx) => tx.put('k', undefined), INVALID],
+    ['a missing await', (tx) => tx.put('k', tx.get('n')), INVALID],
+    ['an empty key', (tx) => tx.get(''), 'ERR_BAD_KEY'],
+    ['a list without a prefix', (tx) => tx.list('p/' as never), INVALID],
+    ['a list with a limit', (tx) => tx.list({ prefix: 'p/', limit: 1 } as never), INVALID],
+    ['a value that is no JSON', (tx) => tx.get('text'), INVALID],
+    ['129 keys', (tx) => times(128, (at) => tx.put(`k${at}`, 1)), 'ERR_TOO_LARGE'],
+    ['more than 4 MiB', (tx) => times(5, (at) => tx.put(`k${at}`, 'x'.repeat(1_000_000))), 'ERR_TOO_LARGE'],
+  ])('%s fails the transaction, even if its function catches the error', async (_, call, code) => {
+    await all(client.put('text', 'plain'));
+    expect([...(await all(client.transact(ignoring(call)))), await stored('partial')]).toEqual([code, null]);
+  });
+
+  test('128 keys and a list of 1000 are allowed, and a list of 1001 is refused', async () => {
+    const fill = (from: number, length: number): Promise<unknown> =>
+      client.transact((tx) => void times(length, (at) => tx.put(`p/${from + at}`, 1)));
+    expect(new Set(await all(...times(7, (at) => fill(128 * at, 128)), fill(896, 104)))).toEqual(new Set([undefined]));
+    const list = async (tx: KeyTransaction): Promise<number> => (await tx.list({ prefix: 'p/' })).length;
+    expect(await all(client.transact(list))).toEqual([1000]);
+    await all(fill(1000, 1));
+    expect(await all(client.transact(list), count())).toEqual(['ERR_TOO_LARGE', 1]);
+  });
+
+  test('past 10,000 waiting transactions of one key, a call is refused, and other keys work', async () => {
+    const calls = times(10_500, () => count({ timeout: '1m' }));
+    const results = await all(
+      client.transact((tx) => sleep(1).then(() => add(tx, 'free'))),
+      ...calls,
+    );
+    const refused = results.filter((each) => each === 'ERR_OVERLOADED').length;
+    expect([results[0], refused > 0, await stored('n')]).toEqual([1, true, 10_500 - refused]);
+  });
+
+  test('a function that ends before its reads fails, and tx cannot be used afterwards', async () => {
+    let kept!: KeyTransaction;
+    const early = client.transact((tx) => {
+      kept = tx;
+      tx.put('partial', 1);
+      void tx.get('a');
+    });
+    expect(await all(early)).toEqual([INVALID]);
+    expect([...(await all(kept.get('a'))), await stored('partial')]).toEqual([INVALID, null]);
+    expect(() => kept.put('a', 1)).toThrow('after its function had ended');
+  });
+
+  test.each<[string, () => Promise<unknown>]>([
+    ['put', () => other.put('k', 1)],
+    ['update', () => other.update('k', () => 1)],
+    ['delete', () => other.delete('k')],
+    ['txn', () => other.txn({ then: [put('k', 1)] })],
+    ['counter', () => other.counter('k').add()],
+    ['transact', () => other.transact((tx) => tx.put('k', 1))],
+  ])('%s is refused inside the function, and allowed after it', async (_, write) => {
+    let later!: Promise<unknown>;
+    const inside = client.transact(async (tx) => {
+      await tx.get('a');
+      later = sleep(100).then(write);
+      await write();
+    });
+    expect(await all(inside)).toEqual([INVALID]);
+    expect(await all(later)).not.toEqual([INVALID]);
+  });
+
+  test.each([{ once: '' }, { once: null }, { once: { key: 'a', ttl: '2d' } }, { idempotencyKey: 'a' }])(
+    'the options %j are refused',
+    async (options) => {
+      expect([...(await all(count(options as never))), await stored('n')]).toEqual([INVALID, null]);
+    },
+  );
+
+  test('a result that cannot be stored fails a transaction with once', async () => {
+    const work = async (tx: KeyTransaction): Promise<Set<number>> => new Set([await add(tx)]);
+    expect(await all(client.transact(work, { once: 'a' }))).toEqual([INVALID]);
+    expect(await all(client.transact(work))).toEqual([new Set([1])]);
+  });
+});

@@ -1,0 +1,82 @@
+/** `transact` with a real node, through each transport, in a scope and under an access policy. */
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
+
+import { accessOf } from '../../../src/api/access.ts';
+import { connect, type Client, type KeyTransaction, type KvorumError } from '../../../src/client/index.ts';
+import { startNode, type EmbeddedNode } from '../../../src/index.ts';
+import { suiteDirectory } from '../../support/temporary-directory.ts';
+
+const WAYS = ['embedded', 'http', 'stream'] as const;
+const directory = suiteDirectory();
+let node: EmbeddedNode;
+let token: string;
+
+beforeAll(async () => {
+  node = await startNode({ dataDir: directory, secret: 'correct horse battery', http: { port: 0 } });
+  const access = accessOf(node)!;
+  const shop = { write: WAYS.map((way) => `${way}/`), read: ['prices/'] };
+  await access.apply({ enforce: true, principals: { shop, root: { roles: ['admin'] } } });
+  ({ token } = await access.createToken('shop'));
+  await node.put('prices/cup', '5');
+});
+
+afterAll(() => node.close());
+
+const codeOf = (call: Promise<unknown>): Promise<unknown> => call.catch((error: KvorumError) => error.code);
+
+describe.each(WAYS)('%s', (way) => {
+  function open(): Client {
+    const endpoint = way === 'http' ? node.url! : `kvorum://${node.cluster().members[0]!.addresses[0]}`;
+    const client = way === 'embedded' ? node.client({ as: 'shop' }) : connect(endpoint, { token });
+    onTestFinished(() => client.close());
+    return client;
+  }
+
+  test('two clients in a scope book five seats, each request once', async () => {
+    const book = async (tx: KeyTransaction, name: string): Promise<number | null> => {
+      const { length } = await tx.list({ prefix: 'sièges/' });
+      if (length === 5) return null;
+      tx.put(`sièges/${name}`, length);
+      return length;
+    };
+    const names = Array.from({ length: 12 }, (_, at) => `guest ${at}`);
+    const [first, second] = await Promise.all(
+      [open(), open()].map((client) =>
+        Promise.all(names.map((name) => client.scoped(`${way}/`).transact((tx) => book(tx, name), { once: name }))),
+      ),
+    );
+    expect(second).toEqual(first);
+    expect(first!.filter((seat) => seat !== null).toSorted((a, b) => a - b)).toEqual([0, 1, 2, 3, 4]);
+    expect((await node.list({ prefix: `${way}/once/` })).count).toBe(12);
+  });
+
+  test('a transaction that lacks a permission fails alone', async () => {
+    const client = open();
+    const counting = (more: (tx: KeyTransaction) => unknown): Promise<unknown> =>
+      codeOf(
+        client.transact(async (tx) => {
+          const [count, result] = await Promise.all([tx.get<number>(`${way}/count`), more(tx)]);
+          tx.put(`${way}/count`, (count ?? 0) + 1);
+          return result;
+        }),
+      );
+    const results = await Promise.all([
+      counting((tx) => tx.get('prices/cup')),
+      counting((tx) => tx.get('secret').catch(() => null)),
+      counting((tx) => tx.list({ prefix: 'secret/' })),
+      counting((tx) => tx.put('prices/cup', 0)),
+      counting((tx) => tx.list({ prefix: 'prices/' })),
+      codeOf(client.transact(() => 1, { once: 'outside the permitted keys' })),
+    ]);
+    const no = 'ERR_FORBIDDEN';
+    expect(results).toEqual([5, no, no, no, [{ key: 'prices/cup', value: 5 }], no]);
+    expect(await client.get(`${way}/count`)).toMatchObject({ value: '2' });
+  });
+
+  test('a condition on a range needs the permission to read that range', async () => {
+    const client = open();
+    const check = (prefix: string): Promise<unknown> =>
+      codeOf(client.txn({ if: [{ prefix, target: 'range', operator: '=', value: 1 }] }));
+    expect([await check('prices'), await check('prices/')]).toMatchObject(['ERR_FORBIDDEN', { succeeded: false }]);
+  });
+});
