@@ -158,6 +158,7 @@ Cases:
 Cases with options of their own (see hosts --help, and so on):
   hosts      distance between the members, and sick hosts
   with-lock  withLock in a Node.js service: alone, 32 callers, one name; beside etcd3 and Redlock
+  orders     an order as one transaction, with and without contention; beside etcd3 and PostgreSQL
   light      CPU, latency and memory at 10 and 200 puts a second, on members without a warm-up
 
 Shapes:
@@ -187,13 +188,16 @@ Examples:
   .addCommand(hostsCommand())
   .addCommand(everydayCommand('with-lock'))
   .addCommand(everydayCommand('updates'))
+  .addCommand(everydayCommand('orders'))
   .addCommand(everydayCommand('light'))
   .argument(
     '<case>',
     'shapes, put, get, lock, watch, load, failover, restart, rest, agents, shards, console, events, flows, links, snapshot, stages or access',
     (text: string): CaseName => {
       if (!Object.hasOwn(CASES, text))
-        throw new InvalidArgumentError(`Cases are ${Object.keys(CASES).join(', ')}, hosts, with-lock, updates, light.`);
+        throw new InvalidArgumentError(
+          `Cases are ${Object.keys(CASES).join(', ')}, hosts, with-lock, updates, orders, light.`,
+        );
       return text as CaseName;
     },
   )

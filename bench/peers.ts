@@ -52,6 +52,11 @@ export async function withPostgres<T>(sandbox: ProcessSandbox, work: (url: strin
   }
 }
 
+/** Starts a new PostgreSQL, which ends with the sandbox. Resolves with its URL. */
+export async function openPostgres(sandbox: ProcessSandbox): Promise<string> {
+  return urlOf(await startPostgres(sandbox, postgresPrograms()));
+}
+
 function urlOf({ port }: PeerServer): string {
   return `postgresql://postgres@127.0.0.1:${port}/postgres`;
 }

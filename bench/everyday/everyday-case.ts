@@ -8,6 +8,7 @@ export interface EverydayRun {
   /** Program of etcd. Null: etcd is not measured. */
   readonly etcd: string | null;
   readonly hasRedlock: boolean;
+  readonly hasPostgres: boolean;
   /** Folders of other checkouts of Kvorum, which are built. */
   readonly checkouts: readonly string[];
   /** Value of `--load-program`. */
@@ -23,7 +24,7 @@ export interface EverydayCase {
   /** Text below the options in the help. */
   readonly help: string;
   /** Systems that `--vs` takes, beside checkouts. */
-  readonly otherSystems: readonly ('etcd' | 'redlock')[];
+  readonly otherSystems: readonly ('etcd' | 'redlock' | 'postgres')[];
   /** Systems that stand for this checkout. */
   readonly own: readonly string[];
   /** Defaults of `--seconds` and `--warmup`. */

@@ -1,6 +1,6 @@
 /**
- * `npm run bench -- with-lock`, `updates` and `light`: measure the load that most clusters have,
- * beside any number of other systems and checkouts. See docs/benchmarks.md.
+ * `npm run bench -- with-lock`, `updates`, `orders` and `light`: measure the load that most
+ * clusters have, beside any number of other systems and checkouts. See docs/benchmarks.md.
  */
 import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
@@ -16,6 +16,7 @@ import { ProcessSandbox } from '../process-sandbox.ts';
 import type { EverydayCase } from './everyday-case.ts';
 import { summarizeSamples, summaryTables, type Sample } from './everyday-report.ts';
 import { LIGHT } from './light-load.ts';
+import { ORDERS } from './orders.ts';
 import { UPDATES } from './updates.ts';
 import { WITH_LOCK } from './with-lock.ts';
 
@@ -31,8 +32,8 @@ interface Flags {
 
 const say = (text: string): void => console.error(text);
 
-export function everydayCommand(name: 'with-lock' | 'updates' | 'light'): Command {
-  const chosen = { 'with-lock': WITH_LOCK, updates: UPDATES, light: LIGHT }[name];
+export function everydayCommand(name: 'with-lock' | 'updates' | 'orders' | 'light'): Command {
+  const chosen = { 'with-lock': WITH_LOCK, updates: UPDATES, orders: ORDERS, light: LIGHT }[name];
   const command = new Command(name)
     .description(chosen.description)
     .option(
@@ -82,7 +83,16 @@ async function measure(name: string, chosen: EverydayCase, flags: Flags): Promis
   bundleCommand();
 
   const options = { rounds, seconds, warmupSeconds };
-  const run = { ...options, sandbox: new ProcessSandbox(flags.dir), etcd, hasRedlock, checkouts, loadProgram, say };
+  const run = {
+    ...options,
+    sandbox: new ProcessSandbox(flags.dir),
+    etcd,
+    hasRedlock,
+    hasPostgres: vs.includes('postgres'),
+    checkouts,
+    loadProgram,
+    say,
+  };
   const samples: Sample[] = [];
   for await (const sample of chosen.measure(run)) {
     samples.push(sample);

@@ -6,9 +6,8 @@ import { CHECKOUT, KvorumCluster } from '../kvorum-cluster.ts';
 import { installPackages } from '../peer-packages.ts';
 import { IOREDIS, startRedis } from '../peers.ts';
 import type { Program } from '../program.ts';
-import type { Figures } from '../result.ts';
 import type { EverydayCase, EverydayRun } from './everyday-case.ts';
-import type { Sample } from './everyday-report.ts';
+import { takeTurns } from './turns.ts';
 import type { UpdateRun, UpdaterOptions } from './updates-load.ts';
 
 const LOAD = join(import.meta.dirname, 'updates-load.ts');
@@ -39,21 +38,10 @@ uses its STM. Redlock needs redis-server in the PATH, and keeps the value on onl
     { key: 'p50Ms', title: 'p50 ms', digits: 1, better: 'less' },
     { key: 'longestMs', title: 'longest ms', digits: 0, better: 'less' },
   ],
-  measure,
+  async *measure(run) {
+    yield* takeTurns(run, SHAPES, await startServices(run));
+  },
 };
-
-async function* measure(run: EverydayRun): AsyncGenerator<Sample> {
-  const services = await startServices(run);
-  for (const [shape, callers] of Object.entries(SHAPES)) {
-    for (let round = run.warmupSeconds > 0 ? 0 : 1; round <= run.rounds; round++) {
-      for (const [system, service] of services) {
-        service.writeLine(JSON.stringify({ ...callers, seconds: round === 0 ? run.warmupSeconds : run.seconds }));
-        const figures = JSON.parse(await service.readLine()) as Figures;
-        if (round > 0) yield { shape, round, system, figures };
-      }
-    }
-  }
-}
 
 async function startServices({ sandbox, etcd, hasRedlock, checkouts }: EverydayRun): Promise<Map<string, Program>> {
   const services = new Map<string, Program>();
