@@ -1,42 +1,33 @@
 import { expect, test } from 'vitest';
-import { KvorumError, type KvorumNode } from '../../src/index.ts';
+import type { Client } from '../../src/client/index.ts';
 import { simCluster } from '../../src/testing/index.ts';
 
 /** The service under test: takes one piece out of the stock, if there is one. */
-async function takeOne(node: KvorumNode, item: string): Promise<boolean> {
-  for (;;) {
-    const { entry } = await node.get(`stock/${item}`);
-    const left = entry === null ? 0 : Number(new TextDecoder().decode(entry.value));
-    if (entry === null || left === 0) return false;
-    try {
-      const condition = { type: 'modRevision', revision: entry.modRevision } as const;
-      await node.put(`stock/${item}`, String(left - 1), { condition });
-      return true;
-    } catch (error) {
-      // Another caller was faster: try again. An unknown outcome is for the caller to handle.
-      if (!KvorumError.is(error, 'ERR_CAS_FAILED')) throw error;
-    }
-  }
+function buy(client: Client, request: string): Promise<boolean> {
+  return client.transact(
+    async (tx) => {
+      const left = (await tx.get<number>('stock/7')) ?? 0;
+      if (left > 0) tx.put('stock/7', left - 1);
+      return left > 0;
+    },
+    { once: request },
+  );
 }
 
-test('no piece is sold twice, also when the leader dies', async () => {
+test('no piece is sold twice, even if the leader dies', async () => {
   const cluster = await simCluster({ seed: 42 });
-  await cluster.run(cluster.node('n1').call((node) => node.put('stock/7', '5')));
+  const [one, other] = [cluster.client(), cluster.client()];
+  await cluster.run(one.put('stock/7', '5'));
 
-  // Eight customers at once, on all nodes.
-  const sales = Array.from({ length: 8 }, (_, i) => {
-    const node = cluster.nodes[i % 3];
-    return node?.call((running) => takeOne(running, '7')) ?? Promise.resolve(false);
-  });
+  // Eight customers at once. Each sends the same request to two instances of the service.
+  const sales = Array.from({ length: 8 }, (_, customer) =>
+    Promise.all([one, other].map((client) => buy(client, `request-${customer}`))),
+  );
+  await cluster.advance(5);
   cluster.leader?.crash();
-  const answers = await cluster.run(Promise.allSettled(sales));
-  const sold = answers.filter((answer) => answer.status === 'fulfilled' && answer.value).length;
-  const unknown = answers.filter((answer) => answer.status === 'rejected').length;
+  const results = await cluster.run(Promise.all(sales));
 
-  await cluster.start(); // the crashed node returns with its disk
-  const { entry } = await cluster.run(cluster.node('n2').call((node) => node.get('stock/7')));
-  const left = Number(new TextDecoder().decode(entry?.value));
-  expect(5 - left).toBeGreaterThanOrEqual(sold);
-  expect(5 - left).toBeLessThanOrEqual(sold + unknown);
+  expect(results.filter(([first, second]) => first && second)).toHaveLength(5);
+  expect((await cluster.run(one.get('stock/7')))?.value).toBe('0');
   cluster.close();
 });

@@ -130,7 +130,7 @@ test('the example in docs/simulator.md is the one that is run', () => {
   const doc = readFileSync(new URL('../../docs/simulator.md', import.meta.url), 'utf8');
   const source = readFileSync(new URL('./example.test.ts', import.meta.url), 'utf8');
   const shown = source
-    .replace("'../../src/index.ts'", "'kvorum'")
+    .replace("'../../src/client/index.ts'", "'kvorum/client'")
     .replace("'../../src/testing/index.ts'", "'kvorum/testing'");
   expect(doc).toContain(`\`\`\`ts\n${shown}\`\`\``);
 });
