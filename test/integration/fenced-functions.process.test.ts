@@ -1,4 +1,5 @@
 /** A statement of `withFence` runs inside the fenced transaction or not at all, on each driver. */
+import { AsyncLocalStorage } from 'node:async_hooks';
 import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
 import { connect, createServer, type AddressInfo } from 'node:net';
@@ -57,6 +58,27 @@ function testDriver(open: () => Promise<FencedDriver>): void {
     });
     expect(await call.catch((error: { code: string }) => error.code)).toBe(isRefused ? MISUSE.code : undefined);
     expect(await prepare('select * from book')()).toHaveLength(rows);
+  });
+
+  test('a commit that has returned stands, whatever follows, and a lost holder is refused it', async () => {
+    const { fenced, prepare } = await open();
+    const failure = new Error('wrong PIN');
+    const guard = vi.fn<() => void>();
+    const lose = (): unknown => guard.mockImplementation(() => expect.unreachable('lost'));
+    const commitAnd = (next: (inside: Prepare) => unknown, before: () => unknown = String): Promise<unknown> => {
+      guard.mockReset();
+      return fenced(Object.assign(holder(), { guard }), async (inside) => {
+        await inside(WRITE)().then(before);
+        await inside('commit')();
+        await next(inside);
+      });
+    };
+    await expect(commitAnd(() => Promise.reject(failure))).rejects.toBe(failure);
+    await expect(commitAnd((inside) => inside(WRITE)())).rejects.toMatchObject(MISUSE);
+    await commitAnd((inside) => inside('rollback')().catch(String));
+    await commitAnd(lose);
+    await expect(commitAnd(String, lose)).rejects.toThrow('lost');
+    expect(await prepare('select * from book')()).toHaveLength(4);
   });
 
   test('a shard is released if the database has lost its claim, but not after an error or a newer claim', async () => {
@@ -171,6 +193,16 @@ describe('PostgreSQL', needs('postgres'), () => {
       const owned = shard();
       await expect(fenced(owned, (inside) => inside(WRITE)())).rejects.toBeInstanceOf(Error);
       expect(owned.release).toHaveBeenCalledTimes(releases);
+      const other = { ...shard(), token: 2 };
+      const caught = fenced(other, (inside) => inside(WRITE)().then(inside('commit')).catch(String));
+      await expect(caught).rejects.toBeInstanceOf(Error);
+      expect(other.release).toHaveBeenCalledTimes(releases);
+    });
+
+    test('a commit after a failed statement does not pass for a commit', async () => {
+      const { fenced } = await open();
+      const call = fenced(holder(), (inside) => inside('select 1 / 0')().catch(inside('commit')));
+      await expect(call).rejects.toThrow('has rolled the transaction back');
     });
   });
 
@@ -259,6 +291,10 @@ describe('SQLite', () => {
     return db;
   }
 
+  /** `late` calls a function as a branch of `make` would, after the transaction. */
+  const kept = <T>(db: DatabaseSync, make: (own: DatabaseSync) => T) =>
+    withFence(db, holder(), (own) => ({ value: make(own), late: AsyncLocalStorage.snapshot() }));
+
   testDriver(async () => {
     const db = open();
     const prepareOf =
@@ -291,14 +327,16 @@ describe('SQLite', () => {
   });
 
   test.for(['', '-- select\n', "/* update */ WITH a AS (select replace('delete', 'd', '')) "])(
-    'outside of a transaction, a kept statement that begins with %j may only read',
+    'a kept statement that begins with %j may only read in a late branch, and writes elsewhere',
     async (start) => {
       const db = open();
-      const keep = (text: string) => withFence(db, holder(), (own) => own.prepare(start + text));
-      expect((await keep('select * from book')).all()).toEqual([]);
+      const keep = (text: string) => kept(db, (own) => own.prepare(start + text));
+      const query = await keep('select * from book');
+      expect(query.late(() => query.value.all())).toEqual([]);
       for (const text of [WRITE, 'replace\ninto book select 0, 0', 'update book set n = 1', 'delete from book']) {
-        const statement = await keep(text);
-        expect(() => statement.run()).toThrow('has ended');
+        const { value: statement, late } = await keep(text);
+        expect(() => late(() => statement.run())).toThrow('has ended');
+        expect(statement.run().changes).toBeGreaterThan(0);
       }
     },
   );
@@ -308,23 +346,24 @@ describe('SQLite', () => {
     const prepare = db.prepare.bind(db);
     // As in `better-sqlite3`.
     db.prepare = (text) => Object.defineProperty(prepare(text), 'database', { value: db });
-    const kept = await withFence(db, holder(), (own) => [
+    const { value: handles, late } = await kept(db, (own) => [
       own.createTagStore().db,
       Reflect.get(own.prepare(WRITE), 'database') as DatabaseSync,
     ]);
-    expect(kept[0] === kept[1]).toBe(true);
-    expect(() => kept[0]!.exec(WRITE)).toThrow('has ended');
+    expect(handles[0] === handles[1]).toBe(true);
+    expect(() => late(() => handles[0]!.exec(WRITE))).toThrow('has ended');
   });
 
-  test('after the transaction, an iterator and its helpers may only read', async () => {
+  test('in a late branch, an iterator and its helpers may only read', async () => {
     const db = open();
     type Rows = Iterable<unknown> & { toArray(): unknown[]; take(count: number): Iterator<unknown> };
-    const keep = (text: string) => withFence(db, holder(), (own) => own.prepare(text).iterate() as unknown as Rows);
-    const rows = await keep(`${WRITE} returning n`);
+    const keep = (text: string) => kept(db, (own) => own.prepare(text).iterate() as unknown as Rows);
+    const { value: rows, late } = await keep(`${WRITE} returning n`);
     for (const read of [() => [...rows], () => rows.toArray(), () => rows.take(1).next()]) {
-      expect(read).toThrow('has ended');
+      expect(() => late<unknown, []>(read)).toThrow('has ended');
     }
-    expect((await keep('select count(*) as n from book')).toArray()).toEqual([{ n: 0 }]);
+    const count = await keep('select count(*) as n from book');
+    expect(count.late(() => count.value.toArray())).toEqual([{ n: 0 }]);
   });
 
   test('an error beside an open iterator rolls back', async () => {

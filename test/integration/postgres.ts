@@ -17,10 +17,10 @@ import { freePorts } from '../support/processes/ports.ts';
 const START_TIMEOUT_MS = 60_000;
 
 /**
- * $1: directory, $2: directory of the programs, $3: port. Prints to standard error only. SIGQUIT
- * stops the server without an error message to clients that are closing their connections. It is
- * sent until the server has ended, since a server that is starting ignores it. A server that was
- * killed starts again, once the processes of its connections have ended.
+ * $1: directory, $2: directory of the programs, $3: port, $4: connections. Prints to standard
+ * error only. SIGQUIT stops the server without an error message to clients that are closing their
+ * connections. It is sent until the server has ended, since a server that is starting ignores it. A
+ * server that was killed starts again, once the processes of its connections have ended.
  */
 const RUN = `
 "$2/initdb" -D "$1/data" -U postgres -E UTF8 --locale=C --auth=trust --no-sync >&2 || { rm -rf "$1"; exit 1; }
@@ -29,7 +29,7 @@ exec 3<&0
 attempts=0
 while [ ! -e "$1/stop" ]; do
   "$2/postgres" -D "$1/data" -h 127.0.0.1 -p "$3" -c unix_socket_directories= \\
-    -c fsync=off -c shared_buffers=32MB -c max_connections=200 &
+    -c fsync=off -c shared_buffers=32MB -c max_connections="$4" &
   echo $! >"$1/server"
   [ -e "$1/stop" ] && kill -QUIT $!
   wait $!
@@ -76,13 +76,13 @@ export class PostgresServer {
     this.kill();
   }
 
-  static async start(): Promise<PostgresServer> {
+  static async start({ maxConnections = 200 } = {}): Promise<PostgresServer> {
     if (programs === null) throw new Error('PostgreSQL is not installed');
     const directory = mkdtempSync(path.join(os.tmpdir(), 'kvorum-postgres-'));
     const [port = 0] = await freePorts(1);
     const user = unprivilegedUser();
     if (user !== null) chownSync(directory, user.uid, user.gid);
-    const shell = spawn('sh', ['-c', RUN, 'sh', directory, programs, String(port)], {
+    const shell = spawn('sh', ['-c', RUN, 'sh', directory, programs, String(port), String(maxConnections)], {
       ...user,
       cwd: directory,
       env: { PATH: process.env['PATH'] },

@@ -22,7 +22,7 @@ export type TokenHolder = (
 };
 
 /** A client or transaction of Prisma, Kysely, Knex, Drizzle or Sequelize, on PostgreSQL. */
-type OrmDatabase =
+export type OrmDatabase =
   | { readonly $queryRawUnsafe: unknown }
   | { readonly selectFrom: unknown }
   | { readonly queryBuilder: unknown }
@@ -31,6 +31,10 @@ type OrmDatabase =
 
 /** Value of the column `shard` for a lock. The column `space` contains the name of the lock. */
 const LOCK = -1;
+
+/** These locks exclude nobody. They show whose session this is: see postgres-claim.ts. */
+const MARKS = `pg_try_advisory_xact_lock_shared(~hashtextextended('kvorum ' || space, shard)) as fence,
+    pg_try_advisory_xact_lock_shared(hashtextextended('kvorum ' || space, shard) # token) as holder`;
 
 /**
  * Statements of `claimFence` and `checkFence`. Their parameters are space, shard and token; for a
@@ -41,13 +45,17 @@ export const FENCE_SQL = {
   table: `create table if not exists kvorum_fence (
   space text not null, shard int not null, token bigint not null, primary key (space, shard))`,
   postgres: {
-    claim: `insert into kvorum_fence (space, shard, token) values ($1, $2, $3)
+    claim: `insert into kvorum_fence (space, shard, token)
+  select space, shard, token from (values ($1::text, $2::int, $3::bigint)) as claim (space, shard, token),
+    set_config('lock_timeout', '10000', true),
+    ${MARKS}
   on conflict (space, shard) do update set token = excluded.token where kvorum_fence.token <= excluded.token
   returning token`,
     // The transaction of a paused holder would block the next claim for ever. The first timeout
     // ends it while the server waits for a statement, the second while the server sends a result.
     check: `select set_config('idle_in_transaction_session_timeout', '5000', true),
-    set_config('tcp_user_timeout', '5000', true)
+    set_config('tcp_user_timeout', '5000', true),
+    ${MARKS}
   from kvorum_fence where space = $1 and shard = $2 and token = $3 for share`,
   },
   sqlite: {
@@ -58,29 +66,10 @@ export const FENCE_SQL = {
   },
 } as const;
 
-/** Limits the repetitions of a claim. Each conflict means that another claim was committed. */
-const CLAIM_ATTEMPTS = 10;
-/** SQLSTATE of PostgreSQL. */
-const SERIALIZATION_FAILURE = '40001';
-
 /** The token with which a holder has claimed its fence, by database. */
 export const CLAIMS = new WeakMap<TokenHolder, WeakMap<object, number>>();
 
-/**
- * Excludes all earlier holders from the database. Call it once after each acquisition, before the
- * first read and outside of any transaction. PostgreSQL then waits for open transactions of earlier
- * holders. `db` is a pool or connection, or the client of an ORM.
- *
- * Throws ERR_LOCK_LOST or ERR_SHARD_LOST if a newer holder has claimed the fence.
- *
- * @example
- * const lock = await client.lock('orders/42', { wait: '5s' });
- * await claimFence(pool, lock);
- */
-export function claimFence(db: SqliteDatabase, holder: TokenHolder): void;
-export function claimFence(db: PostgresDatabase | OrmDatabase, holder: TokenHolder): Promise<void>;
-export function claimFence(db: object, holder: TokenHolder): void | Promise<void> {
-  if (!isSqlite(db)) return inPostgres(db, (connection) => claimInPostgres(connection, holder));
+export function claimInSqlite(db: SqliteDatabase, holder: TokenHolder): void {
   const values = valuesOf(holder);
   if (isInTransaction(db) === true) throw claimInTransaction();
   if (rowInSqlite(db, FENCE_SQL.sqlite.claim, values) === undefined) throw refusal(holder, newestInSqlite(db, holder));
@@ -109,30 +98,14 @@ export function checkFence(db: object, holder: TokenHolder): void | Promise<void
   if (rowInSqlite(db, FENCE_SQL.sqlite.check, values) === undefined) throw refusal(holder, newestInSqlite(db, holder));
 }
 
-function inPostgres(db: object, use: (connection: PostgresDatabase) => Promise<void>): Promise<void> {
+export function inPostgres(db: object, use: (connection: PostgresDatabase) => Promise<void>): Promise<void> {
   // The `query` of Sequelize takes other arguments.
   const isDriver = hasMethod(db, 'unsafe') || (hasMethod(db, 'query') && !hasMethod(db, 'getDialect'));
   if (isDriver) return use(db as PostgresDatabase);
   return import('./orm-connection.ts').then(({ connectionOfOrm }) => use(connectionOfOrm(db)));
 }
 
-async function claimInPostgres(db: PostgresDatabase, holder: TokenHolder): Promise<void> {
-  const values = valuesOf(holder);
-  if (isInTransaction(db) === true) throw claimInTransaction();
-  for (let attempt = 1; ; attempt++) {
-    try {
-      if ((await rowInPostgres(db, FENCE_SQL.postgres.claim, values)) !== undefined) return noteClaim(db, holder);
-      break;
-    } catch (error) {
-      // Another claim was committed meanwhile, and the isolation level is not `read committed`.
-      const code = (error as { readonly code?: unknown } | null)?.code;
-      if (code !== SERIALIZATION_FAILURE || attempt === CLAIM_ATTEMPTS) throw error;
-    }
-  }
-  throw refusal(holder, await newestInPostgres(db, holder));
-}
-
-function noteClaim(db: object, holder: TokenHolder): void {
+export function noteClaim(db: object, holder: TokenHolder): void {
   CLAIMS.set(holder, (CLAIMS.get(holder) ?? new WeakMap()).set(db, holder.token));
 }
 
@@ -154,7 +127,7 @@ function handleDisconnect(db: object): void {
 }
 
 /** Throws if the handle knows that its time is over. */
-function valuesOf(holder: TokenHolder): [string, number, number] {
+export function valuesOf(holder: TokenHolder): [string, number, number] {
   holder.guard?.();
   const { token } = holder;
   if (!Number.isSafeInteger(token)) {
@@ -168,7 +141,7 @@ function keyOf(holder: TokenHolder): [string, number] {
   return holder.space === undefined ? [scope + holder.name, LOCK] : [scope + holder.space, holder.number];
 }
 
-async function rowInPostgres(db: PostgresDatabase, text: string, values: unknown[]): Promise<unknown> {
+export async function rowInPostgres(db: PostgresDatabase, text: string, values: unknown[]): Promise<unknown> {
   const result: unknown = await ('unsafe' in db ? db.unsafe(text, values as never[]) : db.query(text, values));
   // Sequelize resolves with `[rows, metadata]`.
   const isPair = Array.isArray(result) && result.length === 2 && Array.isArray(result[0]);
@@ -193,7 +166,7 @@ function onlyRow(rows: unknown): unknown {
   throw invalidOption(
     'db',
     `must give a list of at most one row, on SQLite without a promise or callback, but gave ${shape}. ` +
-      'A mock must answer the statements on kvorum_fence with one row, such as { token: 1 }',
+      'A mock must give one row for kvorum_fence',
   );
 }
 
@@ -201,18 +174,21 @@ function newestInSqlite(db: SqliteDatabase, holder: TokenHolder): unknown {
   return rowInSqlite(db, 'select token from kvorum_fence where space = ? and shard = ?', keyOf(holder));
 }
 
-function newestInPostgres(db: PostgresDatabase, holder: TokenHolder): Promise<unknown> {
+export function newestInPostgres(db: PostgresDatabase, holder: TokenHolder): Promise<unknown> {
   return rowInPostgres(db, 'select token from kvorum_fence where space = $1 and shard = $2', keyOf(holder));
 }
 
+export function nameOf(holder: TokenHolder): string {
+  if (holder.space === undefined) return `lock ${JSON.stringify(holder.name)}`;
+  return `shard ${holder.number} of ${JSON.stringify(holder.space)}`;
+}
+
 /** `row`: that of the newest claim, if there is one. PostgreSQL drivers give a bigint as text. */
-function refusal(holder: TokenHolder, row: unknown): KvorumError {
+export function refusal(holder: TokenHolder, row: unknown): KvorumError {
   const { token } = holder;
   const claimed = row === undefined ? null : Number((row as { readonly token: unknown }).token);
-  const [code, what] =
-    holder.space === undefined
-      ? (['ERR_LOCK_LOST', `lock ${JSON.stringify(holder.name)}`] as const)
-      : (['ERR_SHARD_LOST', `shard ${holder.number} of ${JSON.stringify(holder.space)}`] as const);
+  const what = nameOf(holder);
+  const code = holder.space === undefined ? 'ERR_LOCK_LOST' : 'ERR_SHARD_LOST';
   const reason =
     claimed !== null && claimed > token
       ? `${what} was lost: token ${claimed} has claimed its fence, this is token ${token}. ` +
@@ -222,7 +198,7 @@ function refusal(holder: TokenHolder, row: unknown): KvorumError {
   return new KvorumError(code, reason, { details: { token, claimed } });
 }
 
-function claimInTransaction(): KvorumError {
+export function claimInTransaction(): KvorumError {
   return new KvorumError(
     'ERR_INVALID_ARGUMENT',
     'claimFence() needs a connection without an open transaction: the claim must be committed before the first read',

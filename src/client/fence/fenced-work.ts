@@ -1,16 +1,23 @@
 /** FencedWork is the part of a call of `withFence` that is the same on each driver. */
 import { invalidOption, KvorumError } from '../../errors.ts';
-import { checkFence, claimFence, CLAIMS, type TokenHolder } from './fence.ts';
+import { checkFence, claimInSqlite, CLAIMS, type TokenHolder } from './fence.ts';
+import { claimInPostgres } from './postgres-claim.ts';
 import { isInTransaction, type PostgresDatabase, type SqliteDatabase } from './sql-drivers.ts';
 import type { StatementGate } from './statement-gate.ts';
 
 /** SQLSTATE with which the server ends a silent transaction. */
 const IDLE_TIMEOUT = '25P03';
+const FAILED_TRANSACTION = '25P02';
 const IDLE_LIMIT =
   'PostgreSQL has rolled back the transaction of withFence(), which was idle for too long (by default 5 s). ' +
   "Call other systems outside of it, or begin with: set local idle_in_transaction_session_timeout = '30s'";
 /** SQLSTATE of a commit that has certainly failed: a deferred constraint, trigger or conflict. */
 const REFUSED_COMMIT = /^(?:2[23]|40(?!003)|P0)/u;
+
+/** Longest wait for a rollback, which queues behind a cursor, a COPY or a slow statement. */
+export const ROLLBACK_MS = 5000;
+/** Longest wait of the commit for a cursor or COPY that the function has not awaited. */
+const STREAM_MS = 30_000;
 
 interface ReleasedShard {
   distrust?(): void;
@@ -43,7 +50,7 @@ export class FencedWork {
       if (this.#hasClaimed(holder)) continue;
       const claim = async (): Promise<void> => {
         if (this.#hasClaimed(holder)) return;
-        await claimFence(connection, holder);
+        await claimInPostgres(connection, holder);
         CLAIMS.get(holder)!.set(this.#db, holder.token);
       };
       const claimed = Promise.allSettled([lastClaims.get(holder)]).then(claim);
@@ -63,7 +70,7 @@ export class FencedWork {
   }
 
   claimInSqlite(db: SqliteDatabase): void {
-    for (const holder of this.#holders) if (!this.#hasClaimed(holder)) claimFence(db, holder);
+    for (const holder of this.#holders) if (!this.#hasClaimed(holder)) claimInSqlite(db, holder);
   }
 
   checkInSqlite(db: SqliteDatabase): void {
@@ -81,8 +88,9 @@ export class FencedWork {
         await checkFence(connection, holder).catch((error: unknown) => this.#checkFailed(error));
       }
       const result = await work();
+      if (gate.streams.size > 0 && !gate.isConcluded) await streamsEnded(connection);
       await gate.settle();
-      this.guard();
+      if (!gate.hasCommitted) this.guard();
       return result;
     } finally {
       gate.end();
@@ -129,6 +137,29 @@ export class FencedWork {
     const token = CLAIMS.get(holder)?.get(this.#db);
     return token !== undefined && token === holder.token;
   }
+}
+
+/** Settles like `promise`, or after `ms` like `onLate`. */
+export function withDeadline<T>(promise: PromiseLike<T>, ms: number, onLate: () => T | Promise<T>): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const timer = setTimeout(() => resolve((async () => await onLate())()), ms);
+    void Promise.resolve(promise)
+      .then(resolve, reject)
+      .finally(() => clearTimeout(timer));
+  });
+}
+
+/** A connection answers a statement only after all its cursors and streams have ended. */
+async function streamsEnded(connection: PostgresDatabase): Promise<void> {
+  const answer = 'unsafe' in connection ? connection.unsafe('select 1', []) : connection.query('select 1', []);
+  // After a failed statement, the commit gives the better error.
+  const answered = Promise.resolve<unknown>(answer).catch(
+    (error: Error) => codeOf(error) === FAILED_TRANSACTION || Promise.reject(error),
+  );
+  await withDeadline(answered, STREAM_MS, () => {
+    const message = `a cursor or stream is still open ${STREAM_MS / 1000} s after the function of withFence() has returned`;
+    throw new KvorumError('ERR_TIMEOUT', `${message}: read it to its end, or close it`, { outcome: 'none' });
+  });
 }
 
 export function isIdleTimeout(error: unknown): boolean {

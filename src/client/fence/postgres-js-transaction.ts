@@ -6,10 +6,12 @@
  * the connection that the pool has opened in its place, past the fence. The driver sends that
  * commit when the function settles, so a function that is too late must never settle.
  */
+import type { Duplex } from 'node:stream';
+
 import { builtin } from '../transport/builtin.ts';
 import type { Call, Work } from './connection-handle.ts';
 import type { PostgresDatabase } from './sql-drivers.ts';
-import { isIdleTimeout, refuseOpenTransaction, type FencedWork } from './fenced-work.ts';
+import { isIdleTimeout, refuseOpenTransaction, ROLLBACK_MS, withDeadline, type FencedWork } from './fenced-work.ts';
 import { StatementGate, transactionEnded } from './statement-gate.ts';
 
 /** The `sql` of `postgres`. */
@@ -25,13 +27,22 @@ type Scope = Call & { unsafe(text: string, ...more: unknown[]): Promise<unknown[
 /** Methods that send a query. Until then it may be a fragment, or wait through a pause. */
 const SENDING = ['then', 'catch', 'finally', 'execute', 'forEach'] as const;
 
+/** Texts of the queries, for a batch of them. */
+const TEXTS = new WeakMap<object, string>();
+
 /**
  * If its socket is reset, version 3 rejects the statements before it gives up the connection. A
  * statement or rollback that follows at once is never answered, and the pool loses that connection
  * for good. So a reset ends the gate.
  */
 class SocketGate extends StatementGate {
+  readonly pool: Sql;
   isReset = false;
+
+  constructor(pool: Sql, fenced: FencedWork) {
+    super('postgres', {}, fenced);
+    this.pool = pool;
+  }
 
   /** Learns of a failure before the function does, and without sending the query. */
   watch(query: Promise<unknown>): void {
@@ -49,9 +60,23 @@ class SocketGate extends StatementGate {
 export async function inPostgresJs(sql: Sql, fenced: FencedWork, work: Work): Promise<unknown> {
   refuseOpenTransaction(sql);
   await fenced.claim(sql);
+  const { promise: thrown, reject: onThrow } = Promise.withResolvers<never>();
+  const ended = inTransaction(sql, fenced, work, onThrow);
+  // Behind a slow statement, the driver rolls back later.
+  const late = thrown.catch((error: Error) => withDeadline(ended, ROLLBACK_MS, () => Promise.reject(error)));
+  return await Promise.race([ended, late]);
+}
+
+/** `onThrow` is called before the rollback. */
+async function inTransaction(
+  sql: Sql,
+  fenced: FencedWork,
+  work: Work,
+  onThrow: (error: unknown) => void,
+): Promise<unknown> {
   const modes = await fenced.modes((text) => sql.unsafe(text, []));
   const begin = (run: ScopeWork): PromiseLike<unknown> => (modes === '' ? sql.begin(run) : sql.begin(modes, run));
-  const gate = new SocketGate('postgres', {});
+  const gate = new SocketGate(sql, fenced);
   let isCommitOpen = false;
   let hasFailed = false;
   try {
@@ -61,6 +86,11 @@ export async function inPostgresJs(sql: Sql, fenced: FencedWork, work: Work): Pr
         const result = await fenced.run(handle, gate, () => awaitAll(work(handle as never)));
         isCommitOpen = true;
         return result;
+      } catch (error) {
+        onThrow(error);
+        // The driver cannot destroy a single connection, and its rollback would wait for these.
+        if (!hasFailed && !gate.isReset) for (const close of gate.streams) await close();
+        throw error;
       } finally {
         if (hasFailed || gate.isReset) await forever();
       }
@@ -75,24 +105,41 @@ export async function inPostgresJs(sql: Sql, fenced: FencedWork, work: Work): Pr
   }
 }
 
+/** Returns a stand-in for the `sql` of a transaction, which ORMs also take for the pool. */
 function scopeHandle(scope: Scope, gate: SocketGate): Scope {
+  const sql: Call = (...args) => {
+    const made = scope(...args);
+    return made instanceof Promise ? gated(made, (args[0] as readonly string[]).join('$0'), scope, gate) : made;
+  };
   const unsafe = (text: string, ...more: unknown[]): unknown => gated(scope.unsafe(text, ...more), text, scope, gate);
-  // The driver would read the file later, and send a text that the gate has not seen.
-  const file = (path: string, ...more: unknown[]): unknown =>
-    unsafe(builtin('node:fs')!.readFileSync(path, 'utf8'), ...more);
-  return new Proxy(scope, {
-    apply(_, _this, args: unknown[]): unknown {
-      const made = scope(...args);
-      return made instanceof Promise ? gated(made, (args[0] as readonly string[]).join('$0'), scope, gate) : made;
-    },
-    get(_, name): unknown {
-      const method = Reflect.get(scope, name) as Call | undefined;
-      if (method === undefined) return undefined;
-      if (name === 'savepoint' || name === 'begin') return (...args: unknown[]) => inSavepoint(method, args, gate);
-      if (name === 'rollback') return () => (gate.admit(), method());
-      return name === 'unsafe' ? unsafe : name === 'file' ? file : method;
-    },
-  });
+  const { savepoint, begin, rollback, batch, notify } = scope as unknown as Readonly<Partial<Record<string, Call>>>;
+  const { options, parameters, CLOSE, END, PostgresError } = gate.pool as unknown as Readonly<Record<string, unknown>>;
+  const gatedMethods = {
+    unsafe,
+    // The driver would read the file later, and send a text that the gate has not seen.
+    file: (path: string, ...more: unknown[]) => unsafe(builtin('node:fs')!.readFileSync(path, 'utf8'), ...more),
+    savepoint: (...args: unknown[]) => inSavepoint(savepoint!, args, gate),
+    begin: (...args: unknown[]) => inSavepoint(begin ?? savepoint!, begin ? args : [withModes(args)], gate),
+    ...(rollback && { rollback: () => (gate.admit(), rollback()) }),
+    ...(notify && { notify: async (...args: unknown[]) => (gate.admit(), await notify(...args)) }),
+    ...(batch && {
+      batch(queries: readonly object[]) {
+        const made = batch(queries) as Promise<unknown>;
+        return gated(made, queries.map((query) => TEXTS.get(query)).join('\n;'), null, gate);
+      },
+    }),
+  };
+  return Object.assign(sql, { options, parameters, CLOSE, END, PostgresError }, scope, gatedMethods) as Scope;
+}
+
+/** Version 3 has no `begin` inside a transaction. Returns the function for its savepoint. */
+function withModes([first, second]: unknown[]): Call {
+  const [modes, work] = (second === undefined ? ['', first] : [first, second]) as [string, Call];
+  return async (scope) => {
+    // The server refuses an isolation level that the fenced transaction lacks.
+    if (modes.trim() !== '') await (scope as Scope).unsafe(`set transaction ${modes.replaceAll(/[^a-z ]/giu, '')}`);
+    return await awaitAll(work(scope));
+  };
 }
 
 function inSavepoint(savepoint: Call, args: unknown[], gate: SocketGate): Promise<unknown> {
@@ -126,17 +173,20 @@ function inSavepoint(savepoint: Call, args: unknown[], gate: SocketGate): Promis
   return result.then();
 }
 
-/** Makes a query pass the gate when it is first sent. */
-function gated(query: Promise<unknown>, text: string, scope: Scope, gate: SocketGate): unknown {
+/** Makes a query pass the gate when it is first sent. Without `scope`, its text cannot change. */
+function gated(query: Promise<unknown>, text: string, scope: Scope | null, gate: SocketGate): unknown {
   const methods = query as unknown as Record<string, Call>;
   let sent: Promise<unknown> | null = null;
-  let isCursor = false;
+  let isIterated = false;
+  let isCopy = false;
+  TEXTS.set(query, text);
   const send = (): Promise<unknown> => {
-    const admitted = gate.admit(text);
-    sent = admitted === text ? query : scope.unsafe(admitted);
+    const admitted = scope === null || isIterated ? (gate.admitPlain(text), text) : gate.admit(text);
+    sent = admitted === text ? query : scope!.unsafe(admitted);
     gate.watch(sent);
-    // The promise of a cursor never settles.
-    if (!isCursor) gate.track(sent);
+    // The promise of an iterated cursor never settles.
+    if (!isIterated) gate.track(sent);
+    if (isCopy) watchCopy(sent, gate);
     return sent;
   };
   const replace = (name: string, value: Call): unknown => Object.defineProperty(query, name, { value });
@@ -152,8 +202,49 @@ function gated(query: Promise<unknown>, text: string, scope: Scope, gate: Socket
       return sent === query ? method.apply(query, args) : (sent as unknown as typeof methods)[name]!(...args);
     });
   }
+  for (const name of ['readable', 'writable']) {
+    const method = methods[name]!;
+    replace(name, () => ((isCopy = true), method.call(query)));
+  }
   const { cursor } = methods;
-  return replace('cursor', (...args) => ((isCursor = true), cursor!.apply(query, args)));
+  return replace('cursor', (...args) => {
+    const made = cursor!.apply(query, args);
+    if (made === query) return made;
+    isIterated = true;
+    return { [Symbol.asyncIterator]: () => gatedRows((made as AsyncIterable<unknown>)[Symbol.asyncIterator](), gate) };
+  });
+}
+
+/** Version 3 refuses even its own rollback during a COPY, and then never frees the connection. */
+function watchCopy(query: Promise<unknown>, gate: SocketGate): void {
+  const opened = Promise.prototype.then.call(query, undefined, () => null) as Promise<Partial<Duplex> | null>;
+  const ended = opened.then((stream) => new Promise((resolve) => stream?.once?.('close', resolve) ?? resolve(null)));
+  const close = async (): Promise<void> => {
+    const stream = (await opened) as Duplex | null;
+    // The connection goes on only when all rows are read, or when the writer has given up.
+    if (stream?.readable === true) stream.unpipe().resume();
+    else if (stream?.writable === true) stream.on('error', () => undefined).destroy(transactionEnded());
+    await ended;
+  };
+  gate.streams.add(close);
+  void ended.then(() => gate.streams.delete(close));
+}
+
+function gatedRows(rows: AsyncIterator<unknown>, gate: SocketGate): AsyncIterator<unknown> {
+  const close = (): Promise<IteratorResult<unknown>> => (gate.streams.delete(close), rows.return!());
+  return {
+    return: close,
+    async next() {
+      // A late branch must not take the closed cursor for the end of its rows.
+      if (gate.hasEnded) throw transactionEnded();
+      gate.streams.add(close);
+      const step = await rows.next();
+      if (step.done === true) gate.streams.delete(close);
+      // Version 3 closes a cursor only between two steps.
+      else if (gate.hasEnded && !gate.isReset) void close();
+      return step;
+    },
+  };
 }
 
 /** The driver's queries begin when they are awaited, and a function may return a list of them. */

@@ -1,6 +1,6 @@
 /** Runs the transaction of `withFence` on `node:sqlite`, `better-sqlite3` and `bun:sqlite`. */
 import { statementsOf } from '../../base/sql-statements.ts';
-import { handleOf, withGate, type Call, type Intercept, type Work } from './connection-handle.ts';
+import { handleOf, withHandle, type Call, type GateOf, type Intercept, type Work } from './connection-handle.ts';
 import { isInTransaction, type SqliteDatabase } from './sql-drivers.ts';
 import { refuseOpenTransaction, type FencedWork } from './fenced-work.ts';
 import { StatementGate } from './statement-gate.ts';
@@ -12,31 +12,28 @@ const EXECUTING: ReadonlySet<PropertyKey> = new Set(['run', 'get', 'all', 'value
 const QUERY = /^(?:values|with)\b/u;
 const WRITE = /\b(?:insert|update|delete|replace into)\b/u;
 
-/** Iterators that the function of each transaction has opened, and not finished. */
-const ITERATORS = new WeakMap<StatementGate, Set<Iterator<unknown>>>();
-
 export async function inSqlite(db: Sqlite, fenced: FencedWork, work: Work): Promise<unknown> {
   refuseOpenTransaction(db);
   fenced.claimInSqlite(db);
-  const gate = new StatementGate('sqlite', db);
-  ITERATORS.set(gate, new Set());
+  const gate = new StatementGate('sqlite', db, fenced);
+  const isOpen = (): boolean => !gate.isConcluded || isInTransaction(db) === true;
   db.exec('begin immediate');
   try {
     fenced.checkInSqlite(db);
-    let result = withGate(db, gate, (gateOf) => work(sqliteHandle(db, gateOf)));
+    let result = withHandle(db, gate, (gateOf) => sqliteHandle(db, gateOf), work);
     // Without an `await`, no other code can use the connection before the commit.
     if (typeof (result as PromiseLike<unknown> | null)?.then === 'function') {
       result = await result;
       await gate.settle();
     } else gate.finish();
+    if (!isOpen()) return result;
     fenced.guard();
-    const isRolledBack = gate.isConcluded && isInTransaction(db) === false;
-    if (!isRolledBack) db.exec('commit');
+    db.exec('commit');
     return result;
   } catch (error) {
     gate.end();
     // After some errors, SQLite has rolled back by itself.
-    if (isInTransaction(db) !== false) rollBack(db, gate);
+    if (isInTransaction(db) ?? isOpen()) rollBack(db, gate);
     throw error;
   }
 }
@@ -46,23 +43,25 @@ function rollBack(db: Sqlite, gate: StatementGate): void {
     db.exec('rollback');
   } catch {
     // `better-sqlite3` refuses even a rollback beside an iterator that was not read to its end.
-    for (const iterator of ITERATORS.get(gate)!) iterator.return?.();
+    for (const close of gate.streams) close();
     db.exec('rollback');
   }
 }
 
-function sqliteHandle(db: Sqlite, gateOf: () => StatementGate): never {
+function sqliteHandle(db: Sqlite, gateOf: GateOf): never {
   /** An iterator executes its statement only when it is read. */
   const rowsHandle = (rows: Iterator<unknown>, text: string, statement: unknown): unknown => {
-    const open = ITERATORS.get(gateOf())!.add(rows);
+    const close = (): unknown => rows.return?.();
+    const open = gateOf()?.streams.add(close);
     let isQuery: boolean | undefined;
     const onCall: Intercept = (name, method, args) => {
       if (typeof name === 'symbol') return method(...args);
       // Helpers such as `map` and `toArray` must call the `next` of the handle.
       if (name !== 'next' && name !== 'return') return (Reflect.get(rows, name) as Call).apply(handle, args);
-      if (name === 'next' && !(gateOf().hasEnded && (isQuery ??= onlyReads(text)))) gateOf().admit();
+      const gate = name === 'next' ? gateOf() : null;
+      if (gate !== null && !(gate.hasEnded && (isQuery ??= onlyReads(text)))) gate.admit();
       const step = method(...args) as IteratorResult<unknown>;
-      if (step.done === true) open.delete(rows);
+      if (step.done === true) open?.delete(close);
       return step;
     };
     const handle: unknown = handleOf(rows, onCall, { name: 'statement', handle: statement });
@@ -72,9 +71,9 @@ function sqliteHandle(db: Sqlite, gateOf: () => StatementGate): never {
     const onCall: Intercept = (name, method, args) => {
       if (!EXECUTING.has(name)) return method(...args);
       const text = prepared ?? (args[0] as readonly string[]).join('?');
-      // A program may keep a query, and read with it outside of any transaction.
-      if (gateOf().hasEnded && onlyReads(text)) return method(...args);
-      const admitted = gateOf().admit(text);
+      const gate = gateOf();
+      // A late branch may still read.
+      const admitted = gate === null || (gate.hasEnded && onlyReads(text)) ? text : gate.admit(text);
       const result = admitted === text ? method(...args) : (db.prepare(admitted) as Record<PropertyKey, Call>)[name]!();
       return name === 'iterate' ? rowsHandle(result as Iterator<unknown>, text, handle) : result;
     };
@@ -84,10 +83,13 @@ function sqliteHandle(db: Sqlite, gateOf: () => StatementGate): never {
   };
   const connection: unknown = handleOf(db, (name, method, args) => {
     const [text, ...values] = args as [string];
-    if (name === 'exec' || name === 'run') return method(gateOf().admit(text), ...values);
-    gateOf().admit();
+    const gate = gateOf();
+    if (name === 'exec' || name === 'run') return method(gate?.admit(text) ?? text, ...values);
     if (name === 'prepare' || name === 'query') return statementHandle(method(...args), text);
-    return name === 'createTagStore' ? statementHandle(method(...args), null) : method(...args);
+    if (name === 'createTagStore') return statementHandle(method(...args), null);
+    // Other methods may write, like `pragma`.
+    gate?.admit();
+    return method(...args);
   });
   return connection as never;
 }

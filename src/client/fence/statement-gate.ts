@@ -5,6 +5,9 @@
  * their writes after the rollback, and the database commits each by itself, past the fence. The
  * `commit` of a helper's own transaction has the same effect. So the function gets a handle in
  * place of the connection, and the handle of each driver passes all statements through this gate.
+ *
+ * A `commit` or `rollback` without a `begin` is real, because its caller may act on it at once. It
+ * ends the fence too, so no further statement passes.
  */
 import { isControl, mayControl, statementsOf } from '../../base/sql-statements.ts';
 import type { SqlDialect, SqlStatement } from '../../base/sql-statements.ts';
@@ -22,22 +25,36 @@ const SAVEPOINT = 'savepoint kvorum_inner';
  */
 const REACTION_TURNS = 100;
 
+/** The holder of a fence, as far as the function's own `commit` concerns it. */
+export interface Committer {
+  /** Throws if the holder knows that it has lost its lock or shard. */
+  guard(): void;
+  commitFailed(error: unknown): void;
+}
+
 export class StatementGate {
+  /** Cursors and streams that the function has opened, each with the call that closes it. */
+  readonly streams = new Set<() => unknown>();
   readonly #dialect: SqlDialect;
   readonly #connection: object;
+  readonly #committer: Committer;
   readonly #running = new Set<Promise<unknown>>();
   #admitted = 0;
   #hasEnded = false;
   /** The function has sent a `commit` or `rollback` without a `begin`, which must be its last. */
   #isConcluded = false;
+  #hasCommitted = false;
+  /** The statement that was admitted last has that `commit`. */
+  #isCommitting = false;
   /** Number of open inner transactions. */
   #depth = 0;
   /** Number of inner transactions that have begun since `#depth` last left 0. */
   #overlapping = 0;
   /** Refusal that forbids the commit, even if the function has caught it. */
-  #refusal: KvorumError | null = null;
+  #refusal: Error | null = null;
 
-  constructor(dialect: SqlDialect, connection: object) {
+  constructor(dialect: SqlDialect, connection: object, committer: Committer) {
+    this.#committer = committer;
     this.#dialect = dialect;
     this.#connection = connection;
   }
@@ -50,23 +67,36 @@ export class StatementGate {
     return this.#isConcluded;
   }
 
+  /** The function has sent its own `commit`. */
+  get hasCommitted(): boolean {
+    return this.#hasCommitted;
+  }
+
   /** Returns the text to send, in which an inner transaction is a savepoint. Throws to refuse. */
   admit(text = ''): string {
     if (this.#hasEnded) throw transactionEnded();
     if (this.#refusal !== null) throw this.#refusal;
     // After some errors, SQLite rolls back by itself.
-    if (this.#isConcluded || isInTransaction(this.#connection) === false) this.#refuseAfterEnd();
+    if (!this.#isConcluded && isInTransaction(this.#connection) === false) this.#refuseAfterEnd();
     this.#admitted++;
-    if (!mayControl(text)) return text;
+    if (!mayControl(text)) return this.#isConcluded ? this.#refuseAfterEnd() : text;
     return statementsOf(text, this.#dialect)
       .map((statement) => this.#translate(statement))
       .join(';');
   }
 
+  /** Like `admit`, for a text that cannot be replaced. */
+  admitPlain(text: string): void {
+    if (!this.#hasEnded && mayControl(text) && statementsOf(text, this.#dialect).some(isControl))
+      this.#refuse('a cursor, stream or batch cannot begin or end a transaction');
+    this.admit(text);
+  }
+
   /** Makes `settle` wait for an admitted statement. */
   track(result: PromiseLike<unknown>): void {
     const forget = (): boolean => this.#running.delete(ended);
-    const ended: Promise<unknown> = Promise.resolve(result).then(forget, forget);
+    const judged = this.#isCommitting ? this.#judgeCommit(result) : Promise.resolve(result);
+    const ended: Promise<unknown> = judged.then(forget, forget);
     this.#running.add(ended);
   }
 
@@ -95,9 +125,24 @@ export class StatementGate {
     this.#hasEnded = true;
   }
 
+  /** If the function's own commit fails, so does the call, even if the function goes on. */
+  async #judgeCommit(result: PromiseLike<unknown>): Promise<void> {
+    this.#isCommitting = false;
+    try {
+      if (((await result) as { readonly command?: string } | null)?.command === 'ROLLBACK')
+        this.#refusal = rolledBack();
+    } catch (error) {
+      this.#committer.commitFailed(error);
+      this.#refusal = error as Error;
+    }
+  }
+
   #translate(statement: SqlStatement): string {
     const { text, words } = statement;
-    if (this.#isConcluded && words !== '') this.#refuseAfterEnd();
+    const isCommit = COMMIT.test(words);
+    const isEnd = isCommit || ROLLBACK.test(words);
+    // A `catch` may roll back after the commit.
+    if (this.#isConcluded && words !== '') return isEnd ? this.#ending(isCommit) : this.#refuseAfterEnd();
     if (!isControl(statement)) return text;
     const modes = BEGIN.exec(words)?.groups?.['modes'];
     if (modes !== undefined) {
@@ -105,18 +150,26 @@ export class StatementGate {
       // The server refuses an isolation level that the fenced transaction lacks.
       return modes === '' ? SAVEPOINT : `${SAVEPOINT}; set transaction${modes}`;
     }
-    const isCommit = COMMIT.test(words);
-    if (!isCommit && !ROLLBACK.test(words)) this.#refuse(`only withFence() may end it, not "${words.slice(0, 40)}"`);
+    if (!isEnd) this.#refuse(`only withFence() may end it, not "${words.slice(0, 40)}"`);
     if (!isCommit && (this.#overlapping > 1 || this.#overlapping > this.#depth)) {
       this.#refuse('the rollback of an inner transaction would undo other work: await each before the next');
     }
     if (this.#depth === 0) {
+      if (isCommit) this.#committer.guard();
       this.#isConcluded = true;
-      // The real commit follows when the function has returned.
-      return isCommit ? SAVEPOINT : text;
+      this.#hasCommitted = this.#isCommitting = isCommit;
+      return this.#ending(isCommit);
     }
     this.#depth--;
     return `${isCommit ? 'release' : 'rollback to'} ${SAVEPOINT}`;
+  }
+
+  /**
+   * Version 3 of `postgres` gives a connection without a transaction to the next caller, and later
+   * sends its own `commit` there. So PostgreSQL begins an empty transaction.
+   */
+  #ending(isCommit: boolean): string {
+    return `${isCommit ? 'commit' : 'rollback'}${this.#dialect === 'postgres' ? ' and chain' : ''}`;
   }
 
   #refuseAfterEnd(): never {
@@ -124,8 +177,16 @@ export class StatementGate {
   }
 
   #refuse(reason: string): never {
+    this.#isCommitting = false;
     throw (this.#refusal = invalid(`the transaction of withFence() has failed, because ${reason}`));
   }
+}
+
+export function rolledBack(): KvorumError {
+  return invalid(
+    'PostgreSQL has rolled the transaction back: the function of withFence() has caught the error of a statement. ' +
+      'Throw it, or use a savepoint',
+  );
 }
 
 export function transactionEnded(): KvorumError {

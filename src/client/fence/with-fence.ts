@@ -1,10 +1,31 @@
-/** `withFence` and its types. Its code, in fenced-transaction.ts, is loaded on first use. */
-import type { TokenHolder } from './fence.ts';
-import type { PostgresDatabase, SqliteDatabase } from './sql-drivers.ts';
+/** `withFence` and `claimFence`. Most of their code is loaded on first use. */
+import { claimInSqlite, type OrmDatabase, type TokenHolder } from './fence.ts';
+import { isSqlite, type PostgresDatabase, type SqliteDatabase } from './sql-drivers.ts';
 import { withLockRuntime } from '../locks/lock-loader.ts';
 
 /** A lock, a term as leader, a shard, or a set of locks. */
 export type FenceHolder = TokenHolder | { readonly locks: readonly TokenHolder[] };
+
+/**
+ * Excludes all earlier holders from the database. Call it once after each acquisition, before the
+ * first read and outside of any transaction. PostgreSQL then waits for open transactions of earlier
+ * holders. If one blocks the claim for 10 s, their sessions are ended. `db` is a pool or
+ * connection, or the client of an ORM.
+ *
+ * Throws ERR_LOCK_LOST or ERR_SHARD_LOST if a newer holder has claimed the fence. Throws
+ * ERR_TIMEOUT, with the pids of the blocking sessions, if it may not end them.
+ *
+ * @example
+ * const lock = await client.lock('orders/42', { wait: '5s' });
+ * await claimFence(pool, lock);
+ */
+export function claimFence(db: SqliteDatabase, holder: TokenHolder): void;
+export function claimFence(db: PostgresDatabase | OrmDatabase, holder: TokenHolder): Promise<void>;
+export function claimFence(db: object, holder: TokenHolder): void | Promise<void> {
+  if (isSqlite(db)) return claimInSqlite(db, holder);
+
+  return withLockRuntime((runtime) => runtime.claimInPostgres(db, holder));
+}
 
 /**
  * Runs `work` in a SQL transaction that the database refuses after a newer holder has begun.
@@ -16,21 +37,26 @@ export type FenceHolder = TokenHolder | { readonly locks: readonly TokenHolder[]
  * a single connection take turns, so they cannot be nested. While `work` waits, all other
  * statements on that connection become part of its transaction.
  *
- * `work` gets a handle of the connection. Its statements run inside the transaction, or not at all:
+ * `work` gets a handle that behaves like the connection, except that its statements run inside the
+ * transaction or not at all. With `pg` and SQLite, a connection always has the same handle.
  *
  * - After `work` has thrown, they are refused with ERR_CLOSED, prepared writes too. After it
  *   has returned, the commit waits for running statements, and for those that follow them at once.
- * - SQLite: prepare statements through the handle. Others are not refused after the end.
+ * - SQLite: prepare statements through the handle. Others are not refused after the end. Code that
+ *   `work` has not started may use them outside of the fence.
  * - An inner transaction becomes a savepoint. Await it before other statements, which its rollback
  *   would undo too. If inner transactions overlap and one rolls back, the whole call fails.
- * - A `commit` or `rollback` without a `begin` must be the last statement. Such a commit takes
- *   effect when `work` has returned.
+ * - A `commit` or `rollback` without a `begin` must be the last statement. It takes effect at once,
+ *   and stands even if the call then rejects.
+ * - A rollback waits 5 s for running statements, cursors and COPY. A connection of `pg` is then
+ *   destroyed. After a return, cursors and COPY have 30 s to end.
  *
- * Rejects with ERR_LOCK_LOST or ERR_SHARD_LOST, or with ERR_TIMEOUT if PostgreSQL has ended an idle
- * transaction, and has written nothing then. Other errors of the driver pass unchanged: if the
- * connection breaks during the commit, the outcome is unknown. A shard is then released, so that
- * its owner loads it anew, and so it is if the database has lost its claim. `work` is never
- * repeated, and has the default isolation level of the connection.
+ * Rejects with ERR_LOCK_LOST or ERR_SHARD_LOST, or with ERR_TIMEOUT if the claim is blocked or
+ * PostgreSQL has ended an idle transaction. It has then written nothing, unless `work` has
+ * committed. Other errors of the driver pass unchanged: if the connection breaks during the commit,
+ * the outcome is unknown. A shard is then released, so that its owner loads it anew, and so it is
+ * if the database has lost its claim. `work` is never repeated, and has the default isolation level
+ * of the connection.
  *
  * @example
  * await client.withLock('orders/42', (lock) =>

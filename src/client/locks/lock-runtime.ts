@@ -20,6 +20,7 @@ import type { Term } from './term.ts';
 
 export { passBarrier } from './acquire.ts';
 export { runFenced } from '../fence/fenced-transaction.ts';
+export { claimInPostgres } from '../fence/postgres-claim.ts';
 export { updateKey } from '../updates/key-place.ts';
 export { transact } from '../transactions/transact.ts';
 export { keyLeasesOf } from './key-leases.ts';

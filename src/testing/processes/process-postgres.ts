@@ -41,7 +41,7 @@ const ROLLBACK = message('Q', 'rollback\0');
 /** Command tag of a statement that has changed something. */
 const CHANGE = /^(?:(?:INSERT 0|UPDATE|DELETE|MERGE) [1-9]|CREATE|ALTER|DROP|TRUNCATE|CALL|DO)/u;
 /** The claims of all shards would be 256 crash points that are alike. */
-const CLAIM = 'kvorum_fence (space, shard, token) values';
+const CLAIM = 'as claim (space, shard, token)';
 
 export class SimPostgres {
   readonly #pglite: Pglite;

@@ -93,6 +93,22 @@ describe('PostgreSQL', needs('postgres'), () => {
     },
   );
 
+  test('a claim through each ORM ends the session of an earlier holder that blocks it', async () => {
+    const claims = Object.entries(openers).map(async ([name, open]) => {
+      const [client] = await open();
+      const earlier = new pg.Client(server.url).on('error', () => undefined);
+      onTestFinished(() => earlier.end());
+      await earlier.connect();
+      await claimFence(earlier, { name, token: 33 });
+      await earlier.query('begin');
+      await checkFence(earlier, { name, token: 33 });
+      await earlier.query('set local idle_in_transaction_session_timeout = 0');
+      await claimFence(client, { name, token: 34 });
+      await expect(earlier.query('commit'), name).rejects.toBeInstanceOf(Error);
+    });
+    await Promise.all(claims);
+  });
+
   test('transactions of Drizzle and Knex on the handle of withFence end with the fenced one', async () => {
     const failure = new Error('out of stock');
     const write = async (connection: pg.PoolClient): Promise<void> => {

@@ -18,7 +18,7 @@ function seeded(name: string): readonly Edit[] {
 export const QUICK_DEFECTS: readonly QuickDefect[] = [
   {
     part: 'export',
-    edits: [{ file: 'src/client/index.ts', find: 'claimFence, FENCE_SQL }', replace: 'claimFence }' }],
+    edits: [{ file: 'src/client/index.ts', find: 'checkFence, FENCE_SQL }', replace: 'checkFence }' }],
     tests: 'test/compatibility/',
   },
   {
