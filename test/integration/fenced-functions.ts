@@ -1,6 +1,7 @@
 /**
  * Generates functions for `withFence`, and judges what they leave in the database: all writes of a
- * call that has resolved, none of a call that has rejected, and nothing after the next claim.
+ * call that has resolved, none of a call that has rejected, and nothing after the next claim. If
+ * the function's own commit has returned, the writes before it stay in any case.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 
@@ -31,24 +32,31 @@ export async function playFunction(
       .map((row) => (row as { n: number }).n)
       .join();
   const wanted: number[] = [];
+  /** Wanted writes that have succeeded. */
+  const written: number[] = [];
   const branches: Promise<unknown>[] = [];
   const branch = (work: Promise<unknown>): Promise<unknown> => (branches.push(work.catch(() => null)), work);
   const over = Promise.withResolvers<void>();
   let next: Promise<string> | null = null;
   const takeOver = (): Promise<string> => (next ??= driver.fenced({ name, token: 2 }, read));
-  let [count, mustFail, hasForgotten] = [0, false, false];
+  let [count, mustFail, hasForgotten, hasCommitted] = [0, false, false, false];
 
   const work = async (prepare: Prepare): Promise<void> => {
     const insertion = (isWanted = true): (() => Promise<unknown>) => {
-      if (isWanted) wanted.push(count);
-      return prepare(`insert into book values (${seed}, ${count++})`);
+      const n = count++;
+      if (isWanted) wanted.push(n);
+      const send = prepare(`insert into book values (${seed}, ${n})`);
+      return () => send().then(() => isWanted && written.push(n));
     };
     const fail = async (depth: number): Promise<void> => {
       mustFail = true;
       const way = random.pick(['throw', 'throw', 'time-out', 'break', 'commit']);
       if (way === 'time-out') await Promise.race([branch(sleep(2).then(() => acts(depth + 1))), sleep(1)]);
       if (way === 'break') await prepare(driver.fatal)().catch(() => insertion()());
-      if (way === 'commit' && depth === 0) await prepare('commit')().then(insertion());
+      if (way === 'commit' && depth === 0)
+        await prepare('commit')()
+          .then(() => (hasCommitted = true))
+          .then(insertion());
       throw OWN_ERROR;
     };
     const acts = async (depth: number): Promise<void> => {
@@ -81,7 +89,8 @@ export async function playFunction(
   over.resolve();
   // A driver may never answer the statements that waited for a broken connection.
   for (const each of branches) await Promise.race([each, sleep(100)]);
-  const [found, expected] = [await read(driver.prepare), failure === null ? wanted.join() : ''];
+  const committed = hasCommitted ? written.toSorted((a, b) => a - b) : [];
+  const [found, expected] = [await read(driver.prepare), (failure === null ? wanted : committed).join()];
   const faults = [
     found !== expected && `the call has ended with ${failure}, and written [${found}] instead of [${expected}]`,
     found !== atClaim && `the next holder has read [${atClaim}], and now there is [${found}]`,
