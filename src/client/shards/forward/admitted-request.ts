@@ -5,13 +5,18 @@ import type { AdmittedRequest } from '../admissions.ts';
 import type { Exchange } from './owner-hop.ts';
 
 export function admittedRequest({ request, response, ended }: Exchange): AdmittedRequest {
-  // A pipe never ends a response whose caller has hung up.
-  let isPiped = false;
-  response.once('pipe', () => (isPiped = true));
+  // After a hang-up, some responses are never ended. A pipe stops, and a parser waits for its body
+  // in vain. If a handler throws, Fastify destroys the closed response, which emits no event.
+  let hasGivenUp = false;
+  response.once('pipe', () => (hasGivenUp = true));
+  response.once('close', () => {
+    if (!response.writableEnded) response.destroy = () => ((hasGivenUp = true), response);
+  });
+  const awaitsBody = (): boolean => request.destroyed && request.readableFlowing !== null && !request.readableEnded;
   return {
     ended,
     state() {
-      if (response.writableEnded || (isPiped && ended.aborted)) return 'done';
+      if (response.writableEnded || (ended.aborted && (hasGivenUp || awaitsBody()))) return 'done';
       return isEventStream(response) || isWebSocket(request) ? 'streaming' : 'running';
     },
     // After `end`, the handler's next write would raise an error that nothing catches.
