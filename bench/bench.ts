@@ -188,6 +188,7 @@ Examples:
   .addCommand(hostsCommand())
   .addCommand(everydayCommand('with-lock'))
   .addCommand(everydayCommand('updates'))
+  .addCommand(everydayCommand('entities'))
   .addCommand(everydayCommand('orders'))
   .addCommand(everydayCommand('light'))
   .argument(
@@ -196,7 +197,7 @@ Examples:
     (text: string): CaseName => {
       if (!Object.hasOwn(CASES, text))
         throw new InvalidArgumentError(
-          `Cases are ${Object.keys(CASES).join(', ')}, hosts, with-lock, updates, orders, light.`,
+          `Cases are ${Object.keys(CASES).join(', ')}, hosts, with-lock, updates, entities, orders, light.`,
         );
       return text as CaseName;
     },

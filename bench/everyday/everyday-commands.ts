@@ -1,6 +1,6 @@
 /**
- * `npm run bench -- with-lock`, `updates`, `orders` and `light`: measure the load that most
- * clusters have, beside any number of other systems and checkouts. See docs/benchmarks.md.
+ * `npm run bench -- with-lock`, `updates`, `entities`, `orders` and `light`: measure the load that
+ * most clusters have, beside any number of other systems and checkouts. See docs/benchmarks.md.
  */
 import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
@@ -17,7 +17,7 @@ import type { EverydayCase } from './everyday-case.ts';
 import { summarizeSamples, summaryTables, type Sample } from './everyday-report.ts';
 import { LIGHT } from './light-load.ts';
 import { ORDERS } from './orders.ts';
-import { UPDATES } from './updates.ts';
+import { ENTITIES, UPDATES } from './updates.ts';
 import { WITH_LOCK } from './with-lock.ts';
 
 interface Flags {
@@ -32,13 +32,13 @@ interface Flags {
 
 const say = (text: string): void => console.error(text);
 
-export function everydayCommand(name: 'with-lock' | 'updates' | 'orders' | 'light'): Command {
-  const chosen = { 'with-lock': WITH_LOCK, updates: UPDATES, orders: ORDERS, light: LIGHT }[name];
+export function everydayCommand(name: 'with-lock' | 'updates' | 'entities' | 'orders' | 'light'): Command {
+  const chosen = { 'with-lock': WITH_LOCK, updates: UPDATES, entities: ENTITIES, orders: ORDERS, light: LIGHT }[name];
   const command = new Command(name)
     .description(chosen.description)
     .option(
       '--vs <systems>',
-      `also measure these, separated by commas: ${chosen.otherSystems.join(', ')}, or the folder of a built checkout`,
+      `also measure these, separated by commas: ${[...chosen.otherSystems, 'the folder of a built checkout'].join(', ')}`,
       (text) => [...new Set(text.split(','))],
     )
     .option('--rounds <n>', 'measurements of each shape and system', number(1, 1000), 3)
@@ -48,7 +48,7 @@ export function everydayCommand(name: 'with-lock' | 'updates' | 'orders' | 'ligh
     .addOption(new Option('-o, --output <format>', 'text or json').choices(['text', 'json']).default('text'))
     .addHelpText(
       'after',
-      `${chosen.help}\n\nExample:\n  npm run bench -- ${name} --vs ${chosen.otherSystems.join(',')}`,
+      `${chosen.help}\n\nExample:\n  npm run bench -- ${name} --vs ${chosen.otherSystems.join(',') || '../other-checkout'}`,
     )
     .action(async (flags: Flags) => {
       try {

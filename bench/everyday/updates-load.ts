@@ -7,16 +7,19 @@ import http from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
+import type { PoolClient } from 'pg';
 import type * as Kvorum from '../../src/client/index.ts';
 import { requireFrom } from '../peer-packages.ts';
 import { median, type Figures } from '../result.ts';
 
 interface KvorumOptions {
   /** An `instance` serves the requests of `forwarded`. */
-  readonly kind: 'entities' | 'forwarded' | 'update' | 'withLock' | 'instance';
+  readonly kind: 'entities' | 'rows' | 'forwarded' | 'update' | 'withLock' | 'instance';
   readonly checkout: string;
   readonly endpoints: readonly string[];
   readonly instances: number;
+  /** URL of PostgreSQL, for `rows`. */
+  readonly database?: string;
 }
 
 export type UpdaterOptions =
@@ -50,6 +53,7 @@ async function open(options: UpdaterOptions): Promise<Updater> {
       read: (key) => client.get(key).string(),
     };
   }
+  if (options.kind === 'rows') return await openRows(options);
   if (options.kind !== 'redlock') return await openKvorum(options);
   const { Redis } = requireFrom(options.packages, 'ioredis') as { Redis: RedisClass };
   const { default: Redlock } = requireFrom(options.packages, 'redlock') as { default: RedlockClass };
@@ -59,6 +63,21 @@ async function open(options: UpdaterOptions): Promise<Updater> {
     add: (key) => redlock.using([`lock/${key}`], 15_000, async () => redis.set(key, plusOne(await redis.get(key)))),
     read: (key) => redis.get(key),
   };
+}
+
+async function openRows({ checkout, endpoints, database }: KvorumOptions): Promise<Updater> {
+  const { connect, FENCE_SQL } = requireFrom(checkout, './src/client/index.ts') as typeof Kvorum;
+  const db = new (await import('pg')).Pool({ connectionString: database });
+  await db.query(`${FENCE_SQL.table}; create table if not exists counts (id text primary key, n int)`);
+  // The clusters of all checkouts share the table of fences.
+  const space = connect(endpoints).shards(`rows-${process.pid}`);
+  const load = async (connection: Pick<PoolClient, 'query'>, id: string): Promise<number | undefined> =>
+    (await connection.query<{ n: number }>('select n from counts where id = $1', [id])).rows[0]?.n;
+  const save = (connection: PoolClient, id: string, n: number | null): Promise<unknown> =>
+    connection.query('insert into counts values ($1, $2) on conflict (id) do update set n = $2', [id, n]);
+  const counts = (await space.join()).entities<number>({ db, load, save });
+  await balanced(space, 1);
+  return { add: (key) => counts.update(key, plusOne), read: (key) => load(db, key) };
 }
 
 async function openKvorum({ kind, checkout, endpoints, instances }: KvorumOptions): Promise<Updater> {

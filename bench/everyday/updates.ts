@@ -1,12 +1,13 @@
-/** The case `updates` reads a value, changes it and stores it, safely beside other callers. */
+/** The cases `updates` and `entities` read a value, change it and store it, safely. */
 import { join } from 'node:path';
 import { NODES } from '../cluster.ts';
 import { EtcdCluster } from '../etcd-cluster.ts';
 import { CHECKOUT, KvorumCluster } from '../kvorum-cluster.ts';
 import { installPackages } from '../peer-packages.ts';
-import { IOREDIS, startRedis } from '../peers.ts';
+import { IOREDIS, startRedis, withPostgres } from '../peers.ts';
 import type { Program } from '../program.ts';
 import type { EverydayCase, EverydayRun } from './everyday-case.ts';
+import type { Sample } from './everyday-report.ts';
 import { takeTurns } from './turns.ts';
 import type { UpdateRun, UpdaterOptions } from './updates-load.ts';
 
@@ -40,6 +41,37 @@ uses its STM. Redlock needs redis-server in the PATH, and keeps the value on onl
   ],
   async *measure(run) {
     yield* takeTurns(run, SHAPES, await startServices(run));
+  },
+};
+
+export const ENTITIES: EverydayCase = {
+  ...UPDATES,
+  description: 'Measure updates of entities in Kvorum and in the rows of PostgreSQL.',
+  help: `
+The shapes are those of "updates". One process owns all entities. PostgreSQL must be installed. It
+gets a new server that syncs its commits, and a pool of 10 connections.`,
+  otherSystems: [],
+  own: ['entities', 'rows'],
+  async *measure(run) {
+    yield* await withPostgres(run.sandbox, async (database) => {
+      const services = new Map<string, Program>();
+      for (const [at, checkout] of [CHECKOUT, ...run.checkouts].entries()) {
+        const cluster = await KvorumCluster.createOf(checkout, run.sandbox, `kvorum-${at}`);
+        await cluster.start();
+        for (const kind of ['entities', 'rows'] as const) {
+          const options = { kind, checkout, endpoints: cluster.endpoints('http'), instances: 1, database };
+          const service = run.sandbox.converse(process.execPath, [
+            LOAD,
+            JSON.stringify(options satisfies UpdaterOptions),
+          ]);
+          await service.readLine();
+          services.set(at === 0 ? kind : `${kind} of ${checkout}`, service);
+        }
+      }
+      const samples: Sample[] = [];
+      for await (const sample of takeTurns(run, SHAPES, services)) samples.push(sample);
+      return samples;
+    });
   },
 };
 
