@@ -6,6 +6,10 @@ import type { Race } from './race.ts';
 const SEED = /^await \w+\.put\(.*/mu;
 const OWN_LOCK = ['`orders/${id}`', '`orders/${caller}`'] as const;
 const PAID_ONCE = { effects: ['paid'] };
+const BILLS = `const bills = await (shared.bills ??= client.put('bills/7', '{"state":"open","total":900}')
+    .then(() => client.shards('bills').join({ shards: 16 }))
+    .then((instance) => instance.entities({ prefix: 'bills/' })));
+  await sleep(3000)`;
 
 export const OF_CLIENT: readonly Race[] = [
   {
@@ -80,13 +84,19 @@ export const OF_CLIENT: readonly Race[] = [
     // Both requests have reached the owner of the bill.
     before: `const id = '7', keys = (shared.keys ??= new Set());
       const bank = { charge: (total, { idempotencyKey: key }) => keys.has(key) || (keys.add(key), effect(total)) };
-      const bills = await (shared.bills ??= client.put('bills/7', '{"state":"open","total":900}')
-        .then(() => client.shards('bills').join({ shards: 16 }))
-        .then((instance) => instance.entities({ prefix: 'bills/' })));
-      await sleep(3000)`,
+      ${BILLS}`,
     state: "JSON.parse(await stored('bills/7'))",
     expected: { effects: ['900'], state: { state: 'paid', total: 900 } },
     defect: ['`bills/${id}`', 'caller'],
+  },
+  {
+    sample: ['docs/sharding.md', "state: 'paying'"],
+    // The bill is paid and refunded while the bank delays its response to the second caller.
+    before: `const id = '7', bank = { charge: () => sleep(100 + 3000 * caller) }; ${BILLS}`,
+    after: "if (caller === 0) await bills.update(id, (old) => ({ ...old, state: 'refunded' }))",
+    state: "JSON.parse(await stored('bills/7')).state",
+    expected: { state: 'refunded' },
+    defect: ["old?.state === 'paying' ?", 'old ?'],
   },
   {
     sample: ['docs/your-service.md', '// once-a-day.ts'],
@@ -231,9 +241,9 @@ export const ON_SERVERS: readonly Race[] = [
   {
     sample: ['docs/sharding.md', 'instance.run('],
     // The block declares a route and calls it, so the server starts before the first request.
-    before: `const id = '42', atOwner = { onRequest: ${AT_OWNER} };
+    before: `const id = '42';
       let listening;
-      const listen = async () => { ${LISTEN}; await together(); };
+      const listen = async () => { app.addHook('onRequest', ${AT_OWNER}); ${LISTEN}; await together(); };
       const fetch = (...all) => (listening ??= listen()).then(() => globalThis.fetch(...all))`,
     after: 'effect(response.status)',
     expected: { effects: ['200', '200', 'paid'] },
