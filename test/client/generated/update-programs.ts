@@ -148,7 +148,12 @@ class UpdateWorld {
     const isRow = this.#kind === 'rows';
     await this.#history.record({ key, way: 'add', seenBy: isRow ? [] : [program] }, async (change) => {
       if (isRow) return this.#database.write(key, change);
-      return await program.client.with(json<number[]>()).update(key, change);
+      if (this.#random.chance(0.5)) return await program.client.with(json<number[]>()).update(key, change);
+      return await program.client.transact(async (tx) => {
+        const list = change(await tx.get<number[]>(key));
+        tx.put(key, list);
+        return list;
+      });
     });
   }
 }

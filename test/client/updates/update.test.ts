@@ -165,6 +165,7 @@ describe('entities', () => {
       [() => client.scoped('n/').update('a', () => '2'), 2],
       [() => client.delete(new TextEncoder().encode('n/a')), null],
       [() => client.txn({ if: [value('n/a').is('0')], else: [put('n/a', '3')] }), 3],
+      [() => client.scoped('n/').transact((tx) => tx.put('a', 4)), 4],
       [() => client.deleteRange({ prefix: 'n' }), null],
     ];
     for (const [write, expected] of writes) {
