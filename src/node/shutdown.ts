@@ -26,12 +26,11 @@ export type Warn = (error: unknown, message: string) => void;
  */
 export async function sayGoodbye(
   { env, options }: PeerRuntime,
-  { backups, endWatch, finalBackup, members: { ownVote: vote } }: JoinedNode,
+  { backups, finalBackup, members: { ownVote: vote } }: JoinedNode,
   hasFailed: () => boolean,
 ): Promise<void> {
   const { ephemeral, logger, name: node } = options;
   vote.sayGoodbye();
-  endWatch?.stop();
   if (ephemeral) {
     backups?.stop();
     finalBackup.begin(GOODBYE_MS);

@@ -215,6 +215,7 @@ export class MemberManager implements MemberPart {
   peerUp(peer: Peer): void {
     this.connections.peerUp();
     this.#votes.linked(peer.id);
+    this.ownVote.repeatGoodbye();
     this.#forgotten.peerUp(peer);
   }
 

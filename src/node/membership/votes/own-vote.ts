@@ -99,7 +99,15 @@ export class OwnVote {
     this.#phase = 'closing';
     this.#verdict = null;
     this.#loggedMs = this.#options.env.now();
-    if (this.#options.keeper.isOn) this.#ask('closing');
+    this.repeatGoodbye();
+  }
+
+  /**
+   * A member that has the leader's consent still runs for a second or two. Another member may join
+   * and lead in that time, and must not give it a vote.
+   */
+  repeatGoodbye(): void {
+    if (this.#phase === 'closing' && this.#options.keeper.isOn) this.#ask('closing');
   }
 
   answered({ bootEpoch, phase, verdict }: VoteMessage): void {
@@ -113,7 +121,7 @@ export class OwnVote {
     const { reason } = this;
     if (reason === null && this.#phase !== 'closing' && replica.caughtUp) this.#phase = null;
     if (this.#phase === null) return this.#prove(nowMs);
-    if (reason === null) return;
+    if (reason === null) return this.repeatGoodbye();
     this.#ask(this.#phase);
     if (nowMs - this.#loggedMs < LOG_EVERY_MS) return;
     this.#loggedMs = nowMs;

@@ -49,7 +49,8 @@ async function foundFrom(world: FleetWorld, backup: string): Promise<void> {
 }
 
 test('an outside service keeps its locks, watches, entities and runs through interrupted resumptions', async () => {
-  expect(await playFleet(6, undefined, ['interruptResumptions'])).toEqual([]);
+  // With this seed, an instance also joins and leads while a spare is still closing.
+  expect(await playFleet(30_000, undefined, ['interruptResumptions'])).toEqual([]);
 });
 
 test.for([0, -3, 3])('leases, numbers and history continue, with a clock that is %i days off', async (days) => {

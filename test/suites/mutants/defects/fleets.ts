@@ -182,6 +182,13 @@ export const fleets = inArea('members', [
     replace: "claims = { own: 'stored', rival: null };",
   },
   {
+    name: 'goodbye-is-said-once',
+    file: 'src/node/membership/votes/own-vote.ts',
+    about: 'A closing member also tells the members that join before its end.',
+    find: "if (this.#phase === 'closing' && this.#options.keeper.isOn) this.#ask('closing');",
+    replace: "if (this.#phase === 'closing' && this.#verdict === null) this.#ask('closing');",
+  },
+  {
     name: 'stop-keeps-its-claim',
     file: 'src/node/backup/mark-guard.ts',
     about: 'A node that closes before it has gone on withdraws its claim.',
