@@ -97,7 +97,8 @@ export class Startup implements MemberPart {
     this.#canvass = isFounder === true ? new (resumption?.backup === null ? ResumeOrder : Canvass)(founding) : null;
     const mayResume = options.role === 'voter' && options.voters !== null && platform.replaceStore !== undefined;
     // With only a join token, the instance could admit no other member.
-    this.#resumer = mayResume && options.backup && credentials.secret !== null ? new Resumer(runtime, options.backup) : null;
+    this.#resumer =
+      mayResume && options.backup && credentials.secret !== null ? new Resumer(runtime, options.backup) : null;
     this.others = new OtherClusters(runtime, staged);
     this.#table = new AddressTable({
       env,
