@@ -192,6 +192,7 @@ export function rolledBack(): KvorumError {
 export function transactionEnded(): KvorumError {
   return new KvorumError(
     'ERR_CLOSED',
-    'the transaction of withFence() has ended: await everything that uses its connection before the function returns',
+    'the transaction of withFence() has ended: await everything that uses its connection before the function returns. ' +
+      'If a queue runs the statements of several functions, bind each job with AsyncResource.bind()',
   );
 }
