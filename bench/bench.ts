@@ -43,6 +43,7 @@ const ROUNDS: Readonly<Record<CaseName, number>> = {
   flows: 3,
   links: 3,
   snapshot: 1,
+  records: 1,
   stages: 3,
   access: 6,
 };
@@ -63,6 +64,7 @@ const KEYS: Readonly<Record<CaseName, number>> = {
   flows: 0,
   links: 0,
   snapshot: 0,
+  records: 1_000_000,
   stages: 50_000,
   access: 0,
 };
@@ -85,6 +87,7 @@ const NOT_ON_ETCD: Readonly<Partial<Record<CaseName, string>>> = {
   events: 'it has no events',
   flows: 'it has no flows',
   snapshot: 'its snapshots are not measured',
+  records: 'it has no idempotency records',
   links: 'links are measured in one process',
   watch: 'its watchers are measured by the shape watch-100',
 };
@@ -152,6 +155,7 @@ Cases:
   flows      steps of flows: many runs at once, and the latency of a run alone
   links      cost of a connection between two peers, in one process
   snapshot   memory for a snapshot: of the node, and of save, verify and restore
+  records    quota and memory for the idempotency records of transact, until they have expired
   stages     cost of a put on the main thread of a node, by stage, in one process
   access     cost of a get and a put with an enforced access policy, beside a node without one
 
@@ -193,7 +197,7 @@ Examples:
   .addCommand(everydayCommand('light'))
   .argument(
     '<case>',
-    'shapes, put, get, lock, watch, load, failover, restart, rest, agents, shards, console, events, flows, links, snapshot, stages or access',
+    'shapes, put, get, lock, watch, load, failover, restart, rest, agents, shards, console, events, flows, links, snapshot, records, stages or access',
     (text: string): CaseName => {
       if (!Object.hasOwn(CASES, text))
         throw new InvalidArgumentError(
@@ -233,7 +237,7 @@ Examples:
   )
   .option(
     '--keys <n>',
-    'keys of load and restart, puts of stages (default: 500000, 100000, 50000); shapes: keys that a shape writes or reads',
+    'keys of load and restart, records, puts of stages (default: 500000, 100000, 1000000, 50000); shapes: keys that a shape writes or reads',
     number(1, 100_000_000),
   )
   .option(
@@ -409,6 +413,7 @@ function describe(name: CaseName, options: CaseOptions): string {
     return [`via ${options.via}, ${rounds} rounds ${warmUp}`, ...describeResized(options.plan)].join('\n');
   }
   if (name === 'load' || name === 'restart') return `${keys} keys of 256 bytes, ${rounds} rounds`;
+  if (name === 'records') return `${keys} idempotency records on one node, ${rounds} rounds`;
   if (name === 'stages') return `${keys} numbered puts of 256 bytes, ${clients} clients, ${rounds} rounds`;
   if (name === 'links') return `40 links after 20, ${rounds} rounds`;
   if (name === 'snapshot') return `${options.sizeMiB} MiB in values of 1 MiB, ${rounds} rounds`;

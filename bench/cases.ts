@@ -14,6 +14,7 @@ import { KvorumCluster, LOAD_KEYS } from './kvorum-cluster.ts';
 import { measureLinks } from './links.ts';
 import { highest, type FigureName, type Figures, type LoadResult, type Round } from './result.ts';
 import { withPostgres, type MeasurePeer } from './peers.ts';
+import { measureRecords } from './once-records.ts';
 import { measureRest } from './rest.ts';
 import { SHAPE_FIGURES } from './shape-report.ts';
 import type { ShapePlan } from './shape-table.ts';
@@ -40,6 +41,7 @@ export type CaseName =
   | 'flows'
   | 'links'
   | 'snapshot'
+  | 'records'
   | 'stages'
   | 'access';
 
@@ -257,6 +259,15 @@ export const CASES: Readonly<Record<CaseName, Case>> = {
     ],
     run: snapshots,
   },
+  records: {
+    figures: [
+      { key: 'quotaMiB', title: 'quota MiB', digits: 0, better: 'less' },
+      { key: 'memoryMiB', title: 'added memory MiB', digits: 0, better: 'less' },
+      { key: 'lifeRatio', title: 'all removed after ÷ TTL', digits: 2, better: 'less' },
+      { key: 'leftMiB', title: 'live MiB afterwards', digits: 1, better: 'less' },
+    ],
+    run: records,
+  },
   stages: {
     figures: [
       { key: 'propose', title: 'propose µs', digits: 2, better: 'less' },
@@ -415,6 +426,12 @@ async function measuredService(cluster: Cluster, runService: RunService): Promis
     return result;
   });
   return { ...figures, serviceCpuUs };
+}
+
+async function* records({ sandbox, options, say }: Bench): AsyncGenerator<Round> {
+  for (let round = 1; round <= options.rounds; round++) {
+    yield { kvorum: await measureRecords(sandbox, `records-${round}`, { count: options.keys, say }), other: null };
+  }
 }
 
 async function* snapshots({ sandbox, options, say }: Bench): AsyncGenerator<Round> {

@@ -142,7 +142,8 @@ export class Attempt implements KitAttempt {
       return this.#failure ?? { value };
     } catch (error) {
       this.isRunning = false;
-      return { error };
+      // The function may have turned a failed read into an error of its own, such as "sold out".
+      return this.#failure ?? { error };
     }
   }
 

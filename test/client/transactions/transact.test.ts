@@ -405,6 +405,12 @@ describe('mistakes', () => {
     expect([...(await all(client.transact(ignoring(call)))), await stored('partial')]).toEqual([code, null]);
   });
 
+  test('an error that rests on a failed read is replaced by the error of that read', async () => {
+    await all(client.put('text', 'plain'));
+    const buying = client.transact((tx) => tx.get('text').catch(() => Promise.reject(new Error('sold out'))));
+    expect(await all(buying)).toEqual([INVALID]);
+  });
+
   test('128 keys and a list of 1000 are allowed, and a list of 1001 is refused', async () => {
     const fill = (from: number, length: number): Promise<unknown> =>
       client.transact((tx) => void times(length, (at) => tx.put(`p/${from + at}`, 1)));

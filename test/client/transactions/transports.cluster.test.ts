@@ -73,6 +73,14 @@ describe.each(WAYS)('%s', (way) => {
     expect(await client.get(`${way}/count`)).toMatchObject({ value: '2' });
   });
 
+  test('a transaction that only reads needs the permission for each of its keys', async () => {
+    const client = open();
+    const read = (...keys: string[]): Promise<unknown> =>
+      codeOf(client.transact((tx) => Promise.all(keys.map((key) => tx.get(key)))));
+    const results = await Promise.all([read('prices/cup', 'secret'), read('prices/cup', 'prices/mug')]);
+    expect([...results, await read('_kvorum/access')]).toEqual(['ERR_FORBIDDEN', [5, null], 'ERR_FORBIDDEN']);
+  });
+
   test('a condition on a range needs the permission to read that range', async () => {
     const client = open();
     const check = (prefix: string): Promise<unknown> =>

@@ -176,6 +176,7 @@ const transactionTests = vitest('transaction tests', [
   'test/client/transactions/',
   'test/kit/tx/service-transact',
   'test/kv/store.property',
+  'test/machine/range-condition',
 ]);
 const kitTests = vitest('kit tests', [
   'test/kit/tx/',
