@@ -272,14 +272,15 @@ describe('shared commits', () => {
           if (ms > 0) await sleep(ms);
         })
         .then(() => ended.push(name));
-    const slow = call('slow', ['a'], 1000);
+    const slow = call('slow', ['a', 'b'], 1000);
     await cluster.advance(500);
     await all(call('first', ['a']));
-    // The slow function has had a conflict, and runs again.
-    await cluster.advance(700);
-    const calls = [call('behind', ['a', 'b']), call('free', ['b']), slow];
-    await all(...calls);
-    expect(ended).toEqual(['first', 'free', 'slow', 'behind']);
+    // The slow function has had a conflict, and runs again. Two calls wait for it.
+    await cluster.advance(600);
+    const second = call('second slow', ['a'], 300);
+    await cluster.advance(400);
+    await all(slow, second, call('behind', ['b', 'c']), call('free', ['c']));
+    expect(ended).toEqual(['first', 'free', 'slow', 'behind', 'second slow']);
   });
 
   test('a slow function is not starved by the fast ones of its client', async () => {
