@@ -41,7 +41,8 @@ export interface EntitiesInDatabase<T, Connection> extends EntitySchema<T> {
   /**
    * Database as for `withFence`. Each update runs `load` and `save` in one transaction, on
    * PostgreSQL at the level `repeatable read` unless the default is `serializable`. If other code
-   * changes a row that `save` writes meanwhile, the transaction and the change run again.
+   * changes a row that `save` writes meanwhile, the transaction and the change run again. On
+   * SQLite, an update calls `load` twice, which must give the same value for an unchanged row.
    *
    * Entities in databases share one place in memory for each id, whatever their table. Requests
    * share a call of `load` or `save`, so neither may rely on `AsyncLocalStorage`.

@@ -2,16 +2,20 @@
  * Rows of the user's database as the place of a value, behind the fence of their shard.
  *
  * A row has no revision, and other code may write it. So `load`, the changes and `save` run in one
- * transaction. PostgreSQL refuses its write if another writer has come between, and SQLite lets no
- * other writer in.
+ * transaction, whose write PostgreSQL refuses if another writer has come between.
+ *
+ * On SQLite, all code shares one connection, and would join a transaction that awaits anything. So
+ * the changes run before it, and the transaction saves only if a second `load` gives the same row.
  */
 import type { ClientEnvironment } from '../../base/environment.ts';
 import { KvorumError, messageOf } from '../../errors.ts';
 import { encoded, json, type Codec } from '../codec.ts';
+import { isSqlite } from '../fence/sql-drivers.ts';
 import { withLockRuntime } from '../locks/lock-loader.ts';
 import type { Ownership } from '../shards/ownership.ts';
 import type { Changes, StoredValue, ValuePlace, WriteResult } from './change.ts';
 import type { EntitiesInDatabase } from './entity-types.ts';
+import { isSame } from './json-values.ts';
 import { rowToSave } from './saved-row.ts';
 
 const JSON_CODEC = json();
@@ -43,26 +47,40 @@ export class RowPlace implements ValuePlace {
     this.#shard = shard;
   }
 
-  read(): Promise<StoredValue> {
-    return this.#fenced(async (connection) => storedOf(await this.store.load(connection, this.#id)), false);
+  async read(): Promise<StoredValue> {
+    return await storedOf(await this.#load());
   }
 
   async write(changes: Changes): Promise<WriteResult> {
+    const [{ store }, id] = [this, this.#id];
     const state = { isSaving: false, isNew: false };
+    /** Calls the changes. Gives the function that saves, or the result if nothing has changed. */
+    const prepare = async (loaded: unknown): Promise<WriteResult | ((connection: unknown) => unknown)> => {
+      const read = await storedOf(loaded);
+      // The callers have got their errors if the database was silent for too long.
+      this.#checkTrust();
+      const next = await changes.apply(read);
+      if (next?.isChanged !== true) return { read };
+      Object.assign(state, { isSaving: true, isNew: read.bytes === null });
+      const row = next.bytes && (await rowToSave(this.#codec, id, loaded, next.bytes));
+      const written = await storedOf(row);
+      return (connection) => andThen(store.save(connection, id, row), () => ({ written }));
+    };
     try {
-      return await this.#fenced(async (connection) => {
-        const loaded = await this.store.load(connection, this.#id);
-        const read = await storedOf(loaded);
-        // The callers have got their errors if the database was silent for too long.
-        this.#checkTrust();
-        const next = await changes.apply(read);
-        if (next?.isChanged !== true) return { read };
-        Object.assign(state, { isSaving: true, isNew: read.bytes === null });
-        const row = next.bytes && (await rowToSave(this.#codec, this.#id, loaded, next.bytes));
-        const written = await storedOf(row);
-        await this.store.save(connection, this.#id, row);
-        return { written };
-      }, true);
+      if (!isSqlite(store.db)) {
+        return await this.#fenced(async (connection) => {
+          const save = await prepare(await store.load(connection, id));
+          return typeof save === 'function' ? save(connection) : save;
+        }, true);
+      }
+      const loaded = await this.#load();
+      const save = await prepare(loaded);
+      if (typeof save !== 'function') return save;
+      return await this.#fenced((connection) =>
+        andThen(store.load(connection, id), (again) =>
+          isSame(again ?? null, loaded ?? null) ? save(connection) : { conflict: null },
+        ),
+      );
     } catch (error) {
       // The fence distrusts the shard after each commit whose outcome it does not know.
       const isCertain = !this.#shard.isDistrusted;
@@ -77,6 +95,10 @@ export class RowPlace implements ValuePlace {
     }
   }
 
+  #load(): Promise<unknown> {
+    return this.#fenced((connection) => this.store.load(connection, this.#id));
+  }
+
   /** A commit without an answer may still be under way. Only a new claim waits for it. */
   #checkTrust(): void {
     if (!this.#shard.isDistrusted) return;
@@ -86,7 +108,7 @@ export class RowPlace implements ValuePlace {
     );
   }
 
-  async #fenced<T>(work: (connection: unknown) => Promise<T>, detectsWriters: boolean): Promise<T> {
+  async #fenced<T>(work: (connection: unknown) => unknown, detectsWriters = false): Promise<T> {
     this.#checkTrust();
     const silence = Promise.withResolvers<never>();
     const cancel = this.#environment.after(SILENCE_MS, () => {
@@ -98,6 +120,12 @@ export class RowPlace implements ValuePlace {
     const result = withLockRuntime(({ runFenced }) => runFenced(this.store.db, this.#shard, work, detectsWriters));
     return (await Promise.race([result, silence.promise]).finally(cancel)) as T;
   }
+}
+
+/** Like `then`, but calls `next` at once for a value that is no promise. */
+function andThen(value: unknown, next: (value: unknown) => unknown): unknown {
+  const isPromise = typeof (value as PromiseLike<unknown> | null)?.then === 'function';
+  return isPromise ? Promise.resolve(value).then(next) : next(value);
 }
 
 async function storedOf(row: unknown): Promise<StoredValue> {
