@@ -93,6 +93,8 @@ export class ChangeQueues {
   /** Never rejects. */
   async #drain(name: string, queue: Set<Call>): Promise<void> {
     this.#queues.set(name, queue);
+    // Callers that the last commit has answered return together, and should share the next one.
+    await Promise.resolve();
     let limit = MAX_BATCH_CALLS;
     while (queue.size > 0) {
       const refused = await this.#commitNext(queue, limit);

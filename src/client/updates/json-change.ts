@@ -23,6 +23,7 @@ import {
   isPlainData,
   isSame,
   LONG_NUMBER,
+  LONG_NUMBER_DIGITS,
   parseExactly,
   readingOf,
   type JsonObject,
@@ -48,20 +49,28 @@ export interface JsonChange {
   readonly change: (value: unknown) => unknown;
 }
 
-/** Calls the change with `value`, which is `before` decoded. Resolves with the bytes to store. */
-export async function changeJson(
+/** Calls the change with `value`, which is `before` decoded. Gives the bytes to store. */
+export function changeJson(
   { key, codec, change }: JsonChange,
   before: Uint8Array | null,
   value: unknown,
-): Promise<Uint8Array | null> {
-  const origin = before && originOf(codec, textOf(before)!, value);
+): Uint8Array | null | Promise<Uint8Array> {
+  const origin = before && originOf(codec, before, value);
   const merge = origin && new Merge(origin);
   const result = change(merge === null ? value : merge.marked(value));
   if (result === null) return null;
   if (!isPlainData(result)) jsonText(`the next value of ${JSON.stringify(key)}`, result);
-  if (merge !== null && isSame(result, origin!.seen)) return before;
+  if (merge === null) return encoded(codec, result as never) as Promise<Uint8Array>;
+  return isSame(result, origin!.seen) ? before : mergedBytes(key, codec, merge, result);
+}
+
+async function mergedBytes(
+  key: string,
+  codec: Codec<unknown, never>,
+  merge: Merge,
+  result: unknown,
+): Promise<Uint8Array> {
   const bytes = (await encoded(codec, result as never)) as Uint8Array;
-  if (merge === null) return bytes;
   const next = await faithful(codec, merge.of(result, JSON.parse(textOf(bytes)!)));
   if (next !== undefined) return utf8(JSON.stringify(next));
   throw new KvorumError(
@@ -73,7 +82,9 @@ export async function changeJson(
 }
 
 /** Returns null if the function sees exactly what is stored. */
-function originOf(codec: Codec<unknown, never>, text: string, value: unknown): Origin | null {
+function originOf(codec: Codec<unknown, never>, before: Uint8Array, value: unknown): Origin | null {
+  if (!hasSchema(codec) && before.length < LONG_NUMBER_DIGITS) return null;
+  const text = textOf(before)!;
   if (!hasSchema(codec) && !LONG_NUMBER.test(text)) return null;
   const seen = comparableText(value);
   return seen === text ? null : { stored: parseExactly(text), seen: JSON.parse(seen) };

@@ -16,6 +16,7 @@ const SOURCE_TEXT = JSON as { rawJSON?(text: string): object; isRawJSON?(value: 
 
 /** Matches each JSON text with a number that JavaScript may round, such as an id of 64 bits. */
 export const LONG_NUMBER = /\d[\d.]{15}/u;
+export const LONG_NUMBER_DIGITS = 16;
 
 export function isJsonCodec({ encode }: { readonly encode: object }): boolean {
   return jsonEncoders.has(encode);

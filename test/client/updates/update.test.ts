@@ -149,6 +149,15 @@ describe('entities', () => {
     expect(await all(counts.get('a'))).toEqual(['ERR_NOT_OWNER']);
   });
 
+  test('callers that repeat their updates keep sharing one commit', async () => {
+    const counts = instance.entities<number>({ prefix: 'n/' });
+    const repeat = async (): Promise<void> => {
+      for (let left = 5; left > 0; left--) await counts.update('a', plusOne);
+    };
+    await all(...Array.from({ length: 8 }, repeat));
+    expect(await all(client.get('n/a'))).toMatchObject([{ value: '40', version: 5 }]);
+  });
+
   test('a read sees the write of another client after a second', async () => {
     const counts = instance.entities<number>({ prefix: 'n/' });
     await all(counts.update('a', plusOne));
@@ -210,6 +219,25 @@ describe('entities', () => {
     for (const id of ['42', '042', '42', '042']) await all(counts.update(id, plusOne));
     db.exec('update counts set n = n + 10');
     expect([await all(counts.update('42', (old) => old)), saves]).toEqual([[14], 4]);
+  });
+
+  test('on SQLite, other code is never inside the transaction of an update, and loses no write', async () => {
+    const db = new DatabaseSync(':memory:');
+    onTestFinished(() => db.close());
+    db.exec(`${FENCE_SQL.table}; create table counts (n int); insert into counts values (0)`);
+    const counts = instance.entities<number>({
+      db,
+      load: (own: DatabaseSync) => own.prepare('select n from counts').get()?.['n'] as number,
+      save: (own: DatabaseSync, _, n) => own.prepare('update counts set n = ?').run(n),
+    });
+    const writeBeside = async (): Promise<void> => {
+      for (let left = 500; left > 0; left--) {
+        await Promise.resolve();
+        db.exec('begin; update counts set n = n + 1; commit');
+      }
+    };
+    expect(await all(counts.update('a', plusOne), writeBeside())).toEqual([expect.any(Number), undefined]);
+    expect(db.prepare('select n from counts').all()).toEqual([{ n: 501 }]);
   });
 
   test('save gets the output of the schema', async () => {
