@@ -57,6 +57,11 @@ export async function openPostgres(sandbox: ProcessSandbox): Promise<string> {
   return urlOf(await startPostgres(sandbox, postgresPrograms()));
 }
 
+/** Starts a PostgreSQL server that ends with the sandbox, and resolves with its URL. */
+export async function startDatabase(sandbox: ProcessSandbox): Promise<string> {
+  return urlOf(await startPostgres(sandbox, postgresPrograms()));
+}
+
 function urlOf({ port }: PeerServer): string {
   return `postgresql://postgres@127.0.0.1:${port}/postgres`;
 }

@@ -4,10 +4,9 @@ import { NODES } from '../cluster.ts';
 import { EtcdCluster } from '../etcd-cluster.ts';
 import { CHECKOUT, KvorumCluster } from '../kvorum-cluster.ts';
 import { installPackages } from '../peer-packages.ts';
-import { IOREDIS, startRedis, withPostgres } from '../peers.ts';
+import { IOREDIS, startDatabase, startRedis } from '../peers.ts';
 import type { Program } from '../program.ts';
 import type { EverydayCase, EverydayRun } from './everyday-case.ts';
-import type { Sample } from './everyday-report.ts';
 import { takeTurns } from './turns.ts';
 import type { UpdateRun, UpdaterOptions } from './updates-load.ts';
 
@@ -53,27 +52,25 @@ gets a new server that syncs its commits, and a pool of 10 connections.`,
   otherSystems: [],
   own: ['entities', 'rows'],
   async *measure(run) {
-    yield* await withPostgres(run.sandbox, async (database) => {
-      const services = new Map<string, Program>();
-      for (const [at, checkout] of [CHECKOUT, ...run.checkouts].entries()) {
-        const cluster = await KvorumCluster.createOf(checkout, run.sandbox, `kvorum-${at}`);
-        await cluster.start();
-        for (const kind of ['entities', 'rows'] as const) {
-          const options = { kind, checkout, endpoints: cluster.endpoints('http'), instances: 1, database };
-          const service = run.sandbox.converse(process.execPath, [
-            LOAD,
-            JSON.stringify(options satisfies UpdaterOptions),
-          ]);
-          await service.readLine();
-          services.set(at === 0 ? kind : `${kind} of ${checkout}`, service);
-        }
-      }
-      const samples: Sample[] = [];
-      for await (const sample of takeTurns(run, SHAPES, services)) samples.push(sample);
-      return samples;
-    });
+    yield* takeTurns(run, SHAPES, await startOwners(run));
   },
 };
+
+async function startOwners({ sandbox, checkouts }: EverydayRun): Promise<Map<string, Program>> {
+  const database = await startDatabase(sandbox);
+  const services = new Map<string, Program>();
+  for (const [at, checkout] of [CHECKOUT, ...checkouts].entries()) {
+    const cluster = await KvorumCluster.createOf(checkout, sandbox, `kvorum-${at}`);
+    await cluster.start();
+    for (const kind of ['entities', 'rows'] as const) {
+      const options: UpdaterOptions = { kind, checkout, endpoints: cluster.endpoints('http'), instances: 1, database };
+      const service = sandbox.converse(process.execPath, [LOAD, JSON.stringify(options)]);
+      await service.readLine();
+      services.set(at === 0 ? kind : `${kind} of ${checkout}`, service);
+    }
+  }
+  return services;
+}
 
 async function startServices({ sandbox, etcd, hasRedlock, checkouts }: EverydayRun): Promise<Map<string, Program>> {
   const services = new Map<string, Program>();
