@@ -373,7 +373,9 @@ describe('entities', () => {
     const before = await tokenOf();
     expect(await all(counts.update('a', plusOne, { timeout: '1s' }))).toEqual(['ERR_TIMEOUT']);
     expect(await tokenOf()).toBe(before);
-    await cluster.advance('35s');
+    // The silent transaction may still commit, so no other may begin before a new claim.
+    expect(await all(counts.update('a', plusOne, { timeout: '2m' }))).toEqual(['ERR_SHARD_LOST']);
+    await cluster.advance('5s');
     expect(await tokenOf()).toBeGreaterThan(before);
   });
 

@@ -88,10 +88,10 @@ export const updates = inArea('shards', [
   },
   {
     name: 'entity-outlives-a-failed-write',
-    file: 'src/client/updates/value-cache.ts',
-    about: 'A failed write drops the value from memory.',
-    find: '.finally(() => this.delete(name))',
-    replace: '',
+    file: 'src/client/updates/own-writes.ts',
+    about: 'Nothing is cached while a write has an unknown outcome.',
+    find: '? Number.NaN :',
+    replace: '? 0 :',
   },
   {
     name: 'entity-outlives-its-shard',
