@@ -140,7 +140,8 @@ export interface StepOptions<T = unknown> extends StepChanges {
    *
    * The count may begin again with a new owner. A call that was never sent does not count: with an
    * open circuit breaker, an unavailable database, or a timeout in the queue of an `httpClient` or
-   * `rateLimit`.
+   * `rateLimit`. But a step without a key may have paid before an outage. So with 1, and with an
+   * undo or `irreversible`, a strict service counts the breaker and the database too.
    */
   readonly attempts?: number | undefined;
   /**

@@ -240,6 +240,29 @@ describe('a step that has not used its key', () => {
     expect([bank.payments, await world.order()]).toMatchObject([attempts + 1, WAITING]);
   });
 
+  test.for([
+    { limits: { attempts: 1 }, outage: 'database', state: 'stuck' },
+    { limits: { attempts: 1 }, outage: 'breaker', state: 'stuck' },
+    { limits: { attempts: 2 }, outage: 'database', state: 'finished' },
+  ])('with $limits, an outage of the $outage leaves it $state', async ({ limits, outage, state }) => {
+    const world = await LedgerWorld.create();
+    const bank = { isDown: true, payments: 0 };
+    const pay = (): void => {
+      bank.payments++;
+      if (bank.isDown) throw outage === 'database' ? world.outage : new KvorumError('ERR_BREAKER_OPEN', 'open');
+    };
+    await world.up(
+      (orders) => orders.flow('checkout', (run) => run.step('pay', pay, { ...limits, irreversible: true })),
+      STRICT,
+    );
+    await world.start();
+    await world.cluster.advance('30s');
+    bank.isDown = false;
+    await world.cluster.advance('5s');
+    expect((await world.order()).state).toBe(state);
+    expect(bank.payments === 1).toBe(state === 'stuck');
+  });
+
   test('is repeated only for its retryFor, and an operator can settle it', async () => {
     const { world, bank } = await payOut({ retryFor: '2s' }, false);
     await world.cluster.advance('2s');

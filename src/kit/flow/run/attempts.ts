@@ -98,6 +98,8 @@ export interface OutcomeDoubt {
   readonly isKeyless: boolean;
   /** Fields for the entry of the step, by which the next owner knows that. */
   readonly keyUse: KeyUse;
+  /** An attempt without the key counts even if an outage has ended it. */
+  readonly countsOutages: boolean;
   countAttempt(isKeyUsed: boolean): void;
   show(): void;
 }
@@ -279,7 +281,10 @@ export async function attempt(
       if (!requests.hasThrown(error)) isUncertain = true;
       const isRefused = (NonRetryableError.is(error) || (doubt !== undefined && isDeclined(error))) && !untilSuccess;
       if (isRefused) refusals++;
-      const isAttempt = !isNoAttempt(context, error);
+      // The step may have paid before it met the outage, and no key makes a repetition safe.
+      const mayHavePaid = doubt?.countsOutages === true && !isKeyUsed() && isOutage(context, error);
+      if (mayHavePaid) isUncertain = true;
+      const isAttempt = mayHavePaid || !isNoAttempt(context, error);
       if (isAttempt) attempts++;
       if (isAttempt) doubt?.countAttempt(isKeyUsed());
       const askedMs = retryAfterMs(error, environment.wallNow());
@@ -336,4 +341,8 @@ function isOwned(shard: Shard): boolean {
  */
 function isNoAttempt({ database }: KitContext, error: unknown): boolean {
   return isRefusal(error) || database?.isUnavailable(error) === true;
+}
+
+function isOutage({ database }: KitContext, error: unknown): boolean {
+  return KvorumError.is(error, 'ERR_BREAKER_OPEN') || database?.isUnavailable(error) === true;
 }

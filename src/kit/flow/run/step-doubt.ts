@@ -83,6 +83,11 @@ export class StepDoubt implements OutcomeDoubt {
     return this.#keyUse.keylessAttempts !== undefined;
   }
 
+  /** Only `attempts: 1` forbids repetitions. Other steps must survive an outage of the database. */
+  get countsOutages(): boolean {
+    return this.#attempts === 1 && this.#keyUse.hasUsedKey !== true;
+  }
+
   countAttempt(isKeyUsed: boolean): void {
     const { hasUsedKey = isKeyUsed, keylessAttempts = 0 } = this.#keyUse;
     this.#keyUse = hasUsedKey ? { hasUsedKey } : { keylessAttempts: keylessAttempts + 1 };
