@@ -25,7 +25,7 @@ export interface HttpClientOptions {
   /**
    * Base URL of a host that is not in the service registry. Default: each request goes to an
    * instance of the service whose name the client has. Only then does a request that a sharded
-   * instance refuses go on to the owner.
+   * instance refuses go on to the owner. If the URL is that of the instance, its refusal is final.
    */
   readonly url?: string | undefined;
   /**
@@ -90,6 +90,8 @@ const REQUEST_OPTIONS: OptionNames<HttpRequestOptions> = { headers: true, idempo
 
 const DEFAULT_CONCURRENCY = 100;
 const DEFAULT_RESPONSE_BYTES = 10 * 2 ** 20;
+/** Longest wait for the shard map after a refusal. Without the map, the request is repeated. */
+const LOOKUP_MS = 500;
 
 /** Retryable errors that only the caller should repeat, later. */
 const FINAL: ReadonlySet<ErrorCode> = new Set<ErrorCode>(['ERR_BREAKER_OPEN', 'ERR_OVERLOADED', 'ERR_CLOSED']);
@@ -288,13 +290,40 @@ export class HttpClient {
 
   #send(path: string, request: CallRequest): Promise<HttpAnswer> {
     const { url } = this.#options;
-    if (url !== undefined) return exchange(urlOf(url, path), request).catch(throwAsFinal);
+    if (url !== undefined) return this.#sendToUrl(urlOf(url, path), request);
     const picker = this.#parts.pick();
     return this.#sendToInstance(picker, path, request).catch(async (error: unknown) => {
       if (!KvorumError.is(error, 'ERR_NO_INSTANCE')) throw error;
       await this.#instanceWait.wait(picker, request.signal);
       return await this.#sendToInstance(picker, path, request);
     });
+  }
+
+  async #sendToUrl(url: URL, request: CallRequest): Promise<HttpAnswer> {
+    const isFirst = request.refusedShards.size === 0;
+    try {
+      return await exchangeForOneShard(url, request);
+    } catch (error) {
+      const isFinal = isFirst && KvorumError.is(error, 'ERR_NOT_OWNER') && (await this.#isOtherInstance(url, error));
+      throw isFinal ? asFinal(error) : error;
+    }
+  }
+
+  /**
+   * Whether `url` is the address of an instance other than the owner that `refusal` names. Any
+   * other URL may be that of a load balancer, through which a repetition can reach the owner.
+   */
+  async #isOtherInstance({ origin }: URL, { details: { space, address } }: KvorumError): Promise<boolean> {
+    const isAt = (each: unknown): boolean => typeof each === 'string' && URL.parse(baseOf(each))?.origin === origin;
+    if (typeof address !== 'string' || isAt(address)) return false;
+    try {
+      const timeout = Math.ceil(Math.min(LOOKUP_MS, this.#attemptMs / 4));
+      const { instances } = await this.#context.client.shards(String(space)).get({ timeout });
+      return instances.some((instance) => isAt(instance.address));
+    } catch {
+      // The space may be in another cluster.
+      return false;
+    }
   }
 
   #sendToInstance(picker: Picker, path: string, request: CallRequest): Promise<HttpAnswer> {
@@ -344,11 +373,12 @@ interface CallRequest extends HttpRequest {
   readonly refusedShards: Set<string>;
 }
 
-/** A fixed URL does not lead to the owner of a shard, so its refusal is final like any 409. */
-function throwAsFinal(error: unknown): never {
-  if (!KvorumError.is(error, 'ERR_NOT_OWNER')) throw error;
-  const { message, cause, code, details, outcome } = error;
-  throw Object.assign(new NonRetryableError(message, { cause }), { code, details, outcome });
+/** Makes a refusal final like any 409. It keeps its brand, so `KvorumError.is` still knows it. */
+function asFinal(refusal: KvorumError): NonRetryableError {
+  const { message, cause, code, details, outcome } = refusal;
+  const final = new NonRetryableError(message, { cause });
+  for (const brand of Object.getOwnPropertySymbols(refusal)) Object.defineProperty(final, brand, { value: true });
+  return Object.assign(final, { code, details, outcome, retryable: false });
 }
 
 /** A handler that needs two owners succeeds nowhere, and each attempt may repeat its first half. */

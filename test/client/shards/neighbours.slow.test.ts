@@ -1,7 +1,7 @@
 /** Shards beside their callers: routes inside of calls, and services of the kit. */
 import { beforeEach, expect, test, vi } from 'vitest';
 
-import type { KvorumError } from '../../../src/client/index.ts';
+import { KvorumError } from '../../../src/client/index.ts';
 import type { NotOwnerError } from '../../../src/client/shards/not-owner.ts';
 import { NonRetryableError, service } from '../../../src/kit/index.ts';
 import { simCluster, type SimCluster } from '../../../src/testing/index.ts';
@@ -132,24 +132,24 @@ test('httpClient follows a refusal to the owner, but only if that is registered'
   expect(outcomes).toContainEqual(expect.objectContaining({ code: 'ERR_NOT_OWNER' }));
 });
 
-test('with a fixed url, the refusal of a sharded instance is final', async () => {
+test.for([
+  { host: 'a', owner: 'b', isFinal: true },
+  { host: 'a', owner: 'a', isFinal: false },
+  { host: 'balancer', owner: 'b', isFinal: false },
+])('with the fixed url of $host, a refusal that names $owner is final: $isFinal', async ({ host, owner, isFinal }) => {
+  await cluster.run(cluster.client().shards('accounts').join({ address: 'a.example', shards: 16 }));
   let calls = 0;
-  cluster.serve('a.example', () => {
-    calls++;
-    return new Response(null, { status: 409, headers: { 'Kvorum-Owner': 'space=accounts&shard=3&version=1' } });
-  });
+  const headers = { 'Kvorum-Owner': `space=accounts&shard=3&version=1&address=${owner}.example` };
+  cluster.serve(`${host}.example`, () => new Response(null, ++calls < 6 ? { status: 409, headers } : {}));
   const app = await cluster.startProcess(async (options) => {
     const payments = service('payments', options);
     await payments.start();
-    return payments.httpClient('accounts', { url: 'http://a.example' });
+    return payments.httpClient('accounts', { url: `http://${host}.example` });
   });
-  const error = await app.run((accounts) => accounts.get('/42').catch((thrown: unknown) => thrown));
-  expect([NonRetryableError.is(error), calls]).toEqual([true, 1]);
-  expect(error).toMatchObject({
-    code: 'ERR_NOT_OWNER',
-    details: { shard: 3 },
-    cause: { code: 'ERR_HTTP_RESPONSE', details: { status: 409 } },
-  });
+  const result = await app.run((accounts) => accounts.get('/42').catch((thrown: unknown) => thrown));
+  expect([NonRetryableError.is(result), KvorumError.is(result), calls]).toEqual([isFinal, isFinal, isFinal ? 1 : 6]);
+  const cause = { code: 'ERR_HTTP_RESPONSE', details: { status: 409 } };
+  expect(result).toMatchObject(isFinal ? { code: 'ERR_NOT_OWNER', details: { shard: 3 }, cause } : { status: 200 });
 });
 
 test('httpClient stops at a handler that needs two owners', async () => {
@@ -158,11 +158,10 @@ test('httpClient stops at a handler that needs two owners', async () => {
     const headers = { 'Kvorum-Owner': `space=accounts&shard=${calls++ % 2}&version=1` };
     return new Response(null, { status: 409, headers });
   });
-  await cluster.run(cluster.client().services.register('accounts', { address: 'a.example' }));
   const app = await cluster.startProcess(async (options) => {
     const payments = service('payments', options);
     await payments.start();
-    return payments.httpClient('accounts');
+    return payments.httpClient('accounts', { url: 'http://a.example' });
   });
   const transfer = (idempotencyKey?: string): Promise<unknown> =>
     app.run((accounts) => accounts.post('/transfers', {}, { idempotencyKey }));
