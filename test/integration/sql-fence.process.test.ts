@@ -11,6 +11,7 @@ import { DatabaseSync } from 'node:sqlite';
 import pg from 'pg';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 
+import { MARKED_CHECK, MARKED_CLAIM } from '../../src/client/fence/postgres-claim.ts';
 import { checkFence, claimFence, FENCE_SQL, KvorumError, type TokenHolder } from '../../src/client/index.ts';
 import { needs } from '../support/needs.ts';
 import { PostgresServer } from './postgres.ts';
@@ -25,9 +26,19 @@ const lost = (code: 'ERR_LOCK_LOST' | 'ERR_SHARD_LOST', claimed: number | null):
 
 test('the statements in docs/locks.md equal those of the client', () => {
   const page = readFileSync(path.join(import.meta.dirname, '../../docs/locks.md'), 'utf8');
-  for (const statement of [FENCE_SQL.table, FENCE_SQL.postgres.claim, FENCE_SQL.postgres.check]) {
+  for (const statement of [FENCE_SQL.table, MARKED_CLAIM, MARKED_CHECK]) {
     expect(page).toContain(`\n${statement};\n`);
   }
+});
+
+test('a mock that knows only FENCE_SQL passes, and the error of another mock names the remedy', async () => {
+  const known: readonly string[] = Object.values(FENCE_SQL.postgres);
+  const mock = { query: async (text: string) => ({ rows: known.includes(text) ? [{ token: 1 }] : [] }) };
+  const holder = { name: 'mock', token: 1 };
+  await claimFence(mock, holder);
+  await checkFence(mock, holder);
+  const orders = { query: async () => ({ rows: [{ id: 1 }, { id: 2 }] }) };
+  await expect(claimFence(orders, holder)).rejects.toThrow('A mock must give one row for kvorum_fence');
 });
 
 describe('PostgreSQL', needs('postgres'), () => {
@@ -66,6 +77,29 @@ describe('PostgreSQL', needs('postgres'), () => {
     const what = `${count} claims wait for a transaction`;
     await until(async () => (await admin.query(waiting)).rowCount === count, { what });
   }
+
+  test('the claim of FENCE_SQL keeps the lock_timeout of its caller', async () => {
+    const connection = await admin.connect();
+    await connection.query('begin');
+    await connection.query(FENCE_SQL.postgres.claim, ['patient', -1, 1]);
+    const { rows } = await connection.query('show lock_timeout');
+    connection.release(true);
+    expect(rows).toEqual([{ lock_timeout: '0' }]);
+  });
+
+  test('a role that may not take advisory locks is fenced too', async () => {
+    await admin.query(`create role plain login; grant all on kvorum_fence to plain;
+      revoke execute on function pg_try_advisory_xact_lock_shared(bigint) from public`);
+    const db = new pg.Client(server.url.replace('postgres@', 'plain@'));
+    onTestFinished(() => db.end());
+    await db.connect();
+    const holder = { name: 'plain', token: 2 };
+    await claimFence(db, holder);
+    await db.query('begin');
+    for (const each of [holder, { ...holder }]) await checkFence(db, each);
+    await db.query('commit');
+    await expect(claimFence(db, { ...holder, token: 1 })).rejects.toEqual(lost('ERR_LOCK_LOST', 2));
+  });
 
   describe.for(levels)('%s', (level) => {
     const nameOf = (situation: string): string => `${situation}/${level}`;

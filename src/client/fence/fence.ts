@@ -32,30 +32,24 @@ export type OrmDatabase =
 /** Value of the column `shard` for a lock. The column `space` contains the name of the lock. */
 const LOCK = -1;
 
-/** These locks exclude nobody. They show whose session this is: see postgres-claim.ts. */
-const MARKS = `pg_try_advisory_xact_lock_shared(~hashtextextended('kvorum ' || space, shard)) as fence,
-    pg_try_advisory_xact_lock_shared(hashtextextended('kvorum ' || space, shard) # token) as holder`;
-
 /**
  * Statements of `claimFence` and `checkFence`. Their parameters are space, shard and token; for a
  * lock its name, -1 and its token. A statement that returns no row has refused the token.
+ *
+ * On PostgreSQL, both functions add a timeout and advisory locks if the database permits that.
  */
 export const FENCE_SQL = {
   /** For a migration. */
   table: `create table if not exists kvorum_fence (
   space text not null, shard int not null, token bigint not null, primary key (space, shard))`,
   postgres: {
-    claim: `insert into kvorum_fence (space, shard, token)
-  select space, shard, token from (values ($1::text, $2::int, $3::bigint)) as claim (space, shard, token),
-    set_config('lock_timeout', '10000', true),
-    ${MARKS}
+    claim: `insert into kvorum_fence (space, shard, token) values ($1, $2, $3)
   on conflict (space, shard) do update set token = excluded.token where kvorum_fence.token <= excluded.token
   returning token`,
     // The transaction of a paused holder would block the next claim for ever. The first timeout
     // ends it while the server waits for a statement, the second while the server sends a result.
     check: `select set_config('idle_in_transaction_session_timeout', '5000', true),
-    set_config('tcp_user_timeout', '5000', true),
-    ${MARKS}
+    set_config('tcp_user_timeout', '5000', true)
   from kvorum_fence where space = $1 and shard = $2 and token = $3 for share`,
   },
   sqlite: {
@@ -65,6 +59,9 @@ export const FENCE_SQL = {
     check: 'select token from kvorum_fence where space = ? and shard = ? and token = ?',
   },
 } as const;
+
+/** Checks that match the claims of postgres-claim.ts. `last` is for the copy of a holder. */
+export const CHECKS = { byHolder: new WeakMap<TokenHolder, string>(), last: FENCE_SQL.postgres.check as string };
 
 /** The token with which a holder has claimed its fence, by database. */
 export const CLAIMS = new WeakMap<TokenHolder, WeakMap<object, number>>();
@@ -110,7 +107,7 @@ export function noteClaim(db: object, holder: TokenHolder): void {
 }
 
 async function checkInPostgres(db: PostgresDatabase, holder: TokenHolder): Promise<void> {
-  const row = await rowInPostgres(db, FENCE_SQL.postgres.check, valuesOf(holder));
+  const row = await rowInPostgres(db, CHECKS.byHolder.get(holder) ?? CHECKS.last, valuesOf(holder));
   // Checked after the query: a `begin` that the caller did not await has taken effect by now.
   if (isInTransaction(db) === false) throw checkOutsideTransaction();
   if (row === undefined) throw refusal(holder, await newestInPostgres(db, holder));

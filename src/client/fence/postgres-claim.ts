@@ -5,10 +5,13 @@
  * that is paused there would keep its row of `kvorum_fence` locked for ever. PostgreSQL does not
  * tell who shares the lock of a row, so each claim and check marks its transaction with two shared
  * advisory locks. With `fence` as the hash of the row's key, they are `~fence` and `fence # token`.
+ *
+ * A role may lack the right to take advisory locks, and a mock may know only the statements of
+ * `FENCE_SQL`. Both get those plain statements, whose claim waits without a limit.
  */
 import { KvorumError } from '../../errors.ts';
 import { claimInTransaction, FENCE_SQL, inPostgres, nameOf, newestInPostgres, noteClaim } from './fence.ts';
-import { refusal, rowInPostgres, valuesOf, type TokenHolder } from './fence.ts';
+import { CHECKS, refusal, rowInPostgres, valuesOf, type TokenHolder } from './fence.ts';
 import { isInTransaction, type PostgresDatabase } from './sql-drivers.ts';
 
 /** Sends a statement with the parameters space, shard and token, and resolves with its row. */
@@ -20,12 +23,24 @@ const INSUFFICIENT_PRIVILEGE = '42501';
 const LOCK_TIMEOUT = '55P03';
 const CANCELED = '57014';
 
-/** The `lock_timeout` of `FENCE_SQL.postgres.claim`: twice the idle timeout of the check. */
+/** The `lock_timeout` of a claim: twice the idle timeout of the check. */
 const CLAIM_WAIT_MS = 10_000;
 /** Limits the repetitions of a claim. Each conflict means that another claim was committed. */
 const CLAIM_ATTEMPTS = 10;
 /** Waits of one claim. The transactions of earlier releases have no marks, but may be only slow. */
 const MAX_WAITS = 3;
+
+/** These locks exclude nobody. They show whose session this is. */
+const MARKS = `pg_try_advisory_xact_lock_shared(~hashtextextended('kvorum ' || space, shard)) as fence,
+    pg_try_advisory_xact_lock_shared(hashtextextended('kvorum ' || space, shard) # token) as holder`;
+
+export const MARKED_CHECK = FENCE_SQL.postgres.check.replace('\n  from', `,\n    ${MARKS}\n  from`);
+export const MARKED_CLAIM = `insert into kvorum_fence (space, shard, token)
+  select space, shard, token from (values ($1::text, $2::int, $3::bigint)) as claim (space, shard, token),
+    set_config('lock_timeout', '${CLAIM_WAIT_MS}', true),
+    ${MARKS}
+  on conflict (space, shard) do update set token = excluded.token where kvorum_fence.token <= excluded.token
+  returning token`;
 
 /** Locks of other sessions in this database. A table in another schema has other holders. */
 const LOCKS = `with locks as (
@@ -54,27 +69,44 @@ async function claim(db: PostgresDatabase, holder: TokenHolder): Promise<void> {
   const values = valuesOf(holder);
   if (isInTransaction(db) === true) throw claimInTransaction();
   const ask: Ask = (text) => rowInPostgres(db, text, values);
+  let isMarked = true;
+  const note = (): void => {
+    CHECKS.last = isMarked ? MARKED_CHECK : FENCE_SQL.postgres.check;
+    CHECKS.byHolder.set(holder, CHECKS.last);
+    noteClaim(db, holder);
+  };
   for (let attempt = 1, waits = 0; ; attempt++) {
     try {
-      if ((await ask(FENCE_SQL.postgres.claim)) !== undefined) return noteClaim(db, holder);
-      break;
+      if ((await ask(isMarked ? MARKED_CLAIM : FENCE_SQL.postgres.claim)) !== undefined) return note();
     } catch (error) {
+      if (isMarked && hasSqlState(error, INSUFFICIENT_PRIVILEGE)) {
+        isMarked = false;
+        continue;
+      }
       // Another claim was committed meanwhile, and the isolation level is not `read committed`.
       if (hasSqlState(error, SERIALIZATION_FAILURE) && attempt < CLAIM_ATTEMPTS) continue;
       const hasWaited = hasSqlState(error, LOCK_TIMEOUT);
       if (!hasWaited && !hasSqlState(error, CANCELED)) throw error;
       // The claim also waits for the transactions of its own holder, and for those of a newer one.
-      const claimed = Number(((await newestInPostgres(db, holder)) as { readonly token: unknown } | undefined)?.token);
-      if (claimed === holder.token) return noteClaim(db, holder);
-      if (claimed > holder.token) break;
+      const newest = await newestInPostgres(db, holder);
+      if (tokenOf(newest) === holder.token) return note();
+      if (tokenOf(newest) > holder.token) throw refusal(holder, newest);
       const hasEnded = await endEarlierHolders(ask, nameOf(holder), hasWaited);
       if (!hasWaited && !hasEnded) throw error;
       if (++waits < MAX_WAITS + Number(hasEnded)) continue;
       const pids = (await pidsOf(ask, `${PIDS} from users ${OLD}`)) ?? 'unknown';
       throw blocked(nameOf(holder), `end the long transactions that use kvorum_fence (pid ${pids})`, error);
     }
+    const newest = await newestInPostgres(db, holder);
+    if (!isMarked || tokenOf(newest) > holder.token) throw refusal(holder, newest);
+    // A database refuses a claim only for a newer token, so this is a mock.
+    isMarked = false;
   }
-  throw refusal(holder, await newestInPostgres(db, holder));
+}
+
+/** NaN without a row. */
+function tokenOf(row: unknown): number {
+  return Number((row as { readonly token: unknown } | undefined)?.token);
 }
 
 /**
