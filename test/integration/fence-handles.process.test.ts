@@ -150,19 +150,59 @@ describe('PostgreSQL', needs('postgres'), () => {
     expect((await pool.query(ROWS)).rows).toEqual([{ n: 1 }]);
   });
 
-  test('a late branch is refused while the next function has the same handle', async () => {
-    const pool = (await openPg(true)) as pg.Pool;
-    const begun = Promise.withResolvers<void>();
-    const { db, late } = await withFence(pool, HOLDER, (own) => ({
-      db: own,
-      late: begun.promise.then(() => own.query(INSERT, [1])),
-    }));
-    await withFence(pool, HOLDER, async (own) => {
-      expect(own === db).toBe(true);
-      begun.resolve();
-      await expect(late).rejects.toMatchObject({ code: 'ERR_CLOSED' });
-    });
-    expect((await pool.query(ROWS)).rows).toEqual([]);
+  /** The first function returns or throws. The second has the same holder, or another. */
+  const SUCCESSIONS = [
+    { end: 'returns', next: HOLDER },
+    { end: 'throws', next: HOLDER },
+    { end: 'returns', next: { name: 'other', token: 1 } },
+  ];
+
+  test.for(SUCCESSIONS.slice(1))(
+    'a late branch of a function that $end is refused during the next function ($next.name)',
+    async ({ end, next }) => {
+      const pool = (await openPg(true)) as pg.Pool;
+      const begun = Promise.withResolvers<void>();
+      let late: Promise<unknown>;
+      await withFence(pool, HOLDER, (own) => {
+        late = begun.promise.then(() => own.query(INSERT, [1]));
+        if (end === 'throws') throw OWN_ERROR;
+      }).catch(String);
+      await withFence(pool, next, async () => {
+        begun.resolve();
+        await expect(late).rejects.toMatchObject({ code: 'ERR_CLOSED' });
+      });
+      expect((await pool.query(ROWS)).rows).toEqual([]);
+    },
+  );
+
+  test.for(SUCCESSIONS)(
+    'a queue that began in a function that $end runs the statements of the next function ($next.name)',
+    async ({ end, next }) => {
+      const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => undefined);
+      onTestFinished(() => warn.mockRestore());
+      const pool = (await openPg(true)) as pg.Pool;
+      const job = Promise.withResolvers<() => unknown>();
+      let done: Promise<unknown>;
+      await withFence(pool, HOLDER, () => {
+        done = job.promise.then((run) => run());
+        if (end === 'throws') throw OWN_ERROR;
+      }).catch(String);
+      await withFence(pool, next, (own) => (job.resolve(() => own.query(INSERT, [1])), done));
+      expect((await pool.query(ROWS)).rows).toEqual([{ n: 1 }]);
+      // With the same handle, the job could also be a write that nobody has awaited.
+      expect(warn).toHaveBeenCalledTimes(Number(end === 'returns' && next === HOLDER));
+    },
+  );
+
+  test('after a throw, the callback of a cursor cannot write on a single client', async () => {
+    const client = (await openPg(false)) as pg.Client;
+    const late = Promise.withResolvers<unknown>();
+    await withFence(client, HOLDER, (own) => {
+      own.query(new Cursor(ROWS)).read(1, () => late.resolve(own.query(INSERT, [1]).catch((error: unknown) => error)));
+      throw OWN_ERROR;
+    }).catch(String);
+    expect(await late.promise).toMatchObject({ code: 'ERR_CLOSED' });
+    expect((await client.query(ROWS)).rows).toEqual([]);
   });
 
   test('a return beside an open cursor fails after 30 s, and writes nothing', async () => {

@@ -26,6 +26,9 @@ export const OWN_ERROR = new Error('out of stock');
 const PROGRAMS = 60;
 const ENDS = ['return', 'return', 'throw', 'commit', 'commit and throw', 'rollback'] as const;
 
+/** Connections and handles that a program has set up. A failed call retires its handle. */
+const SET_UP = new WeakSet<object>();
+
 /** `open` is called twice. It gets true for the side that uses `withFence`. */
 export async function compareSides<Db>(open: (isFenced: boolean) => Side<Db> | Promise<Side<Db>>): Promise<void> {
   const [bare, fenced] = [await open(false), await open(true)];
@@ -45,7 +48,9 @@ async function play<Db>(side: Side<Db>, seed: number, first: number, succeeded: 
   const log: string[] = [];
   const note = (what: string, value: unknown): unknown => log.push(`${what}: ${JSON.stringify(value)}`);
   const end = random.pick(ENDS);
+  let used: Db | undefined;
   const call = side.transaction(async (db) => {
+    used = db;
     for (let at = random.between(1, 6); at > 0; at--) {
       const name = random.pick(Object.keys(side.acts));
       note(name, await side.acts[name]!(db, first + 10 * at));
@@ -55,7 +60,7 @@ async function play<Db>(side: Side<Db>, seed: number, first: number, succeeded: 
     if (end.endsWith('throw')) throw OWN_ERROR;
     return end;
   });
-  note(end, await call.catch((error: Error) => inspect(error.message)));
+  note(end, await call.catch((error: Error) => (SET_UP.delete(used as object), inspect(error.message))));
   note('rows', await side.after(first));
   return log;
 }
@@ -83,10 +88,7 @@ export function objectActs<Db extends object>(method: string, send: Side<Db>['se
       Reflect.set(db, 'uses', Number(Reflect.get(db, 'uses') ?? 0) + 1),
       Reflect.get(db, 'uses') as number
     ),
-    'sets it up once': (
-      (ready) => (db: Db) =>
-        ready.has(db) || void ready.add(db)
-    )(new WeakSet<object>()),
+    'sets it up once': (db) => SET_UP.has(db) || void SET_UP.add(db),
   };
 }
 

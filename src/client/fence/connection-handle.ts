@@ -1,12 +1,15 @@
 /**
  * Handles that stand for a connection or a prepared statement in the function of `withFence`.
  *
- * A connection has one handle for all its transactions, because programs use it as the key of a
- * WeakMap and keep its prepared statements. So the handle cannot tell to which transaction a
- * statement belongs. The async context of the caller does.
+ * Programs use the handle as the key of a WeakMap, so it should stay the same. But only the handle
+ * tells a late write of an ended function from a job of the running function: if the ended function
+ * has started the loop of a queue, both have its async context. So a holder keeps its handle of a
+ * connection until a call fails. A late write can then join only a transaction of its own holder,
+ * and never after its own transaction has failed.
  */
 import type { AsyncLocalStorage } from 'node:async_hooks';
 
+import { warn } from '../../base/warning.ts';
 import { builtin } from '../transport/builtin.ts';
 import type { StatementGate } from './statement-gate.ts';
 
@@ -23,11 +26,26 @@ export type GateOf = () => StatementGate | null;
 /** Outer functions that count. A function may start its own successor without end. */
 const MAX_DEPTH = 16;
 
-/** Gates of the functions around the caller, the innermost last. Undefined before the first use. */
-let enclosing: AsyncLocalStorage<readonly { readonly connection: object; readonly gate: StatementGate }[]> | undefined;
+/** The holder as the program has passed it, and its present tokens. */
+export interface HandleOwner {
+  readonly holder: object;
+  readonly tokens: string;
+}
 
-/** The handle of each connection, and the gate of its newest transaction. */
-const handles = new WeakMap<object, { readonly handle: never; readonly newest: { gate: StatementGate } }>();
+interface KeptHandle {
+  readonly connection: object;
+  readonly handle: never;
+  readonly tokens: string;
+  /** Gate of the newest function that has got the handle. */
+  gate: StatementGate;
+}
+
+/** Gates of the functions around the caller, the innermost last. Undefined before the first use. */
+let enclosing: AsyncLocalStorage<readonly { readonly kept: KeptHandle; readonly gate: StatementGate }[]> | undefined;
+let hasWarned = false;
+
+/** Handles by connection and holder. */
+const handles = new WeakMap<object, WeakMap<object, KeptHandle>>();
 
 /**
  * Returns an object that ORMs take for `target`. Each call of a method goes to `intercept`.
@@ -88,13 +106,15 @@ export function handleOf(
 }
 
 /**
- * Calls `work` with the handle of `connection`, which `wrap` makes on first use.
+ * Calls `work` with the owner's handle of `connection`, which `wrap` makes if there is none.
  *
- * A late branch of an ended function finds its own, closed gate, even during the next transaction.
- * Other code, such as a callback of the driver, belongs to the running transaction if there is one.
+ * A statement belongs to the running function of its handle. Without such a function, it belongs to
+ * the function around its caller: a program may keep a prepared statement for other holders, and a
+ * late branch finds its own, closed gate.
  */
 export function withHandle(
   connection: object,
+  { holder, tokens }: HandleOwner,
   gate: StatementGate,
   wrap: (gateOf: GateOf) => never,
   work: Work,
@@ -102,14 +122,25 @@ export function withHandle(
   const hooks = builtin('node:async_hooks');
   if (hooks === undefined) return work(wrap(() => gate));
   const gates = (enclosing ??= new hooks.AsyncLocalStorage());
-  if (!handles.has(connection)) {
-    const newest = { gate };
-    const gateOf: GateOf = () =>
-      gates.getStore()?.findLast((each) => each.connection === connection)?.gate ??
-      (newest.gate.hasEnded ? null : newest.gate);
-    handles.set(connection, { handle: wrap(gateOf), newest });
+  const byHolder = handles.get(connection) ?? new WeakMap<object, KeptHandle>();
+  let kept = byHolder.get(holder);
+  if (kept?.tokens !== tokens || kept.gate.hasFailed) {
+    const made: KeptHandle = { connection, tokens, gate, handle: wrap(() => gateOfCaller(made)) };
+    handles.set(connection, byHolder.set(holder, (kept = made)));
   }
-  const { handle, newest } = handles.get(connection)!;
-  newest.gate = gate;
-  return gates.run([...(gates.getStore() ?? []).slice(1 - MAX_DEPTH), { connection, gate }], work, handle);
+  kept.gate = gate;
+  return gates.run([...(gates.getStore() ?? []).slice(1 - MAX_DEPTH), { kept, gate }], work, kept.handle);
+}
+
+function gateOfCaller(kept: KeptHandle): StatementGate | null {
+  const around = enclosing!.getStore()?.findLast((each) => each.kept.connection === kept.connection);
+  if (kept.gate.hasEnded) return around?.gate ?? null;
+  if (around?.kept === kept && around.gate !== kept.gate && !hasWarned) {
+    hasWarned = true;
+    warn(
+      'code that an ended function of withFence() has started uses the next transaction of its holder. ' +
+        'Await it before the function returns. If it is a queue, bind each job with AsyncResource.bind()',
+    );
+  }
+  return kept.gate;
 }

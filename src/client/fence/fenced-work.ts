@@ -1,5 +1,6 @@
 /** FencedWork is the part of a call of `withFence` that is the same on each driver. */
 import { invalidOption, KvorumError } from '../../errors.ts';
+import type { HandleOwner } from './connection-handle.ts';
 import { checkFence, claimInSqlite, CLAIMS, type TokenHolder } from './fence.ts';
 import { claimInPostgres } from './postgres-claim.ts';
 import { isInTransaction, type PostgresDatabase, type SqliteDatabase } from './sql-drivers.ts';
@@ -29,7 +30,8 @@ const lastClaims = new WeakMap<TokenHolder, Promise<unknown>>();
 /** Whether transactions are serializable by default, by database. */
 const serializable = new WeakMap<object, boolean>();
 
-export class FencedWork {
+export class FencedWork implements HandleOwner {
+  readonly holder: object;
   readonly #db: object;
   readonly #holders: readonly TokenHolder[];
   readonly #detectsWriters: boolean;
@@ -38,6 +40,11 @@ export class FencedWork {
     this.#db = db;
     this.#detectsWriters = detectsWriters;
     this.#holders = holdersOf(holder);
+    this.holder = holder as object;
+  }
+
+  get tokens(): string {
+    return this.#holders.map(({ token }) => token).join();
   }
 
   guard(): void {

@@ -54,12 +54,13 @@ export async function inPg(
       await fenced.claim(connection);
       const modes = await fenced.modes(async (text) => (await connection.query(text)).rows);
       await connection.query(`begin ${modes}`.trimEnd());
-      const result = await fenced.run(connection, gate, () => withHandle(connection, gate, wrap, work));
+      const result = await fenced.run(connection, gate, () => withHandle(connection, fenced, gate, wrap, work));
       isCommitOpen = breaks.length === 0;
       if ((await connection.query('commit')).command !== 'ROLLBACK') return result;
       isCommitOpen = false;
       throw rolledBack();
     } catch (error) {
+      gate.hasFailed = true;
       isCommitOpen &&= !isIdleTimeout(error);
       if (isCommitOpen) fenced.commitFailed(error);
       // After a failed claim, the statement only shows whether the connection still works.
@@ -86,10 +87,13 @@ async function askIfOpen(connection: PgConnection): Promise<boolean> {
 }
 
 function pgHandle(connection: PgConnection, gateOf: GateOf): never {
+  let last: StatementGate | null = null;
   return handleOf(connection, (name, method, args) => {
     if (name !== 'query' && name !== 'release') return method(...args);
     const gate = gateOf();
-    if (gate === null && !lent.has(connection)) return method(...args);
+    if (last?.hasFailed !== true) last = gate ?? last;
+    // The callback of a cursor or stream has no async context, and may follow the rollback.
+    if (gate === null && !lent.has(connection) && last?.hasFailed !== true) return method(...args);
     // The pool would give the open transaction to another caller.
     return name === 'release' ? undefined : query(gate, method, args);
   });

@@ -20,7 +20,7 @@ export async function inSqlite(db: Sqlite, fenced: FencedWork, work: Work): Prom
   db.exec('begin immediate');
   try {
     fenced.checkInSqlite(db);
-    let result = withHandle(db, gate, (gateOf) => sqliteHandle(db, gateOf), work);
+    let result = withHandle(db, fenced, gate, (gateOf) => sqliteHandle(db, gateOf), work);
     // Without an `await`, no other code can use the connection before the commit.
     if (typeof (result as PromiseLike<unknown> | null)?.then === 'function') {
       result = await result;
@@ -32,6 +32,7 @@ export async function inSqlite(db: Sqlite, fenced: FencedWork, work: Work): Prom
     return result;
   } catch (error) {
     gate.end();
+    gate.hasFailed = true;
     // After some errors, SQLite has rolled back by itself.
     if (isInTransaction(db) ?? isOpen()) rollBack(db, gate);
     throw error;

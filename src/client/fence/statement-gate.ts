@@ -35,6 +35,8 @@ export interface Committer {
 export class StatementGate {
   /** Cursors and streams that the function has opened, each with the call that closes it. */
   readonly streams = new Set<() => unknown>();
+  /** The call of `withFence` rejects, so branches of its function may still be running. */
+  hasFailed = false;
   readonly #dialect: SqlDialect;
   readonly #connection: object;
   readonly #committer: Committer;
@@ -192,7 +194,6 @@ export function rolledBack(): KvorumError {
 export function transactionEnded(): KvorumError {
   return new KvorumError(
     'ERR_CLOSED',
-    'the transaction of withFence() has ended: await everything that uses its connection before the function returns. ' +
-      'If a queue runs the statements of several functions, bind each job with AsyncResource.bind()',
+    'the transaction of withFence() has ended: await everything that uses its connection before the function returns',
   );
 }

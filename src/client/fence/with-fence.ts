@@ -38,7 +38,8 @@ export function claimFence(db: object, holder: TokenHolder): void | Promise<void
  * statements on that connection become part of its transaction.
  *
  * `work` gets a handle that behaves like the connection, except that its statements run inside the
- * transaction or not at all. With `pg` and SQLite, a connection always has the same handle.
+ * transaction or not at all. With `pg` and SQLite, a holder keeps its handle of a connection until
+ * a call fails.
  *
  * - After `work` has thrown, they are refused with ERR_CLOSED, prepared writes too. After it
  *   has returned, the commit waits for running statements, and for those that follow them at once.
