@@ -13,6 +13,23 @@ const BILLS = `const bills = await (shared.bills ??= client.put('bills/7', '{"st
 
 export const OF_CLIENT: readonly Race[] = [
   {
+    sample: ['docs/transactions.md', 'function transfer'],
+    seed: /^await client\.transact.*/mu,
+    state: "Promise.all([stored('wallets/ann'), stored('wallets/bob')])",
+    expected: { effects: ['true', 'true'], state: ['70', '30'] },
+    defect: ['${requestId}', '${caller}'],
+  },
+  {
+    sample: ['docs/transactions.md', 'pay your open orders'],
+    before: `const customer = 'ann', id = caller;
+      for (const old of ['a', 'b']) await client.put('open-orders/ann/' + old, 'true');
+      try {`,
+    after: '} catch (error) { effect(error.message) }',
+    state: "client.count({ prefix: 'open-orders/' })",
+    expected: { effects: ['pay your open orders first'], state: 3 },
+    defect: [/await tx\.list\((.*)\);/u, '(await client.list($1)).entries;'],
+  },
+  {
     sample: ['docs/client.md', 'another client was faster'],
     state: "(await client.get('orders/7')).version",
     expected: { effects: ['another client was faster'], state: 1 },
@@ -130,6 +147,27 @@ export const OF_CLIENT: readonly Race[] = [
 const SETTLE = 'await sleep(10_000)';
 
 export const OF_KIT: readonly Race[] = [
+  {
+    sample: ['docs/transactions.md', 'function placeOrder'],
+    before: "await client.put('stock/cup', '5')",
+    after:
+      "await together(); await placeOrder('ann', 'cup', 'r1'); await together(); effect(await stored('stock/cup'))",
+    skip: '15m',
+    state: "stored('stock/cup')",
+    expected: { effects: ['4', '4'], state: '5' },
+    defect: ['${requestId}', '${caller}'],
+  },
+  {
+    sample: ['docs/transactions.md', 'a repeated webhook'],
+    before: `const orders = service('orders'), payment = { id: 'p1', order: '7' };
+      const refund = orders.flow('refund', (run) => run.step('refund', () => effect('refunded')));
+      await orders.start();
+      await client.put('orders/7', '{"state":"open"}')`,
+    after: 'await sleep(5000)',
+    state: "stored('orders/7')",
+    expected: { effects: [], state: '{"state":"paid"}' },
+    defect: [/if \(\(await tx.get\(`payments.*/u, ''],
+  },
   {
     sample: ['README.md', 'orders.execute('],
     expected: { effects: [expect.stringContaining('charged 1290'), 'reserved'] },

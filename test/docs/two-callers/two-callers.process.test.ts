@@ -15,7 +15,7 @@ const BLOCKS = PAGES.filter((page) => /^(?:README|docs\/[^/]+)\.md$/u.test(page)
 
 /** Signs of a change to shared state. Calls of `run` are none, since a run has one owner. */
 const CHANGES = [
-  /(?<!\brun)\.(?:update|txn?|lock|withLock|withElection|semaphore|counter|entities|execute|startRun)[(<]/u,
+  /(?<!\brun)\.(?:update|txn?|transact|lock|withLock|withElection|semaphore|counter|entities|execute|startRun)[(<]/u,
   /Fence\(|instance\.run\(/u,
   /\.get\([^]*\.(?:put|set|delete)\(/u,
 ];
