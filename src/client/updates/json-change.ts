@@ -22,6 +22,7 @@ import {
   isObject,
   isPlainData,
   isSame,
+  isSameInAnyOrder,
   LONG_NUMBER,
   LONG_NUMBER_DIGITS,
   parseExactly,
@@ -169,7 +170,7 @@ class Merge {
 
   /** Returns the value for the function. Elements are marked, since it may filter and sort them. */
   marked(value: unknown, origin = this.#origin): unknown {
-    if (typeof value !== 'object' || isSame(origin.stored, origin.seen)) return value;
+    if (typeof value !== 'object' || isSameInAnyOrder(origin.stored, origin.seen)) return value;
     if (isObject(value)) {
       const fields = Object.entries(value).map(([name, field]) => [name, this.marked(field, originAt(origin, name))]);
       return Object.fromEntries(fields);
@@ -224,7 +225,7 @@ class Merge {
     };
   }
 
-  /** Finds the origin of each element of a list: by its mark, by its value, or by its position. */
+  /** Finds the origin of each element of a list: by its mark, by its value, or by its id. */
   #match(returned: unknown, result: readonly unknown[], origin: Origin): Origin[] {
     const marks = result.map((_, at) => (fieldOf(returned, at) as Record<symbol, Origin> | undefined)?.[this.#mark]);
     const elements = elementsOf(origin);
@@ -237,18 +238,37 @@ class Merge {
     }
     const origins = result.map((element, at) => marks[at] ?? byValue.get(JSON.stringify(element))?.pop());
     for (const each of origins) if (each !== undefined) free.delete(each);
-    // A deep copy has lost all marks. Otherwise an object was either rebuilt or replaced, and its
-    // first field, usually an id, tells which.
-    const isCopy = result.length === elements.length && result.length > 1 && marks.every((mark) => !mark);
+    // An object that was rebuilt has lost its mark. Only an id shows which one it was.
+    const idName = idNameOf(elements);
+    const idsOf = (list: readonly unknown[]): (string | undefined)[] =>
+      list.map((each) => JSON.stringify(isObject(each) ? fieldOf(each, idName) : undefined));
+    const before = uniquePositions(idsOf(elements.map(({ seen }) => seen)));
+    const ids = idsOf(result);
+    const after = uniquePositions(ids);
     return origins.map((found, at) => {
-      const there = elements[at];
-      if (found !== undefined || there === undefined || !free.has(there)) return found ?? {};
-      const [first] = isObject(there.seen) ? Object.keys(there.seen) : [];
-      return isCopy || first === undefined || isSame(fieldOf(result[at], first), fieldOf(there.seen, first))
-        ? there
-        : {};
+      if (found !== undefined) return found;
+      const position = isObject(result[at]) ? (after.has(ids[at]) ? before.get(ids[at]) : undefined) : at;
+      const there = position === undefined ? undefined : elements[position];
+      return there !== undefined && free.has(there) ? there : {};
     });
   }
+}
+
+/** Returns the field that identifies the objects of a list: `id`, or else their first one. */
+function idNameOf(elements: readonly Origin[]): string {
+  const names = Object.keys(elements.map(({ seen }) => seen).find(isObject) ?? {});
+  return names.includes('id') ? 'id' : (names[0] ?? '');
+}
+
+/** Returns the position of each text that occurs once. */
+function uniquePositions(texts: readonly (string | undefined)[]): ReadonlyMap<string | undefined, number> {
+  const positions = new Map<string | undefined, number>();
+  const repeated = new Set<string | undefined>([undefined]);
+  for (const [at, text] of texts.entries()) {
+    if (positions.delete(text)) repeated.add(text);
+    else if (!repeated.has(text)) positions.set(text, at);
+  }
+  return positions;
 }
 
 function originAt({ stored, seen }: Origin, name: string): Origin {
@@ -258,11 +278,23 @@ function originAt({ stored, seen }: Origin, name: string): Origin {
   };
 }
 
+/**
+ * Pairs the elements that the function has seen with the stored ones. A schema may sort or filter a
+ * list, so they are compared by the fields whose values it has not changed.
+ */
 function elementsOf({ stored, seen }: Origin): Origin[] {
   if (!Array.isArray(seen)) return [];
-  const isAligned = Array.isArray(stored) && stored.length === seen.length;
-  return seen.map((element: unknown, at) => ({
-    stored: isAligned ? (stored[at] as unknown) : undefined,
-    seen: element,
-  }));
+  const all: readonly unknown[] = Array.isArray(stored) ? stored : [];
+  const textsOf = (list: readonly unknown[], names: readonly string[]): string[] =>
+    list.map((element) => JSON.stringify(names.map((name) => fieldOf(element, name))));
+  const pair = (names: readonly string[]): unknown[] => {
+    const byText = new Map<string, unknown[]>();
+    for (const [at, text] of [...textsOf(all, names).entries()].toReversed()) {
+      (byText.get(text) ?? byText.set(text, []).get(text)!).push(all[at]);
+    }
+    return textsOf(seen, names).map((text) => byText.get(text)?.pop());
+  };
+  const kept = Object.keys(seen.find(isObject) ?? {}).filter((name) => !pair([name]).includes(undefined));
+  const paired = kept.length > 0 || all.length === seen.length ? pair(kept) : [];
+  return seen.map((element: unknown, at) => ({ stored: paired[at], seen: element }));
 }

@@ -55,6 +55,15 @@ export function isSame(one: unknown, other: unknown): boolean {
   return one === other || JSON.stringify(one) === JSON.stringify(other);
 }
 
+/** Like `isSame`, but ignores the order of fields. */
+export function isSameInAnyOrder(one: unknown, other: unknown): boolean {
+  const isPair = Array.isArray(one) ? Array.isArray(other) : isObject(one) && isObject(other);
+  if (!isPair) return isSame(one, other);
+  const names = Object.keys(one as object);
+  if (names.length !== Object.keys(other as object).length) return false;
+  return names.every((name) => isSameInAnyOrder(fieldOf(one, name), fieldOf(other, name)));
+}
+
 /** Parses JSON so that `JSON.stringify` writes each long number with all of its digits. */
 export function parseExactly(text: string): unknown {
   if (!LONG_NUMBER.test(text)) return JSON.parse(text);

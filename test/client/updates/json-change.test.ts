@@ -210,6 +210,36 @@ describe('schemas that move or invent data', () => {
     });
   });
 
+  const item = z.object({ kind: z.string(), id: z.string(), n: z.number() });
+  const [a, b] = [
+    { kind: 'k', id: 'a', n: 1 },
+    { kind: 'k', id: 'b', n: 1, refunded: true },
+  ];
+  const setA = (list: Any[]): unknown => list.map((each) => (each.id === 'a' ? { ...each, n: 2 } : each));
+
+  test('an unknown field stays with its element if the schema sorts or filters the list', async () => {
+    const sorted = z.array(item).transform((list) => list.toSorted((x, y) => x.id.localeCompare(y.id)));
+    expect(await changed(sorted, [b, a], setA)).toEqual([{ ...a, n: 2 }, b]);
+    expect(await changed(sorted, [b, a], (old) => old.slice(0, 1))).toEqual([a]);
+    expect(await changed(sorted, [b, a], (old) => old.slice(1))).toEqual([b]);
+    const filtered = z.array(item).transform((list) => list.filter(({ n }) => n > 0));
+    expect(await changed(filtered, [{ ...a, id: 'z', n: 0 }, b], (old) => [...old, a])).toEqual([b, a]);
+  });
+
+  test('an unknown field follows the id of its element through a deep copy', async () => {
+    const reversed = (old: Any): unknown =>
+      structuredClone(old)
+        .map((each: Any) => ({ ...each, n: 2 }))
+        .toReversed();
+    expect(await changed(z.array(item), [a, b], reversed)).toEqual([b, a].map((each) => ({ ...each, n: 2 })));
+    expect(await changed(z.array(item), [b], () => [a])).toEqual([a]);
+  });
+
+  test('elements whose fields are only stored in another order get no mark', async () => {
+    const marks = (old: Any): unknown => [{ ...old[0], n: Object.getOwnPropertySymbols(old[0]).length }];
+    expect(await changed(z.array(item), [{ n: 1, id: 'a', kind: 'k' }], marks)).toEqual([{ ...a, n: 0 }]);
+  });
+
   test('a rebuilt element keeps its unknown fields, and a replacement does not get them', async () => {
     const schema = z.array(z.object({ id: z.number(), n: z.number() }));
     const stored = [1, 2].map((id) => ({ id, n: 1, x: id }));
