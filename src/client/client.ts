@@ -241,7 +241,6 @@ export class Client<V = string, I = V> implements AsyncDisposable {
     change: Change<V, Next>,
     options: Omit<CallOptions, 'once'> = {},
   ): Promise<Updated<V, Next>> {
-    enclosingTransaction.refuseWrite?.();
     const checked = checkedKey(key);
     return withLockRuntime(
       ({ updateKey }) => updateKey(this.#context, checked, { codec: this.#codec, change }, options) as never,

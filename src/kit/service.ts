@@ -3,6 +3,7 @@ import type { Registry } from 'prom-client';
 
 import { durationMs } from '../base/duration-option.ts';
 import type { SchemaInput, SchemaOutput, StandardSchema, TransactOptions } from '../client/index.ts';
+import { enclosingTransaction } from '../client/transactions/enclosing-transaction.ts';
 import { KvorumError } from '../errors.ts';
 import { inBackground } from './background-context.ts';
 import type { Cache, CacheOptions } from './cache/cache.ts';
@@ -377,6 +378,7 @@ export class Service<Db = unknown> implements AsyncDisposable {
    * );
    */
   async tx<T>(work: (tx: Transaction<Db>) => T | Promise<T>, options: TransactionOptions = {}): Promise<T> {
+    enclosingTransaction.refuseWrite?.();
     this.#lifecycle.checkStarted();
     return await this.#parts.transactions.tx(work as (tx: Transaction) => T | Promise<T>, options);
   }
@@ -390,6 +392,7 @@ export class Service<Db = unknown> implements AsyncDisposable {
    * await sensors.publish(sensorEvents.measured, { sensor: 'cellar', celsius: 12.5 });
    */
   async publish<Data>(event: EventType<Data, unknown>, data: NoInfer<Data>): Promise<void> {
+    enclosingTransaction.refuseWrite?.();
     if (this.#parts.home.context.database === null) {
       const item = outgoingEvent(event, data);
       await this.#parts.cellOf(item.key).publisher.publish(item);

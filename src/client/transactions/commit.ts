@@ -26,8 +26,8 @@ const UNKNOWN_CONDITION = /"if\[\d+\]\.prefix" is unknown|^target /u;
 export interface Conflict {
   /** State right after the failed commit. Null if the response does not have it. */
   readonly snapshot: Snapshot | null;
-  /** Key or prefix that another writer has changed, if that is known. */
-  readonly name: string | undefined;
+  /** Keys and prefixes that another writer may have changed. Empty without a snapshot. */
+  readonly changed: ReadonlySet<string>;
 }
 
 export class Commit {
@@ -92,12 +92,12 @@ export class Commit {
       }
     });
     if (answer.succeeded) return null;
-    if (returned.length === 0) return { snapshot: null, name: undefined };
+    if (returned.length === 0) return { snapshot: null, changed: new Set() };
     const snapshot = new Snapshot(this.#caller).take(returned, answer);
-    const changed = [...this.#checks].find(
-      ([key, { entry }]) => snapshot.peek(key)?.modRevision !== entry?.modRevision,
+    const changed = [...this.#checks].flatMap(([key, { entry }]) =>
+      snapshot.peek(key)?.modRevision === entry?.modRevision ? [] : key,
     );
-    return { snapshot, name: changed?.[0] ?? [...this.#prefixes][0] };
+    return { snapshot, changed: new Set(changed.length > 0 ? changed : this.#prefixes) };
   }
 
   /** Calls `send` with a lease for each TTL of the records. */

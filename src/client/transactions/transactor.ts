@@ -17,7 +17,7 @@ import { isTransient, withOutcome } from '../../base/retry.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Calls } from '../calls/caller.ts';
 import { Attempt, type Outcome, type TransactionRequest } from './attempt.ts';
-import { Commit } from './commit.ts';
+import { Commit, type Conflict } from './commit.ts';
 import { Snapshot } from './snapshot.ts';
 
 /** Limits on the calls that wait for one group, and on all calls. A flooded key leaves room. */
@@ -58,12 +58,15 @@ interface Call extends TransactionCall {
   conflicts: number;
   /** Key or prefix for which the call has waited, or had a conflict. */
   contended: string | undefined;
+  /** All keys and prefixes for which it has waited. */
+  readonly awaited: Set<string>;
   /** Largest group of this call. Halving it finds the call for which a commit was refused. */
   maxGroup: number;
   answer(outcome: Outcome): void;
 }
 
 interface Group {
+  readonly isSlow: boolean;
   /** Calls of the next commit. */
   calls: Call[];
   /** Keys and ranges of these calls. Null when no further call can join. */
@@ -103,6 +106,7 @@ export class Transactor {
       isAnswered: false,
       conflicts: 0,
       contended: undefined,
+      awaited: new Set(),
       maxGroup: MAX_GROUP,
       answer: (outcome) => {
         if (call.isAnswered) return;
@@ -132,7 +136,7 @@ export class Transactor {
     await runAttempt(call, attempt);
     if (call.isAnswered) return;
     if (attempt.isObsolete) return this.#dispatch([call]);
-    if (attempt.writes.size === 0) return call.answer(attempt.outcome);
+    if (attempt.writes.size === 0) return answerCommitted(call);
     const [blocker, other] = this.#blockersOf(call);
     if (blocker === undefined) {
       call.isTaken = true;
@@ -151,10 +155,25 @@ export class Transactor {
     for (const call of calls) {
       if (call.isAnswered) continue;
       const blocker = this.#blockersOf(call).find((group) => group !== shared || !admits(group, call));
-      if (blocker !== undefined) blocker.waiting.push(call);
+      if (blocker !== undefined) this.#waitAgain(call, blocker);
       else if (shared !== undefined && admits(shared, call)) this.#add(shared, call);
       else if (isSlow(call)) this.#open(call);
       else shared = this.#open(call);
+    }
+  }
+
+  /**
+   * A call that needs two busy keys would be passed between their groups without end, because each
+   * key is claimed again at once. So later calls for either key queue behind it.
+   */
+  #waitAgain(call: Call, blocker: Group): void {
+    blocker.waiting.push(call);
+    if (blocker.isSlow) return;
+    for (const name of call.awaited) {
+      const holder = this.#writers.get(name);
+      if (holder === blocker || holder?.isSlow === true) continue;
+      this.#writers.set(name, blocker);
+      blocker.claims.push([this.#writers, name]);
     }
   }
 
@@ -168,8 +187,9 @@ export class Transactor {
     ] as const) {
       for (const name of names) {
         const group = claims.get(name);
-        if (group === undefined || groups.includes(group)) continue;
-        if (groups.push(group) === 1) call.contended = name;
+        if (group === undefined) continue;
+        call.awaited.add(name);
+        if (!groups.includes(group) && groups.push(group) === 1) call.contended = name;
       }
     }
     return groups;
@@ -177,7 +197,13 @@ export class Transactor {
 
   /** `first`: attempt of the call that can be committed as it is. */
   #open(call: Call, first?: Attempt): Group {
-    const group: Group = { calls: [], names: isSlow(call) ? null : new Set(), waiting: [], claims: [] };
+    const group: Group = {
+      isSlow: isSlow(call),
+      calls: [],
+      names: isSlow(call) ? null : new Set(),
+      waiting: [],
+      claims: [],
+    };
     this.#add(group, call);
     void this.#serve(group, first);
     return group;
@@ -208,7 +234,7 @@ export class Transactor {
     for (let kept = first; snapshot !== null; kept = undefined) {
       snapshot = await this.#commit(group, await this.#execute(group, snapshot, kept));
     }
-    for (const [claims, name] of group.claims) claims.delete(name);
+    for (const [claims, name] of group.claims) if (claims.get(name) === group) claims.delete(name);
     this.#dispatch([...group.calls, ...group.waiting]);
   }
 
@@ -276,13 +302,14 @@ export class Transactor {
         if (commit.writes.size > 0 && this.#mustYield(group)) await this.#backOff(sentAt);
         return null;
       }
-      if (conflict.name !== undefined) this.#noteContended(conflict.name);
+      const { snapshot, changed } = conflict;
+      for (const name of changed) this.#noteContended(name);
       for (const call of calls) {
         call.conflicts = conflicts;
-        call.contended = conflict.name ?? call.contended;
+        call.contended = call.footprint.reads.find((name) => changed.has(name)) ?? call.contended;
         putBack(call);
       }
-      if (conflicts % CONFLICTS_IN_A_ROW !== 0) return conflict.snapshot;
+      if (conflicts % CONFLICTS_IN_A_ROW !== 0 || splitOffLosers(group, conflict)) return snapshot;
       await this.#backOff(sentAt);
     } catch (error) {
       const isKnown = KvorumError.is(error);
@@ -291,7 +318,7 @@ export class Transactor {
         if (isRefusal && calls.length > 1) {
           call.maxGroup = calls.length >> 1;
           putBack(call);
-        } else call.answer({ error: isKnown && call.last!.writes.size === 0 ? withOutcome(error, 'none') : error });
+        } else call.answer({ error: isKnown && !mayHaveEffect(call) ? withOutcome(error, 'none') : error });
       }
     }
     return null;
@@ -356,6 +383,31 @@ function admits({ names, calls }: Group, call: Call): boolean {
   return names.size + namesOf(call).filter((name) => !names.has(name)).length <= MAX_TXN_OPERATIONS;
 }
 
+/**
+ * Keeps calls that lose again and again from failing the others of their group. Returns true if the
+ * group now has only calls that have read nothing that was changed.
+ */
+function splitOffLosers(group: Group, { snapshot, changed }: Conflict): boolean {
+  const { calls } = group;
+  if (snapshot === null) {
+    // The losers are unknown, so smaller groups take turns.
+    for (const call of calls) call.maxGroup = Math.max(1, calls.length >> 1);
+    group.waiting.push(...calls.splice(0).toReversed());
+    return false;
+  }
+  const others = calls.filter(({ footprint }) => !footprint.reads.some((name) => changed.has(name)));
+  if (others.length === 0 || others.length === calls.length) return false;
+  group.waiting.unshift(...calls.filter((call) => !others.includes(call)));
+  group.calls = others;
+  for (const call of others) call.conflicts = 0;
+  return true;
+}
+
+/** A repetition has no writes, but the call that it repeats may be in the same commit. */
+function mayHaveEffect({ last, record }: Call): boolean {
+  return last!.writes.size > 0 || record !== null;
+}
+
 function answerCommitted(call: Call): void {
   const { outcome, commitTasks } = call.last!;
   call.answer(outcome);
@@ -372,11 +424,12 @@ function dropIfAborted(call: Call): void {
   if (call.signal?.aborted === true && !call.isTaken) call.answer({ error: reasonOf(call.signal) });
 }
 
-function tooLate({ timeoutMs, isTaken, last, contended, conflicts }: Call): KvorumError {
+function tooLate(call: Call): KvorumError {
+  const { timeoutMs, isTaken, contended, conflicts } = call;
   const reason = conflicts > 0 ? `it had ${conflicts} conflicts with other writers of` : 'it has waited for';
   const where = contended === undefined ? '' : `: ${reason} ${JSON.stringify(contended)}`;
   return new KvorumError('ERR_TIMEOUT', `the transaction has not ended within ${timeoutMs} ms${where}`, {
-    outcome: isTaken && last!.writes.size > 0 ? 'unknown' : 'none',
+    outcome: isTaken && mayHaveEffect(call) ? 'unknown' : 'none',
     details: contended === undefined ? {} : { key: contended },
   });
 }

@@ -6,6 +6,7 @@ import { runOptions } from '../calls/run-options.ts';
 import type { ClientContext } from '../client-context.ts';
 import type { CallOptions } from '../options.ts';
 import type { Shard } from '../shards/shard.ts';
+import { enclosingTransaction } from '../transactions/enclosing-transaction.ts';
 import type { Key, RawEntry, TxnRequest, TxnRequestStep } from '../transport/api.ts';
 import { modRevision, owned } from '../txn.ts';
 import type { Changes, NextValue, StoredValue, ValuePlace, WriteResult } from './change.ts';
@@ -36,6 +37,7 @@ export function updateLimits(
   change: unknown,
   options: CallOptions,
 ): Pick<ChangeRequest, 'timeoutMs' | 'signal'> {
+  enclosingTransaction.refuseWrite?.();
   if (typeof change !== 'function') throw invalidOption('change', 'must be a function');
   const { timeoutMs = context.caller.options.timeoutMs, signal, once } = runOptions(options);
   // Ignoring the key would let a repeated request take effect twice.

@@ -39,6 +39,8 @@ export class OpenRequests {
   #wasAborted = false;
   /** Last error that has shown that the idempotency key of the step has had no effect. */
   noEffect: { readonly error: unknown } | null = null;
+  /** A transaction of the step may have been committed. */
+  hasTransacted = false;
 
   constructor(isRepetition: boolean, isStrict = false) {
     this.#isStrict = isStrict;
@@ -102,9 +104,9 @@ export class OpenRequests {
     return error instanceof Error && this.#errors?.has(error) === true;
   }
 
-  /** Whether the error rules out an effect of the step, which has sent no other request. */
+  /** Whether the error rules out an effect of the step, which has had no other effect. */
   rulesOutEffect(error: unknown): boolean {
-    return this.noEffect !== null && this.noEffect.error === error && !this.hasSent;
+    return this.noEffect !== null && this.noEffect.error === error && !this.hasSent && !this.hasTransacted;
   }
 
   isConflict(error: unknown): boolean {
@@ -127,6 +129,12 @@ export function sendTracked<T>(request: string | symbol | null, call: () => Prom
 export function noteNoEffect(error: unknown): void {
   const requests = storage.getStore()?.requests;
   if (requests !== undefined) requests.noEffect = { error };
+}
+
+/** Notes that a transaction of the running step may have been committed. */
+export function noteTransaction(): void {
+  const requests = storage.getStore()?.requests;
+  if (requests !== undefined) requests.hasTransacted = true;
 }
 
 /** Returns null unless the function of a step or undo is the caller. */

@@ -7,7 +7,7 @@ import type { KeyTransaction, TransactOptions } from '../../client/index.ts';
 import type { KitAttempt } from '../../client/transactions/transaction-types.ts';
 import { KvorumError } from '../../errors.ts';
 import { currentContext } from '../calls/call-context.ts';
-import { noteNoEffect } from '../calls/open-requests.ts';
+import { noteNoEffect, noteTransaction } from '../calls/open-requests.ts';
 import { traceOfStart } from '../calls/spans.ts';
 import { marksOf, throwIfMoved } from '../cells/moved-mark.ts';
 import type { StoredMessage } from './records.ts';
@@ -64,8 +64,11 @@ export class ServiceTransactions {
       }
     };
     try {
-      return await client.transactForKit(typeof work === 'function' ? call : work, options, keys.onceRecords);
+      const result = await client.transactForKit(typeof work === 'function' ? call : work, options, keys.onceRecords);
+      if (options.once !== undefined) noteTransaction();
+      return result;
     } catch (error) {
+      if (KvorumError.is(error) && error.outcome === 'unknown') noteTransaction();
       if (thrown !== undefined && error === thrown.error && hasKeyOfStep(options)) noteNoEffect(error);
       throw error;
     }

@@ -314,6 +314,46 @@ describe('shared commits', () => {
     expect(Math.min(...counts)).toBeGreaterThan(total / 30);
   });
 
+  test('a transaction of two busy keys is not starved by its client', async () => {
+    const far = linkedClient(cluster, {}, 10).client;
+    const state = { isOver: false };
+    const stream = async (key: string): Promise<void> => {
+      const calls: Promise<number>[] = [];
+      for (; !state.isOver; await sleep(4)) calls.push(far.transact((tx) => add(tx, key)));
+      await Promise.all(calls);
+    };
+    const changing = async (tx: KeyTransaction): Promise<void> =>
+      void (await Promise.all([add(tx, 'x'), add(tx, 'y')]));
+    const reading = async (tx: KeyTransaction): Promise<void> =>
+      tx.put('z', await Promise.all([tx.get('x'), tx.get('y')]));
+    const both = async (): Promise<void> => {
+      await sleep(200);
+      for (const work of [changing, reading, changing]) await far.transact(work, { timeout: 300 });
+    };
+    const results = await all(
+      both().finally(() => (state.isOver = true)),
+      stream('x'),
+      stream('y'),
+    );
+    expect(results).toEqual([undefined, undefined, undefined]);
+  });
+
+  test.each([1, 100_000])('a transaction that keeps losing a value of %i bytes fails alone', async (size) => {
+    const far = linkedClient(cluster, {}, 20).client;
+    const state = { isOver: false };
+    const change = async (): Promise<void> => {
+      while (!state.isOver) await other.put('rate', 'x'.repeat(size));
+    };
+    const losing = far.transact(async (tx) => (await tx.get('rate'), add(tx)), { timeout: '3s' });
+    const innocent = sleep(300).then(() => far.transact((tx) => add(tx), { timeout: '2s' }));
+    const [result] = await all(
+      innocent.finally(() => (state.isOver = true)),
+      losing,
+      change(),
+    );
+    expect(result).toEqual(expect.any(Number));
+  });
+
   test('a timeout names the contended key', async () => {
     let writes = 0;
     const losing = client.transact(
@@ -355,8 +395,11 @@ describe('failures', () => {
   test('a commit whose response is lost is unknown, and a repetition with once finds it', async () => {
     // The session and the lease of the records exist after these calls.
     for (const once of ['x', 'y', 'z']) await all(count({ once }));
-    const lost = client.transact(async (tx) => ((link.losesAnswers = (await add(tx)) > 0), 'first'), { once: 'a' });
-    expect(await all(lost.catch(({ outcome }: KvorumError) => outcome))).toEqual(['unknown']);
+    const losing = async (tx: KeyTransaction): Promise<string> => ((link.losesAnswers = (await add(tx)) > 0), 'first');
+    const outcomes = [1, 2].map(() =>
+      client.transact(losing, { once: 'a' }).catch(({ outcome }: KvorumError) => outcome),
+    );
+    expect(await all(...outcomes)).toEqual(['unknown', 'unknown']);
     expect(await all(other.transact(() => 'second', { once: 'a' }))).toEqual(['first']);
     expect(await stored('n')).toBe(4);
   });

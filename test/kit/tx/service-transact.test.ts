@@ -144,6 +144,17 @@ test('a start or a message for a finished run is reported once, and the writes a
   ]);
 });
 
+test('a message for a finished run is reported even if its transaction writes nothing', async () => {
+  const { start, errors } = await open();
+  const app = await start(declareCollect);
+  await app.run(async (shop) => {
+    await shop.send(collect, 'a', 'item', 'last');
+    await shop.execute(collect, 'a', null);
+    await shop.transact((tx) => tx.send(collect, 'a', 'item', 1));
+  });
+  expect(errors).toEqual([expect.stringContaining('does not get the message item')]);
+});
+
 test('a start past maxRuns, with a Map, or in a moved service fails its transaction', async () => {
   const { cluster, start } = await open({ maxRuns: 1 });
   const app = await start(declareCollect);
@@ -160,6 +171,12 @@ test('a start through the service inside the function is refused', async () => {
   expect([result, await app.run((shop) => shop.run(collect, 'a'))]).toEqual(['ERR_INVALID_ARGUMENT', null]);
 });
 
+test('a transaction of the database inside the function is refused', async () => {
+  const app = await (await open()).start(declareCollect);
+  const failure = await app.run((shop) => shop.transact(() => shop.tx(() => 1)).catch(String));
+  expect(failure).toContain('a write inside transact()');
+});
+
 test('a service on several cells refuses a transaction', async () => {
   const app = await (await open({}, { cells: 2 })).start(declareCollect);
   expect(await app.run((shop) => codeOf(shop.transact(add)))).toBe('ERR_CONFIG');
@@ -168,6 +185,7 @@ test('a service on several cells refuses a transaction', async () => {
 test.each([
   ['its function', 'failed'],
   ['the step afterwards', 'stuck'],
+  ['a second transaction', 'stuck'],
 ])('in a strict step with the key as once, an error of %s leaves the run %s', async (thrower, state) => {
   const { cluster, start } = await open({ strict: true });
   const pay: Flow<null, void> = { name: 'pay' };
@@ -179,7 +197,8 @@ test.each([
           const debit = (tx: ServiceTransaction): unknown =>
             thrower === 'its function' ? Promise.reject(new Error('no funds')) : add(tx);
           await shop.transact(debit, { once: key });
-          throw new Error('after the commit');
+          if (thrower === 'the step afterwards') throw new Error('after the commit');
+          await shop.transact(() => Promise.reject(new Error('no such account')), { once: `${key}/credit` });
         },
         { attempts: 2, irreversible: true },
       ),
