@@ -94,7 +94,11 @@ export function objectActs<Db extends object>(method: string, send: Side<Db>['se
 
 interface SqliteLike {
   exec(text: string): unknown;
-  prepare(text: string): { run(...values: number[]): unknown; all(): unknown[]; iterate(): Iterable<unknown> };
+  prepare(text: string): {
+    run(...values: unknown[]): unknown;
+    all(...values: unknown[]): unknown[];
+    iterate(...values: unknown[]): Iterable<unknown>;
+  };
 }
 
 /** A side on either driver of SQLite. `fenced` is null for the bare side. */
