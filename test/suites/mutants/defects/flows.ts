@@ -193,4 +193,11 @@ export const flows = inArea('flows', [
     find: 'return isCancelled && failure === undefined;',
     replace: 'return false;',
   },
+  {
+    name: 'keyless-step-pays-again',
+    file: 'src/kit/flow/run/step-doubt.ts',
+    about: 'A strict service repeats a step beyond its attempts only if the step has used its key.',
+    find: 'const hasAttempts = (this.#keyUse.keylessAttempts ?? 0) < this.#attempts;',
+    replace: 'const hasAttempts = true;',
+  },
 ]);

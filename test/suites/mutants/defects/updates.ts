@@ -198,4 +198,25 @@ export const updates = inArea('shards', [
     find: 'isGone = true;',
     replace: '',
   },
+  {
+    name: 'claim-spares-a-paused-holder',
+    file: 'src/client/fence/postgres-claim.ts',
+    about: 'A blocked claim ends the sessions of earlier holders (ADR 0082).',
+    find: 'count(pg_terminate_backend(pid))',
+    replace: 'count(pid)',
+  },
+  {
+    name: 'fence-undoes-a-returned-commit',
+    file: 'src/client/fence/statement-gate.ts',
+    about: 'A commit that has returned to the function of withFence stands (ADR 0082).',
+    find: '      return this.#ending(isCommit);',
+    replace: '      return isCommit ? SAVEPOINT : this.#ending(isCommit);',
+  },
+  {
+    name: 'failed-call-keeps-its-handle',
+    file: 'src/client/fence/connection-handle.ts',
+    about: 'A late write of a failed call joins no later transaction (ADR 0082).',
+    find: ' || kept.gate.hasFailed',
+    replace: '',
+  },
 ]);
