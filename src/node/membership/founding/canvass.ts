@@ -41,6 +41,11 @@ export class Canvass {
   #table: AddressTable | null = null;
   /** Answers of the current round. */
   readonly #answers = new Map<NodeId, PledgeAnswer>();
+  /**
+   * Instances that restore the final backup. Such an instance closes its peer port for the claim,
+   * and would count as lost just before it opens the port with a cluster of its own.
+   */
+  readonly #resuming = new Set<NodeId>();
   #request: PledgeRequest;
   #conflict: KvorumError | null = null;
 
@@ -106,6 +111,8 @@ export class Canvass {
   frame(from: NodeId, bytes: Uint8Array): void {
     const answer = decodePledgeAnswer(bytes);
     if (answer.round === this.#request.round) this.#answers.set(from, answer);
+    if (answer.isRestoring) this.#resuming.add(from);
+    else this.#resuming.delete(from);
     if (answer.refusal !== null) this.#conflict ??= conflict(answer.refusal);
     if (answer.backups === null && answer.objection === null && this.#options.resumption !== undefined)
       this.#conflict ??= conflict('an instance lacks the option backup, so it cannot claim the final backup');
@@ -117,7 +124,10 @@ export class Canvass {
   #step(transport: Transport): string | null {
     const { id: ownId } = this.#options;
     const instances = this.#instances(transport);
-    const shortage = shortageOf(transport, this.#table!.rows, this.#options.resumption !== undefined);
+    const shortage =
+      this.#resuming.size > 0
+        ? 'an instance resumes from the final backup'
+        : shortageOf(transport, this.#table!.rows, this.#options.resumption !== undefined);
     if (shortage !== null) {
       this.#bind(false);
       return shortage;

@@ -226,6 +226,30 @@ test.for(['itself', 'by another instance'])('a spare starts over when its ended 
   expect(await orderAt(world, spare)).toBe('paid');
 });
 
+test('a founding from a file makes no second cluster while an instance claims the final backup', async () => {
+  const world = await stopAll(await running());
+  const founder = await world.founder(world.bucket.files.get(backupsOf(world).at(-1)!));
+  world.bucket.delayMs = (name) => (name.endsWith('.kvorum') && count(world, RESTORING) > 0 ? 2000 : 20);
+  // The response to the last list of the claimant is slow, and its peer port is closed meanwhile.
+  const open = world.bucket.open.bind(world.bucket);
+  let isDelayed = false;
+  world.bucket.open = (env) => ({
+    ...open(env),
+    async *list() {
+      const names: string[] = [];
+      for await (const name of open(env).list()) names.push(name);
+      if (!isDelayed && (isDelayed = names.some((name) => name.includes('continued'))))
+        await new Promise<void>((resolve) => env.after(10_000, resolve));
+      yield* names;
+    },
+  });
+  const instances = world.start(3);
+  await world.cluster.until(() => count(world, RESTORING) > 0, 'the restore begins');
+  await expect(world.cluster.run(world.found(founder))).rejects.toMatchObject({ code: 'ERR_BOOTSTRAP_CONFLICT' });
+  await world.settle();
+  expect(new Set(instances.map(({ node }) => node.clusterId)).size).toBe(1);
+});
+
 test('a member whose cluster has only lost its majority keeps its data', async () => {
   const world = await stopAll(await running());
   world.start(3);
