@@ -110,11 +110,16 @@ export async function newestBackup(repository: Repository, backups: readonly Bac
   const continued = new Set([newest.clusterId, ...ancestors]);
   const isContinued = async ({ clusterId, name, final }: Backup & Pick<ListedBackup, 'final'>): Promise<boolean> => {
     if (continued.has(clusterId)) return true;
+    const descent = await descentOf(repository, name);
+    // An archived backup may outlive every list of ancestors, and must not stop automatic wakes.
+    if (descent === null && descents[0]?.lineage?.isResumed === true) return true;
+    if (descent !== null && descents.some((later) => descendsFrom(later, descent))) return true;
     // A founding from an earlier backup leaves stopped clusters behind that are no ancestors.
     const successors = final?.isMarked === true && !final.continuedBy.includes(clusterId) ? final.continuedBy : [];
-    if (successors.some((id) => continued.has(id))) return true;
-    const descent = await descentOf(repository, name);
-    return descent !== null && descents.some((later) => descendsFrom(later, descent));
+    if (!successors.some((id) => continued.has(id))) return false;
+    // Its own ancestors need its header, because a claim after a collision names no cluster.
+    if (descent !== null) descents.push(descent);
+    return true;
   };
   const candidates: Backup[] = [];
   for (const backup of [...byCluster.values()].sort((a, b) => b.number - a.number)) {
@@ -138,7 +143,7 @@ async function ancestorsOf(
   repository: Repository,
   newest: Backup,
   byCluster: ReadonlyMap<string, Backup>,
-): Promise<{ readonly ancestors: ReadonlySet<string>; readonly descents: readonly Descent[] }> {
+): Promise<{ readonly ancestors: ReadonlySet<string>; readonly descents: Descent[] }> {
   const [ancestors, descents] = [new Set<string>(), [] as Descent[]];
   const isExplained = (id: string): boolean => id === newest.clusterId || ancestors.has(id);
   for (let next: Backup | undefined = newest; next !== undefined && ![...byCluster.keys()].every(isExplained);) {

@@ -335,6 +335,30 @@ test('a founding from an earlier backup raises the tokens, and no later clean-up
   expect(backupsOf(world).slice(0, -1)).toEqual(left);
 });
 
+test('after a founding from an earlier backup, a former collision does not block the next resumption', async () => {
+  const world = await stopAll(await running());
+  const earlier = backupsOf(world).at(-1)!;
+  await wake(world);
+  const claimed = backupsOf(await stopAll(world)).at(-1)!;
+  // After its withdrawal, the instance claims the backup under an id that is not its cluster's.
+  world.start();
+  await untilRequest(world, 'continued', 20);
+  world.bucket.files.set(`${claimed}.continued-by-1`, Buffer.from('1'));
+  await untilRequest(world, 'withdrawn', 20);
+  world.bucket.files.set(`${claimed}.withdrawn-by-1`, Buffer.from('1'));
+  await world.ready();
+  await foundFrom(await stopAll(world), earlier);
+  await wake(await stopAll(world));
+});
+
+test('an unreadable backup of a cluster that the lineage no longer lists does not block a resumption', async () => {
+  const world = await running();
+  await wake(await stopAll(world));
+  await stopAll(world);
+  world.bucket.files.set('000000-20260101T000000Z-7-manual.kvorum', Buffer.from('archived'));
+  await wake(world);
+});
+
 test('a verification that hangs does not prevent the mark', async () => {
   const world = await running();
   const { bucket } = world;
