@@ -223,6 +223,7 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
     zoneOf: (id) => zoneIn(joined.discovery.gossip.member(id)?.metadata),
     removed: options.removed,
   });
+  const hasLeader = (): boolean => replica.softState.leader !== null;
   const joined: JoinedNode = {
     hosts,
     clusterId: map.clusterId,
@@ -268,7 +269,7 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
     lastBackup,
     backups: backup === null || backup === false ? null : scheduleBackups(backup, options, () => joined),
     finalBackup: createFinalBackup(options, () => joined),
-    endWatch: backup && backup.resume ? new EndWatch({ ...options, plan: backup, cluster: map }) : null,
+    endWatch: backup && backup.resume ? new EndWatch({ ...options, plan: backup, cluster: map, hasLeader }) : null,
     stateLead,
     health: new HealthMonitor({
       logger,

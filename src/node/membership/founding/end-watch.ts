@@ -12,7 +12,6 @@ import { openRepository } from '../../backup/repository/open-repository.ts';
 import type { BackupPlan } from '../../options/backup-options.ts';
 import type { PeerRuntime } from '../../peers/peer-runtime.ts';
 import type { Descent } from '../../records/lineage.ts';
-import type { Replica } from '../../replica/replica.ts';
 import type { MemberPart } from '../../types/member-part.ts';
 
 /** Time without a leader before the first look. Most elections end sooner. */
@@ -24,7 +23,7 @@ export interface EndWatchOptions {
   readonly runtime: PeerRuntime;
   readonly plan: BackupPlan;
   readonly cluster: Descent;
-  readonly replica: Replica;
+  readonly hasLeader: () => boolean;
   readonly ended: () => void;
 }
 
@@ -41,8 +40,8 @@ export class EndWatch implements MemberPart {
   }
 
   tick(nowMs: number): void {
-    const { cluster, ended, replica } = this.#options;
-    if (replica.softState.leader !== null) return void (this.#outage = null);
+    const { cluster, ended, hasLeader } = this.#options;
+    if (hasLeader()) return void (this.#outage = null);
     const outage = (this.#outage ??= { sinceMs: nowMs, nextMs: nowMs + FIRST_LOOK_MS });
     if (nowMs < outage.nextMs) return;
     outage.nextMs = nowMs + Math.min(MAX_PAUSE_MS, (nowMs - outage.sinceMs) / 2);
@@ -52,7 +51,7 @@ export class EndWatch implements MemberPart {
       const isOver = await hasEnded(repository, cluster);
       progress.step();
       // The last disk may have returned since the list.
-      if (isOver && this.#outage === outage && replica.softState.leader === null) ended();
+      if (isOver && this.#outage === outage && !hasLeader()) ended();
     });
   }
 

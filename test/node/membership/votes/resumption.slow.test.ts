@@ -6,7 +6,7 @@ import type { SimNode } from '../../../../src/testing/sim-node.ts';
 import { playFleet } from '../../../sim/life/fleet-history.ts';
 import type { FleetWorld } from '../../../sim/life/fleet-world.ts';
 import { BUCKET } from '../../backup/simulated-bucket.ts';
-import { emptyFleet, fleetOf, orderAt } from './fleet.ts';
+import { emptyFleet, fleetOf, followers, orderAt } from './fleet.ts';
 
 const DAY_MS = 86_400_000;
 const RESTORING = 'restoring the final backup';
@@ -224,6 +224,22 @@ test.for(['itself', 'by another instance'])('a spare starts over when its ended 
   await world.until(() => count(world, 'node starts over: cluster') === 1, 'the spare starts over');
   await world.ready();
   expect(await orderAt(world, spare)).toBe('paid');
+});
+
+test('a node that asks to join under a new key starts over when its cluster ends', async () => {
+  const world = await running();
+  const former = [...world.instances];
+  const copy = world.add();
+  copy.copyFrom(followers(world)[0]!);
+  void copy.start();
+  await world.cluster.until(() => count(world, 'member refused') > 0, 'the copy is refused');
+  world.isolate([copy]);
+  await world.cluster.advance('20s');
+  expect(count(world, 'node starts over')).toBe(1);
+  await world.cluster.run(Promise.all(former.map((instance) => world.close(instance))));
+  world.cluster.heal();
+  await world.ready();
+  expect(await orderAt(world, copy)).toBe('paid');
 });
 
 test('a founding from a file makes no second cluster while an instance claims the final backup', async () => {
