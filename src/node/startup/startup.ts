@@ -390,6 +390,8 @@ export class Startup implements MemberPart {
   async #join(joining: JoinClient): Promise<ClusterMap> {
     this.stage = 'joining';
     const map = await joining.run(this.#runtime.transport, { signal: this.#options.signal });
+    // A restore that waits for its next bytes would keep the lock of the data directory.
+    void this.#resumer?.stop();
     this.bootstrap.settled(map);
     keepLinksOf(this.#runtime.transport, map.clusterId);
     return map;

@@ -2,6 +2,7 @@
 import { expect, test } from 'vitest';
 import { FEATURE_LEVEL } from '../../../../src/machine/feature-level.ts';
 import type { Node } from '../../../../src/node/node.ts';
+import type { Platform } from '../../../../src/node/platform/platform.ts';
 import type { SimNode } from '../../../../src/testing/sim-node.ts';
 import { playFleet } from '../../../sim/life/fleet-history.ts';
 import type { FleetWorld } from '../../../sim/life/fleet-world.ts';
@@ -240,6 +241,24 @@ test('a node that asks to join under a new key starts over when its cluster ends
   world.cluster.heal();
   await world.ready();
   expect(await orderAt(world, copy)).toBe('paid');
+});
+
+test('an instance that joins a cluster aborts its own restore, which locks its data directory', async () => {
+  const world = await stopAll(await running());
+  const signals: (AbortSignal | undefined)[] = [];
+  const slow = world.add();
+  const openRepository: Platform['openRepository'] = async (_, signal) => {
+    signals.push(signal);
+    return world.bucket.open({ after: (delayMs, task) => world.cluster.time.schedule(delayMs, task) });
+  };
+  world.platform = (node) => (node === slow ? { openRepository } : {});
+  void slow.start();
+  await world.cluster.until(() => count(world, RESTORING) > 0, 'the restore begins');
+  await untilRequest(world, '.kvorum', 1e9);
+  world.bucket.delayMs = () => 20;
+  world.start();
+  await world.ready();
+  expect([count(world, RESTORING), signals[0]!.aborted]).toEqual([2, true]);
 });
 
 test('a founding from a file makes no second cluster while an instance claims the final backup', async () => {
