@@ -75,7 +75,8 @@ export class ServerState {
   /** The id changes if the node joins its cluster again. */
   #member = { id: '', number: 0n };
   readonly #head: ApiGate['node']['head'];
-  #clusterId = 0n;
+  /** The id changes if the node starts over after a final backup. */
+  #cluster = { id: '', number: 0n };
   #hasStarted = false;
   /** Highest revision of any header. A follower answers a write before it has applied the write. */
   #answeredRevision = 1;
@@ -106,12 +107,13 @@ export class ServerState {
   header(revision: number | undefined): Message<'ResponseHeader'> {
     const head = this.#head();
     // A node has no cluster id until it has joined.
-    const { id } = this.gate.node;
+    const { clusterId, id } = this.gate.node;
     if (id !== this.#member.id) this.#member = { id, number: BigInt(id) };
-    if (this.#clusterId === 0n) this.#clusterId = BigInt(this.gate.node.clusterId);
+    if (clusterId !== this.#cluster.id && clusterId !== '')
+      this.#cluster = { id: clusterId, number: BigInt(clusterId) };
     this.#answeredRevision = Math.max(this.#answeredRevision, revision ?? head.revision);
     return {
-      clusterId: this.#clusterId,
+      clusterId: this.#cluster.number,
       memberId: this.#member.number,
       revision: Math.max(1, revision ?? this.#answeredRevision),
       raftTerm: head.term,
