@@ -69,7 +69,9 @@ async function show(values: ClientValues, answer: AccessAnswer): Promise<ExitCod
 
 const clusterId: Parse<string> = (value) => {
   if (/^[1-9]\d{0,19}$/u.test(value.trim())) return value.trim();
-  throw new Error('is no cluster id, which is a number: `kvorum status -o json` shows it as clusterId');
+  throw new Error(
+    'is no cluster id, which is a number: `kvorum status -o json` shows it as lineId, or else as clusterId',
+  );
 };
 
 /** Options of a command that can use the cluster secret. */
@@ -84,7 +86,8 @@ function secretOptions(description: string) {
     }),
     cluster: option({
       flags: '--cluster <id>',
-      description: 'with --secret-file: id of the cluster, if no node can be asked for it',
+      description:
+        'with --secret-file: id of the cluster, if no node can be asked for it; after a scale to zero, its lineId',
       parse: clusterId,
       fallback: undefined,
       callOnly: true,

@@ -61,8 +61,8 @@ export const status: CommandDeclaration<typeof OPTIONS> = {
     }
     const leader = clusters.find((cluster) => cluster.term === newest.term && cluster.leader !== null)?.leader ?? null;
     if (values.output === 'json') {
-      const { clusterId, term, revision, members, wantedVoters } = newest;
-      await writeJson({ clusterId, leader, term, revision, nodes, members, wantedVoters });
+      const { clusterId, lineId, term, revision, members, wantedVoters } = newest;
+      await writeJson({ clusterId, lineId, leader, term, revision, nodes, members, wantedVoters });
     } else {
       const head = `cluster ${newest.clusterId}, leader ${leader ?? 'unknown'}, term ${newest.term}`;
       await write(`${head}${rolesOf(newest)}\n\n`);

@@ -26,6 +26,7 @@ export interface Member {
 /** Answer of `GET /v1/cluster`. */
 export interface Cluster {
   readonly clusterId: string;
+  readonly lineId?: string;
   /** Name of the node that answered. */
   readonly name: string;
   readonly leader: string | null;

@@ -49,4 +49,7 @@ test('after a start that is aborted, the next one resumes with its locks', { tim
   const made = await inProcess(['access', 'token', 'root', '--secret-file', secretFile, '--endpoints', node.url!], {});
   expect(made.code, made.stderr).toBe(0);
   expect(parseAccessToken(made.stdout.trim())?.claims).toMatchObject({ clusterId: first.clusterId });
+  // Without a node to ask, the operator gives that id as --cluster.
+  const status = await inProcess(['status', '-o', 'json', '--endpoints', node.url!], {});
+  expect(JSON.parse(status.stdout)).toMatchObject({ lineId: first.clusterId });
 });
