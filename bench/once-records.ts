@@ -1,4 +1,4 @@
-/** Measures the quota and memory that the records of `transact` take, and waits for their expiry. */
+/** Measures the quota and memory of the records of `transact`, and waits for their expiry. */
 import { join } from 'node:path';
 import { connect } from '../src/client/index.ts';
 import { askBytes } from './cluster.ts';

@@ -3,7 +3,7 @@
  * signature of a webhook, so it listens only on this machine.
  */
 import { once } from 'node:events';
-import Fastify, { type FastifyRequest } from 'fastify';
+import Fastify, { type FastifyReply, type FastifyRequest } from 'fastify';
 import { z } from 'zod';
 
 import { service } from '../../src/kit/index.ts';
@@ -15,6 +15,8 @@ const { PORT = '8080', PAY_WITHIN_MS = '60000', KVORUM_ENDPOINTS = 'http://127.0
 const Name = z.string().regex(/^[\w-]{1,64}$/u);
 const Amount = z.number().int().positive().max(1e9);
 const requestOf = ({ headers }: FastifyRequest): string => Name.parse(headers['idempotency-key']);
+const respond = (reply: FastifyReply, result: object): FastifyReply =>
+  reply.code('refused' in result ? 409 : 200).send(result);
 
 const orders = service('orders', { cluster: KVORUM_ENDPOINTS, strict: true });
 const shop = openShop(orders, Number(PAY_WITHIN_MS));
@@ -26,22 +28,21 @@ app.post('/stock', (request) => {
   const { item, pieces } = z.object({ item: Name, pieces: Amount }).parse(request.body);
   return shop.restock(requestOf(request), item, pieces);
 });
-app.post('/orders', (request) => {
+app.post('/orders', async (request, reply) => {
   const { customer, item } = z.object({ customer: Name, item: Name }).parse(request.body);
-  return shop.order(requestOf(request), customer, item);
+  return respond(reply, await shop.order(requestOf(request), customer, item));
 });
 app.get<{ Params: { id: string } }>(
   '/orders/:id',
   async ({ params }, reply) => (await shop.find(Name.parse(params.id))) ?? reply.code(404).send(),
 );
-app.post('/webhooks/payment', async ({ body }) => {
+app.post('/webhooks/payment', async ({ body }, reply) => {
   const { payment, order, cents } = z.object({ payment: Name, order: Name, cents: Amount }).parse(body);
-  await shop.pay(payment, order, cents);
-  return {};
+  return respond(reply, await shop.pay(payment, order, cents));
 });
-app.post('/transfers', (request) => {
+app.post('/transfers', async (request, reply) => {
   const { from, to, cents } = z.object({ from: Name, to: Name, cents: Amount }).parse(request.body);
-  return shop.transfer(requestOf(request), from, to, cents);
+  return respond(reply, await shop.transfer(requestOf(request), from, to, cents));
 });
 
 await orders.start();

@@ -16,15 +16,18 @@ export interface Order {
 export const PRICE_CENTS = 500;
 const MAX_OPEN_ORDERS = 3;
 
-/** A request that the shop refuses. Fastify responds with its `statusCode`. */
-class Refusal extends Error {
-  readonly statusCode = 409;
+/**
+ * The result of a request that the shop refuses. It is returned before any write, and not thrown,
+ * because `once` records only results. Otherwise a repetition of a refused request could succeed.
+ */
+interface Refusal {
+  readonly refused: string;
 }
 
-/** Adds to the number at a key, which must not become negative. */
+const amountAt = async (tx: KeyTransaction, key: string): Promise<number> => (await tx.get<number>(key)) ?? 0;
+
 async function add(tx: KeyTransaction, key: string, amount: number): Promise<number> {
-  const total = ((await tx.get<number>(key)) ?? 0) + amount;
-  if (total < 0) throw new Refusal(`${key} has too little`);
+  const total = (await amountAt(tx, key)) + amount;
   tx.put(key, total);
   return total;
 }
@@ -57,9 +60,10 @@ export function openShop(service: Service, payWithin: Duration) {
     /** Reserves one piece. The order, its index entry and its expiry are committed together. */
     order: (request: string, customer: string, item: string) =>
       service.transact(
-        async (tx) => {
+        async (tx): Promise<{ id: string } | Refusal> => {
           const open = await tx.list({ prefix: `open-orders/${customer}/` });
-          if (open.length >= MAX_OPEN_ORDERS) throw new Refusal('pay your open orders first');
+          if (open.length >= MAX_OPEN_ORDERS) return { refused: 'pay your open orders first' };
+          if ((await amountAt(tx, `stock/${item}`)) === 0) return { refused: 'sold out' };
           await add(tx, `stock/${item}`, -1);
           const id = crypto.randomUUID();
           tx.put(`orders/${id}`, { customer, item, cents: PRICE_CENTS, state: 'open' } satisfies Order);
@@ -75,10 +79,10 @@ export function openShop(service: Service, payWithin: Duration) {
      * repeat its webhook for days, longer than `once` remembers, so each payment is stored.
      */
     pay: (payment: string, id: string, cents: number) =>
-      service.transact(async (tx) => {
+      service.transact(async (tx): Promise<{ booked: true } | Refusal> => {
         const [known, order] = await Promise.all([tx.get(`payments/${payment}`), tx.get<Order>(`orders/${id}`)]);
-        if (known !== null) return;
-        if (order === null) throw new Refusal(`there is no order ${id}`);
+        if (known !== null) return { booked: true };
+        if (order === null) return { refused: `there is no order ${id}` };
         tx.put(`payments/${payment}`, { order: id, cents });
         const charged = order.state === 'open' && cents >= order.cents ? order.cents : 0;
         if (charged > 0) {
@@ -86,11 +90,13 @@ export function openShop(service: Service, payWithin: Duration) {
           await add(tx, 'revenue', charged);
         }
         if (cents > charged) await add(tx, `wallets/${order.customer}`, cents - charged);
+        return { booked: true };
       }),
 
     transfer: (request: string, from: string, to: string, cents: number) =>
       service.transact(
-        async (tx) => {
+        async (tx): Promise<{ left: number } | Refusal> => {
+          if ((await amountAt(tx, `wallets/${from}`)) < cents) return { refused: 'not enough money' };
           const left = await add(tx, `wallets/${from}`, -cents);
           await add(tx, `wallets/${to}`, cents);
           return { left };

@@ -75,11 +75,9 @@ test('the books of three instances agree after duplicates, a deploy and kills', 
   let requests = 0;
   const post = async (route: string, body: object): Promise<Record<string, unknown> | null> => {
     const key = `r${++requests}`;
-    const results = (await Promise.all([insist(route, key, body), insist(route, key, body)])).filter(
-      (each) => each !== null,
-    );
-    if (results.length === 2) expect(results[0]).toEqual(results[1]);
-    return results[0] ?? null;
+    const [one, other] = await Promise.all([insist(route, key, body), insist(route, key, body)]);
+    expect(one).toEqual(other);
+    return one;
   };
 
   for (const item of ITEMS) await post('/stock', { item, pieces: PIECES });
@@ -95,7 +93,8 @@ test('the books of three instances agree after duplicates, a deploy and kills', 
         if (random.chance(0.7)) {
           // Some payments race with the expiry.
           if (random.chance(0.3)) await delay(PAY_WITHIN_MS);
-          expect(await post('/webhooks/payment', { payment: id, order: id, cents: PRICE_CENTS + 100 })).toEqual({});
+          const payment = { payment: id, order: id, cents: PRICE_CENTS + 100 };
+          expect(await post('/webhooks/payment', payment)).toEqual({ booked: true });
           credit(customer, PRICE_CENTS + 100);
         }
         const [to, cents] = [random.pick(CUSTOMERS), random.between(1, 150)];

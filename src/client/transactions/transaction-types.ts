@@ -31,7 +31,7 @@ export interface TransactOptions {
    * Idempotency key. The transaction takes effect once, and a repetition from any process gets the
    * first result, which must be JSON. The requests are not compared, so put the id of the customer
    * into the key. The record lasts for `ttl`: from `'1s'` to the default of `'24h'`. A transaction
-   * that throws leaves no record.
+   * that throws leaves no record, and its repetition may succeed, so return a final refusal.
    */
   readonly once?: string | { readonly key: string; readonly ttl?: Duration | undefined } | undefined;
   /** Time limit, including all attempts. Default: `timeout` of the client. */

@@ -159,13 +159,13 @@ export const OF_KIT: readonly Race[] = [
   },
   {
     sample: ['docs/transactions.md', 'a repeated webhook'],
-    before: `const orders = service('orders'), payment = { id: 'p1', order: '7' };
+    before: `const orders = service('orders'), payment = { id: 'p1', order: '7', cents: 500 };
       const refund = orders.flow('refund', (run) => run.step('refund', () => effect('refunded')));
       await orders.start();
-      await client.put('orders/7', '{"state":"open"}')`,
+      await client.put('orders/7', '{"state":"open","cents":500}')`,
     after: 'await sleep(5000)',
     state: "stored('orders/7')",
-    expected: { effects: [], state: '{"state":"paid"}' },
+    expected: { effects: [], state: '{"state":"paid","cents":500}' },
     defect: [/if \(\(await tx.get\(`payments.*/u, ''],
   },
   {
