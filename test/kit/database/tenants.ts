@@ -121,9 +121,11 @@ export function tenantSuite(url: () => string): void {
       const visit = async ({ data: { n } }: { data: { n: number } }, tx: Transaction): Promise<void> => {
         // An earlier handler has not awaited its work, which goes on now.
         if (lateCall !== null) refusals.push(await lateCall().catch((error: KvorumError) => error.code));
+        // Handlers take exclusive locks. The shared locks are the marks of the transaction's fence.
         await tx.query(
           `insert into visits values ($1, $2, txid_current(), coalesce(current_setting('app.kind', true), ''),
-            (select count(*) from pg_locks where locktype = 'advisory' and pid = pg_backend_pid()))`,
+            (select count(*) from pg_locks
+              where locktype = 'advisory' and mode = 'ExclusiveLock' and pid = pg_backend_pid()))`,
           [n, kind],
         );
         await tx.query("select set_config('app.kind', $1, true), pg_advisory_xact_lock($2)", [kind, n]);
