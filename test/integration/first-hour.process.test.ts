@@ -97,7 +97,7 @@ async function watchSales(run: Run, cluster: Cluster): Promise<void> {
   expect(await run('sell.ts').end()).toBe('sold 3, left 0\n');
   await watch.shows(/stock 0\n[^]*stock 0\n/u);
   const stocks = Array.from(watch.output.matchAll(/put shop\/stock (\d)/gu), ([, left]) => left);
-  expect(stocks.join('')).toBe('32103210');
+  expect(stocks.join('')).toBe('3030');
 }
 
 test('the programs of the first hour do what the tutorial says', async () => {

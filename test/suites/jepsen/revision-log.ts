@@ -23,7 +23,7 @@ export interface StoredEntry {
 
 const MAX_SHOWN = 60;
 /** Keys that transactions write, several at one revision. */
-const TOGETHER = ['txn/', 'watch/'];
+const TOGETHER = ['txn/', 'watch/', 'transact/', 'once/'];
 
 export class RevisionLog {
   /** Writes by revision; if several keys share one, by revision and key. */
