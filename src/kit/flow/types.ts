@@ -155,7 +155,8 @@ export interface StepOptions<T = unknown> extends StepChanges {
   readonly timeout?: Duration | undefined;
   /**
    * Longest back-off between two attempts, also of the undo. Each back-off is random, up to a bound
-   * that doubles from 200 ms. Default '1m'.
+   * that doubles from 200 ms. Default '1m'. With `attempts: 1` and an undo, it asks a strict
+   * service to repeat the step while its outcome is unknown, even if it has used no key.
    */
   readonly maxPause?: Duration | undefined;
   /**

@@ -263,6 +263,19 @@ describe('a step that has not used its key', () => {
     expect(bank.payments === 1).toBe(state === 'stuck');
   });
 
+  test.for([true, false])(
+    'with one attempt and a maxPause, is repeated only if it has an undo: %s',
+    async (hasUndo) => {
+      const { world, bank } = await payOut({ attempts: 1, maxPause: '1s' }, hasUndo);
+      await world.cluster.advance('10s');
+      expect(bank.payments > 1).toBe(hasUndo);
+      expect((await world.order()).reason).toContain(hasUndo ? 'remove its maxPause' : 'ask the provider');
+      bank.isDown = false;
+      await world.cluster.advance('5s');
+      expect((await world.order()).state).toBe(hasUndo ? 'finished' : 'stuck');
+    },
+  );
+
   test('is repeated only for its retryFor, and an operator can settle it', async () => {
     const { world, bank } = await payOut({ retryFor: '2s' }, false);
     await world.cluster.advance('2s');

@@ -10,7 +10,8 @@
  *
  * If the step has not used its key, the bank cannot recognize a repetition at all. Such a step gets
  * only the attempts that its options allow, counted over all owners and including the repetition
- * before its undo. Then an operator decides, too.
+ * before its undo. Then an operator decides, too. But a `maxPause` beside `attempts: 1` can only
+ * describe repetitions, and programs of 0.6.0 ask for them in this way in steps with an undo.
  */
 import { KvorumError } from '../../../errors.ts';
 import { isDeclined } from '../../calls/non-retryable-error.ts';
@@ -24,6 +25,7 @@ import type { DeclaredStep, FailedRun } from './run-types.ts';
 const KEY_MS = 23 * 3_600_000;
 const UNKNOWN = 'nobody knows whether the step';
 const REPEATED = 'It is repeated until it succeeds or is refused';
+const REPEATED_KEYLESS = `${REPEATED}, although it has used no idempotency key. To prevent that, remove its maxPause`;
 const ASK = 'Settle the step if it has taken effect, or else retry it';
 const FORGOTTEN = `The provider may have forgotten its key, so ask there. ${ASK}`;
 const KEYLESS = `It has used no idempotency key, so a repetition may take effect again: ask the provider. ${ASK}`;
@@ -57,16 +59,18 @@ export class StepDoubt implements OutcomeDoubt {
   isOpen: boolean;
   readonly #run: DoubtedRun;
   readonly #name: string;
+  readonly #asksForRepetitions: boolean;
   readonly #attempts: number;
   readonly #retryForMs: number | undefined;
   readonly #createdAt: number;
   #keyUse: KeyUse;
 
-  constructor(run: DoubtedRun, name: string, { attempts, limits }: DeclaredStep) {
+  constructor(run: DoubtedRun, name: string, { attempts, isIrreversible, limits }: DeclaredStep) {
     const entry = run.journal.entries.get(name);
     this.#run = run;
     this.#name = name;
-    this.#attempts = attempts;
+    this.#asksForRepetitions = attempts === 1 && limits?.maxPauseMs !== undefined && isIrreversible !== true;
+    this.#attempts = this.#asksForRepetitions ? Infinity : attempts;
     this.#retryForMs = limits?.retryForMs;
     const { hasUsedKey, keylessAttempts } = entry ?? {};
     this.#keyUse = hasUsedKey ? { hasUsedKey } : { ...(keylessAttempts !== undefined && { keylessAttempts }) };
@@ -111,7 +115,8 @@ export class StepDoubt implements OutcomeDoubt {
   }
 
   get #reason(): string {
-    const sequel = this.isExpired ? (this.isKeyless ? KEYLESS : FORGOTTEN) : REPEATED;
+    const repeated = this.isKeyless && this.#asksForRepetitions ? REPEATED_KEYLESS : REPEATED;
+    const sequel = this.isExpired ? (this.isKeyless ? KEYLESS : FORGOTTEN) : repeated;
     return `${UNKNOWN} ${decodeURIComponent(this.#name)} has taken effect. ${sequel}`;
   }
 
