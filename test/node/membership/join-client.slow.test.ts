@@ -47,6 +47,7 @@ class Waiting {
       connect: (address) => void this.dialled.add(address),
       disconnect: (address) => void this.dialled.delete(address),
       peers: () => this.#peers,
+      peer: (id) => this.#peers.find((each) => each.id === id),
       hangUp: (id) => void this.hungUp.push(id),
       send: (to) => {
         this.asked.push(to);
