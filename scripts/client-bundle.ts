@@ -2,18 +2,22 @@
  * Bundles the client for two uses: as CommonJS for `require('kvorum/client')` in loaders
  * without ES modules, such as Jest's, and as the package `kvorum-client` (ADR 0061).
  */
-import { cpSync, writeFileSync } from 'node:fs';
-import { join, relative } from 'node:path';
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { dirname, join, relative } from 'node:path';
 
 import { build } from 'rolldown';
 
-import { reachableDeclarations } from './declarations.ts';
+import { DOC_COMMENT, reachableDeclarations } from './declarations.ts';
 
 const SOURCES = join(import.meta.dirname, '..', 'src');
 const BUILT = join(import.meta.dirname, '..', 'dist', 'src');
 const CLIENT = join(SOURCES, 'client');
 /** The only import of the client that leads to other packages: the code for `kvorum://`. */
 const STREAMS = '../stream/open.ts';
+/** The client's types import these internals of a node, whose comments its users never see. */
+const INTERNALS = /^(?:raft|dht|gossip|kv|machine|lock|shard|api[\\/](?:call-table|inspect|dht|etcd-calls))\b/u;
+/** One level of the indentation of tsc. A tab takes less of the small package. */
+const INDENT = /(?<=^ *?) {4}/gmu;
 
 /**
  * Writes `index.cjs`, or `index.js` with its parts, into `folder`. With `hasStreams`, the bundle
@@ -50,7 +54,10 @@ export async function bundleClient(folder: string, format: 'cjs' | 'esm', hasStr
  */
 export function copyClientTypes(folder: string): void {
   for (const file of reachableDeclarations([join(BUILT, 'client', 'index.d.ts')])) {
-    cpSync(file, join(folder, 'types', relative(BUILT, file)));
+    const [name, text] = [relative(BUILT, file), readFileSync(file, 'utf8')];
+    mkdirSync(dirname(join(folder, 'types', name)), { recursive: true });
+    const kept = INTERNALS.test(name) ? text.replaceAll(DOC_COMMENT, '') : text;
+    writeFileSync(join(folder, 'types', name), kept.replaceAll(INDENT, '\t'));
   }
   writeFileSync(join(folder, 'types', 'package.json'), '{ "type": "commonjs" }\n');
   writeFileSync(join(folder, 'index.d.cts'), "export * from './types/client/index.js';\n");

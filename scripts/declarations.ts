@@ -5,7 +5,7 @@
 import { readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 
-const DOC_COMMENT = /^ *\/\*\*[^]*?\*\//gm;
+export const DOC_COMMENT = /^ *\/\*\*[^]*?\*\//gm;
 const PUBLISHED_IMPORT = /(?:from|import\(?)\s*['"](\.{1,2}\/[^'"]+)\.js['"]/g;
 const RELATIVE_IMPORT = /((?:from|import\(?)\s*['"]\.{1,2}\/[^'"]+)\.ts(['"])/g;
 /** A line of code, not of a comment, that imports a module of Node.js. */
