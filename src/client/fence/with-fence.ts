@@ -55,9 +55,9 @@ export function claimFence(db: object, holder: TokenHolder): void | Promise<void
  * Rejects with ERR_LOCK_LOST or ERR_SHARD_LOST, or with ERR_TIMEOUT if the claim is blocked or
  * PostgreSQL has ended an idle transaction. It has then written nothing, unless `work` has
  * committed. Other errors of the driver pass unchanged: if the connection breaks during the commit,
- * the outcome is unknown. A shard is then released, so that its owner loads it anew, and so it is
- * if the database has lost its claim. `work` is never repeated, and has the default isolation level
- * of the connection.
+ * the outcome is unknown. A shard is then released, so that its owner loads it again. That also
+ * happens if the database has lost its claim. `work` is never repeated, and has the default
+ * isolation level of the connection.
  *
  * @example
  * await client.withLock('orders/42', (lock) =>

@@ -81,7 +81,7 @@ export class InstanceEntities {
       if (request.change === null) shard.guard();
       return value;
     } catch (error) {
-      // An operator may repair a value that cannot be read, and a write may outlast its caller.
+      // An operator may repair a value that cannot be read, and a write may end after its caller.
       const isSuspect = KvorumError.is(error) && (error.code === 'ERR_INVALID_ARGUMENT' || error.outcome === 'unknown');
       if (isSuspect) this.#cache.delete(name);
       throw error;

@@ -104,7 +104,7 @@ export class RowPlace implements ValuePlace {
     if (!this.#shard.isDistrusted) return;
     throw new KvorumError(
       'ERR_SHARD_LOST',
-      `shard ${this.#shard.number} is being loaded anew after a failure of the database`,
+      `shard ${this.#shard.number} is being loaded again after a failure of the database`,
     );
   }
 

@@ -70,7 +70,7 @@ export interface Claims {
   /** `obsolete`: the cluster has gone on long ago, and has deleted the backup. */
   readonly own: 'absent' | 'stored' | 'withdrawn' | 'obsolete';
   /** Why the cluster must not go on, or null. */
-  readonly rival: string | null;
+  readonly conflict: string | null;
 }
 
 /** Lists the claims of a backup, for a cluster that has stored it or has restored it. */
@@ -90,18 +90,18 @@ export async function listClaims(
   const own = continuedBy.includes(claimant) ? 'stored' : withdrawnBy.includes(claimant) ? 'withdrawn' : 'absent';
   const lostTo = (id: string): Claims => ({
     own,
-    rival: `cluster ${id} has gone on after the final backup ${address}`,
+    conflict: `cluster ${id} has gone on after the final backup ${address}`,
   });
   const other = continuedBy.find((id) => id !== claimant);
   if (other !== undefined) return lostTo(other);
-  if (newest?.name === name) return { own, rival: null };
-  if (newest?.clusterId === cluster.clusterId) return { own: backup === undefined ? 'obsolete' : own, rival: null };
-  if (parseName(name)?.clusterId !== cluster.clusterId) return { own, rival: `${address} is not the newest backup` };
+  if (newest?.name === name) return { own, conflict: null };
+  if (newest?.clusterId === cluster.clusterId) return { own: backup === undefined ? 'obsolete' : own, conflict: null };
+  if (parseName(name)?.clusterId !== cluster.clusterId) return { own, conflict: `${address} is not the newest backup` };
   // The files of former clusters may be deleted. A later backup still names its ancestors.
   if (newest !== undefined && descendsFrom(await headerOf(repository, newest.name), cluster))
     return lostTo(newest.clusterId);
   if (backup === undefined) throw failure('refused', `${address} is missing`);
-  return { own, rival: null };
+  return { own, conflict: null };
 }
 
 export function storeClaim(repository: Repository, name: string, claimant: string, progress: Progress): Promise<void> {

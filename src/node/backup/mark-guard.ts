@@ -173,21 +173,21 @@ export class MarkGuard {
     if (this.#mark.claim === 'withdrawing') await this.#withdraw(repository, name, progress);
     const [startMs, { claimant = cluster.clusterId }] = [platform.env.now(), this.#mark];
     let claims = await listClaims(repository, name, cluster, claimant);
-    if (claims.rival === null && claims.own !== 'withdrawn') {
+    if (claims.conflict === null && claims.own !== 'withdrawn') {
       // If the claim exists already, a copy of this disk may have gone on under it.
       if (claims.own === 'absent') await this.#save({ claim: 'stored' }, progress);
       if (claims.own !== 'obsolete') await storeClaim(repository, name, claimant, progress);
       claims = await listClaims(repository, name, cluster, claimant);
     }
     progress.step();
-    const { own, rival } = claims;
-    if (rival === null && own === 'absent')
+    const { own, conflict } = claims;
+    if (conflict === null && own === 'absent')
       throw failure('unreachable', `${repository.addressOf('')} does not list a stored file yet`);
-    if (rival === null && own !== 'withdrawn') this.outcome = 'ended';
+    if (conflict === null && own !== 'withdrawn') this.outcome = 'ended';
     else if (store === null || (this.#mark.claim === undefined && own !== 'withdrawn'))
-      this.outcome = new KvorumError('ERR_BOOTSTRAP_CONFLICT', rival ?? `the claim of ${name} was withdrawn`);
+      this.outcome = new KvorumError('ERR_BOOTSTRAP_CONFLICT', conflict ?? `the claim of ${name} was withdrawn`);
     else {
-      // The rival may withdraw too. On slow storage, a short back-off would collide again.
+      // The other cluster may withdraw too. On slow storage, a short back-off would collide again.
       const roundMs = platform.env.now() - startMs;
       await this.#withdraw(repository, name, progress);
       const limitMs = Math.min(MAX_BACK_OFF_MS, roundMs * 2 ** ++this.#collisions);

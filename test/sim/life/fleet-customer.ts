@@ -1,6 +1,6 @@
 /**
  * FleetCustomer is another service, which calls a fleet through a load balancer and never restarts.
- * Whatever the fleet does, even a scale to zero, this service must see an outage and nothing else.
+ * This service may notice nothing but an outage, even if the fleet scales to zero.
  */
 import assert from 'node:assert/strict';
 import { createClient } from '../../../src/client/client.ts';

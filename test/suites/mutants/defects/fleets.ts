@@ -179,7 +179,7 @@ export const fleets = inArea('members', [
     file: 'src/node/backup/mark-guard.ts',
     about: 'A cluster lists the claims after it has stored its own.',
     find: '      claims = await listClaims(repository, name, cluster, claimant);',
-    replace: "claims = { own: 'stored', rival: null };",
+    replace: "claims = { own: 'stored', conflict: null };",
   },
   {
     name: 'goodbye-is-said-once',
