@@ -1,7 +1,7 @@
 /**
  * `npm run bench -- <case> [options]`: measures a new three-node cluster of real processes with
  * defaults, and another system beside it. Only the ratios within one run are meaningful. See
- * docs/benchmarks.md.
+ * docs/reference/benchmarks.md.
  */
 import { existsSync } from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -102,7 +102,7 @@ const ADVICE: Readonly<Partial<Record<KvorumError['code'], string>>> = {
     'make room or repair the disk, then start the node again: it replays what was synced and catches up from the others',
   ERR_CORRUPT:
     'keep a copy of the data directory. A member repairs only its state, and only from another member: if its log is damaged, ' +
-    'replace it. See "A corrupt data directory" in docs/repair.md',
+    'replace it. See "A corrupt data directory" in docs/operate/damaged-members.md',
   ERR_INVARIANT: 'keep a copy of the data directory and the log, and report it as a bug; then start the node again',
   ERR_BAD_TOKEN: 'create a new token with `kvorum token create` on a node of the cluster',
   ERR_ADDRESS_IN_USE: 'stop the process that listens there, or choose another address with --listen or --http',

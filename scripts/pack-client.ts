@@ -52,7 +52,7 @@ await client.close();
 \`\`\`
 
 It has everything of \`kvorum/client\` except \`kvorum://\` endpoints. The package \`kvorum\` has the
-nodes, the command line and the manual: begin with its page docs/your-service.md.
+nodes, the command line and the manual: begin with its page docs/start/add-kvorum-to-your-service.md.
 `;
 
 const folder = mkdtempSync(join(tmpdir(), 'kvorum-client-'));

@@ -40,7 +40,7 @@ export const ERRORS = {
   ERR_FUTURE_REVISION: { status: 400, title: 'Revision is in the future', retryable: false },
   /**
    * The bearer token is missing, wrong or expired. Remedy: Send `Authorization: Bearer` with an
-   * access token, or with the node's HTTP token: docs/credentials.md.
+   * access token, or with the node's HTTP token: docs/operate/credentials.md.
    */
   ERR_UNAUTHENTICATED: { status: 401, title: 'Missing or wrong bearer token', retryable: false },
   /**
@@ -104,18 +104,18 @@ export const ERRORS = {
   /**
    * Too few of the voters that would remain answer the leader and are healthy, so the change would
    * cost the majority. Nothing was changed. Remedy: `unreachable` names the other voters. Start
-   * them, or remove or replace them first: docs/members.md.
+   * them, or remove or replace them first: docs/operate/members.md.
    */
   ERR_VOTERS_UNREACHABLE: { status: 409, title: 'The change would cost the majority', retryable: true },
   /**
    * The run of a flow has finished, and takes no more messages or requests of an operator. Remedy:
    * Send the message earlier, or start a new run. A failed run can be restarted:
-   * docs/kit-operation.md.
+   * docs/workflows/stuck-runs.md.
    */
   ERR_RUN_FINISHED: { status: 409, title: 'The run has finished', retryable: false },
   /**
    * The run of a flow no longer fits its code. The message names the step, wait or bug. Remedy:
-   * Deploy code that fits, or declare the change: docs/kit-operation.md.
+   * Deploy code that fits, or declare the change: docs/workflows/stuck-runs.md.
    */
   ERR_RUN_STUCK: { status: 409, title: 'The run cannot continue without help', retryable: false },
   /**
@@ -131,7 +131,7 @@ export const ERRORS = {
   ERR_SHARDS_IN_USE: { status: 409, title: 'The shard space has instances', retryable: false },
   /**
    * The cluster has reached its limit of shard spaces, shards or instances. Remedy: Delete unused
-   * spaces. See docs/limits.md#shards.
+   * spaces. See docs/reference/limits.md#shards.
    */
   ERR_SHARD_LIMIT: { status: 409, title: 'Too many shard spaces, shards or instances', retryable: false },
   /**
@@ -191,22 +191,23 @@ export const ERRORS = {
    * The caller exceeds its limits, and `reason` says which: `rate`, `requests` or `connections`; or
    * a rate limit of `kvorum/kit` had no permit within the time-out. Remedy: Wait as long as
    * `Retry-After` or `details.retryAfterMs` says. If the load is wanted, raise `rate` or spread the
-   * load over more members: docs/security.md.
+   * load over more members: docs/operate/access-control.md.
    */
   ERR_RATE_LIMITED: { status: 429, title: 'Too many requests', retryable: true },
   /** Kvorum has a bug. Remedy: Please report it, with the log lines that have the `requestId`. */
   ERR_INTERNAL: { status: 500, title: 'Internal error', retryable: false },
   /**
    * There was no leader within the time-out: an election is under way, or a majority is down.
-   * Remedy: Try again. If it lasts, see docs/troubleshooting.md#no-leader.
+   * Remedy: Try again. If it lasts, see docs/operate/troubleshooting.md#no-leader.
    */
   ERR_NO_LEADER: { status: 503, title: 'No leader', retryable: true },
   /**
    * The node has too many requests, bytes or proposals at once, or its event loop is late; or a
-   * limit of the cluster is reached (docs/limits.md); or a service of `kvorum/kit` has too many
-   * runs, or too many waiting calls of an HTTP client. Remedy: Wait as long as `Retry-After` says.
-   * If it lasts, see docs/troubleshooting.md#overload. With `isFull`, a table of the cluster is
-   * full, and other calls are welcome; with `isLasting`, it stays full until you delete from it.
+   * limit of the cluster is reached (docs/reference/limits.md); or a service of `kvorum/kit` has
+   * too many runs, or too many waiting calls of an HTTP client. Remedy: Wait as long as
+   * `Retry-After` says. If it lasts, see docs/operate/troubleshooting.md#overload. With `isFull`, a
+   * table of the cluster is full, and other calls are welcome; with `isLasting`, it stays full
+   * until you delete from it.
    */
   ERR_OVERLOADED: { status: 503, title: 'Overloaded', retryable: true },
   /** The node is closing. Remedy: Call another node. */
@@ -219,7 +220,7 @@ export const ERRORS = {
   /**
    * Keys, values and history (`bytes`) have reached the quota (`quotaBytes`); or the DHT has no
    * room for more values of this node. Remedy: Delete keys, or raise `--quota`:
-   * docs/troubleshooting.md#store-full.
+   * docs/operate/troubleshooting.md#store-full.
    */
   ERR_QUOTA: { status: 507, title: 'Store quota exceeded', retryable: false },
 
@@ -259,7 +260,7 @@ export const ERRORS = {
   ERR_HTTP_RESPONSE: { status: 502, title: 'Another service answered with an error', retryable: true },
   /**
    * The database of a service has lost a commit that `kvorum/kit` cannot make up for. Only
-   * `onError` gets this code. Remedy: See the database failover in docs/kit-operation.md.
+   * `onError` gets this code. Remedy: See the database failover in docs/workflows/stuck-runs.md.
    */
   ERR_COMMIT_LOST: { status: 500, title: 'The database of a service has lost a commit', retryable: false },
 
@@ -268,7 +269,8 @@ export const ERRORS = {
   /**
    * An option, variable or key of the config file is invalid, or contradicts another one; or an
    * endpoint is not the cell that it should be; or a service cannot move to cells yet, or mixes
-   * cells with one cluster (docs/cells.md). Remedy: Correct the option that the message names.
+   * cells with one cluster (docs/operate/cells.md). Remedy: Correct the option that the message
+   * names.
    */
   ERR_CONFIG: { status: 500, title: 'Invalid configuration', retryable: false },
   /**
@@ -293,8 +295,8 @@ export const ERRORS = {
   ERR_DATA_VERSION: { status: 500, title: 'Data was written by a newer version', retryable: false },
   /**
    * The log of a member is damaged; or a record is damaged, and not yet repaired; or a snapshot
-   * file is damaged or incomplete. Remedy: Delete nothing, and see docs/repair.md. A client tries
-   * another member.
+   * file is damaged or incomplete. Remedy: Delete nothing, and see docs/operate/damaged-members.md.
+   * A client tries another member.
    */
   ERR_CORRUPT: { status: 500, title: 'Stored data is damaged', retryable: false },
   /**
@@ -310,7 +312,7 @@ export const ERRORS = {
   /**
    * The name of this node belongs to a member with another identity: its data directory was lost or
    * exchanged, or a copy of it runs too. Remedy: Start only its newest data directory, or replace
-   * the member: docs/members.md.
+   * the member: docs/operate/members.md.
    */
   ERR_MEMBER_REPLACED: { status: 500, title: 'This name belongs to another member', retryable: false },
   /**

@@ -1,6 +1,7 @@
 /**
  * `npm run bench -- with-lock`, `updates`, `entities`, `orders` and `light`: measure the load that
- * most clusters have, beside any number of other systems and checkouts. See docs/benchmarks.md.
+ * most clusters have, beside any number of other systems and checkouts. See
+ * docs/reference/benchmarks.md.
  */
 import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';

@@ -60,7 +60,7 @@ async function warningOfKeys(cells: Cells, index: number): Promise<string[]> {
     if (count === 0) return [];
     const keys = count === 1 ? '1 key' : `${count} keys`;
     return [
-      `${cells.describe(index)} has ${keys} already. Keys do not move to the cell of their name: see docs/cells.md`,
+      `${cells.describe(index)} has ${keys} already. Keys do not move to the cell of their name: see docs/operate/cells.md`,
     ];
   } catch (error) {
     // The set is complete, so the command must not fail.

@@ -40,7 +40,7 @@ export interface NodeReport {
   readonly anonymousRights: string | null;
 }
 
-const TLS = manual('TLS', 'credentials.md');
+const TLS = manual('TLS', 'operate/credentials.md');
 
 /** Reasons for which members have sent no report. */
 type Gaps = Partial<Pick<MemberViews, 'clearText' | 'failures'>>;

@@ -12,7 +12,7 @@ import { newestView, type Finding, type NodeReport } from './checks.ts';
 import { manual } from './manual.ts';
 
 const CHECK = 'files';
-const DAMAGED = manual('A corrupt data directory', 'repair.md');
+const DAMAGED = manual('A corrupt data directory', 'operate/damaged-members.md');
 
 /** Called with the read part of the files of each node, from 0 to 1. */
 export type Progress = (parts: ReadonlyMap<string, number>) => void;

@@ -116,7 +116,7 @@ export async function lateCharge({ shop, log }: Stage): Promise<readonly string[
   return isAgreed ? [] : [`settle has ended with ${String(code)}, and the record has ${repairs.length} repairs`];
 }
 
-/** Waits for a person who follows the runbook in docs/kit-operation.md. */
+/** Waits for a person who follows the runbook in docs/workflows/stuck-runs.md. */
 export async function refusedRefund({ shop, log }: Stage): Promise<readonly string[]> {
   shop.bank.guaranteed.add(CUP.id);
   shop.bank.closedAccounts.add(CUP.id);
@@ -130,7 +130,7 @@ export async function refusedRefund({ shop, log }: Stage): Promise<readonly stri
     `export ${shop.hasCells ? `KVORUM_CELLS='${formatCells(shop.cellUrls)}'` : `KVORUM_ENDPOINTS=${shop.homeUrls.join(',')}`}`,
   );
   console.log(`alias kvorum='"${process.execPath}" "${join(import.meta.dirname, '../../cmd/kvorum.ts')}"'\n`);
-  log(`follow "An order is stuck" in docs/kit-operation.md. The console is at ${shop.homeUrls[0]!}/`);
+  log(`follow "An order is stuck" in docs/workflows/stuck-runs.md. The console is at ${shop.homeUrls[0]!}/`);
   log('the order is under Flows, orders. The parked event of inventory needs no repair');
   while ((await shop.orderStates()).get(CUP.id) === 'open') await sleep(500);
   log('the refund is settled, and the clerk pays the money back');

@@ -4,8 +4,9 @@
 #   docker run --volume kvorum:/data kvorum
 #   docker run --rm --user "$(id -u)" --volume "$PWD:$PWD" --workdir "$PWD" kvorum init n1=10.0.0.1
 #
-# Options are environment variables, see docs/configuration.md. The HTTP API listens on loopback of
-# the container. To reach it from outside, set KVORUM_HTTP=0.0.0.0:7101 and KVORUM_HTTP_TOKEN_FILE.
+# Options are environment variables, see docs/reference/configuration.md. The HTTP API listens on
+# loopback of the container. To reach it from outside, set KVORUM_HTTP=0.0.0.0:7101 and
+# KVORUM_HTTP_TOKEN_FILE.
 
 FROM node:24-slim AS build
 WORKDIR /kvorum
@@ -15,7 +16,7 @@ RUN npm ci && npm run build && npm prune --omit=dev
 FROM node:24-slim
 COPY --from=build /kvorum/package.json /kvorum/LICENSE /opt/kvorum/
 COPY --from=build /kvorum/dist /opt/kvorum/dist
-COPY --from=build /kvorum/docs/*.md /opt/kvorum/docs/
+COPY --from=build /kvorum/docs /opt/kvorum/docs
 COPY --from=build /kvorum/ops /opt/kvorum/ops
 COPY --from=build /kvorum/node_modules /opt/kvorum/node_modules
 RUN ln -s /opt/kvorum/dist/cmd/kvorum.js /usr/local/bin/kvorum \

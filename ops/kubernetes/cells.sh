@@ -9,7 +9,7 @@
 # cells use the secret `kvorum` of kvorum.yaml.
 # Services get KVORUM_CELLS with `envFrom: [{ configMapRef: { name: kvorum-cells } }]`.
 #
-# The number of cells is fixed at the first `kvorum cells init`: see docs/cells.md.
+# The number of cells is fixed at the first `kvorum cells init`: see docs/operate/cells.md.
 set -eu
 
 cells=${1-}

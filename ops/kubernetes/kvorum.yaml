@@ -4,7 +4,8 @@
 #     --from-literal=secret="$(openssl rand -base64 32)" --from-literal=http-token="$(openssl rand -hex 32)"
 #   kubectl apply --filename kvorum.yaml
 #
-# The first three pods form the cluster, and all others join it. docs/deployment.md has all tasks.
+# The first three pods form the cluster, and all others join it. docs/operate/kubernetes.md has all
+# tasks.
 #
 # - Backups, access policy: options in the secret `kvorum-options`, such as KVORUM_BACKUP_TO.
 # - Change: applying this file restarts no pod. Run `sh rollout.sh` after it.

@@ -500,7 +500,7 @@ tests:
           - exp_labels: { severity: warning, job: shop, flow: checkout }
             exp_annotations:
               summary: 'shop: 3 steps of the flow checkout fail'
-              description: 'Their runs wait: `kvorum kit runs shop` shows them with their errors. Runbook at docs/kit-operation.md#an-order-is-stuck'
+              description: 'Their runs wait: `kvorum kit runs shop` shows them with their errors. Runbook at docs/workflows/stuck-runs.md#an-order-is-stuck'
       - { eval_time: 4m, alertname: KvorumRunsFail, exp_alerts: [] }
       - eval_time: 6m
         alertname: KvorumRunsFail
@@ -524,7 +524,7 @@ tests:
           - exp_labels: { severity: warning, job: shop, flow: checkout }
             exp_annotations:
               summary: 'shop: all steps of the flow checkout fail'
-              description: '`kvorum kit runs shop` shows the unfinished runs with their errors. Runbook at docs/kit-operation.md#an-order-is-stuck'
+              description: '`kvorum kit runs shop` shows the unfinished runs with their errors. Runbook at docs/workflows/stuck-runs.md#an-order-is-stuck'
       - { eval_time: 10m, alertname: KvorumRunsStuck, exp_alerts: [] }
       - eval_time: 12m
         alertname: KvorumRunsStuck
@@ -532,7 +532,7 @@ tests:
           - exp_labels: { severity: warning, job: shop, flow: refund }
             exp_annotations:
               summary: shop has 3 stuck runs of refund
-              description: 'They need help: `kvorum kit runs shop` shows the reasons. Runbook at docs/kit-operation.md#an-order-is-stuck'
+              description: 'They need help: `kvorum kit runs shop` shows the reasons. Runbook at docs/workflows/stuck-runs.md#an-order-is-stuck'
       - { eval_time: 12m, alertname: KvorumRunsWithoutProgress, exp_alerts: [] }
       - eval_time: 20m
         alertname: KvorumRunsWithoutProgress
@@ -540,7 +540,7 @@ tests:
           - exp_labels: { severity: warning, job: shop, flow: refund }
             exp_annotations:
               summary: 'shop: a run of refund has made no progress for 40m 0s'
-              description: Its step takes too long, or no instance has a version with this flow. See `kvorum kit runs shop`. Runbook at docs/kit-operation.md#an-order-is-stuck
+              description: Its step takes too long, or no instance has a version with this flow. See `kvorum kit runs shop`. Runbook at docs/workflows/stuck-runs.md#an-order-is-stuck
 
   - name: a subscriber is down and its topic fills
     interval: 1m

@@ -1,4 +1,4 @@
-# Alerts for Kvorum, for `rule_files` of Prometheus. docs/metrics.md has their remedies.
+# Alerts for Kvorum, for `rule_files` of Prometheus. docs/operate/monitoring.md has their remedies.
 #
 # Nodes are scraped at GET /metrics of their HTTP address, with the job name `kvorum`: see
 # prometheus.yml. The nodes of several cells also need the label `cell`: otherwise a healthy cell
@@ -225,7 +225,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'A credential expires soon: {{ $labels.subject }}'
-          description: '`kvorum doctor` says when. Follow docs/credentials.md; no restart is needed.'
+          description: '`kvorum doctor` says when. Follow docs/operate/credentials.md; no restart is needed.'
 
       - alert: KvorumOpenToAnonymous
         expr: max by (job, cell) (kvorum_finding{alert="KvorumOpenToAnonymous"})
@@ -352,7 +352,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.job }}: {{ $value }} steps of the flow {{ $labels.flow }} fail'
-          description: 'Their runs wait: `kvorum kit runs {{ $labels.job }}` shows them with their errors. Runbook at docs/kit-operation.md#an-order-is-stuck'
+          description: 'Their runs wait: `kvorum kit runs {{ $labels.job }}` shows them with their errors. Runbook at docs/workflows/stuck-runs.md#an-order-is-stuck'
 
       - alert: KvorumRunsFail
         # Some runs fail as intended, for example if a card is declined.
@@ -400,7 +400,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.job }}: all steps of the flow {{ $labels.flow }} fail'
-          description: '`kvorum kit runs {{ $labels.job }}` shows the unfinished runs with their errors. Runbook at docs/kit-operation.md#an-order-is-stuck'
+          description: '`kvorum kit runs {{ $labels.job }}` shows the unfinished runs with their errors. Runbook at docs/workflows/stuck-runs.md#an-order-is-stuck'
 
       - alert: KvorumRunsStuck
         expr: sum by (job, flow) (kvorum_kit_stuck_runs) > 0
@@ -408,7 +408,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.job }} has {{ $value }} stuck runs of {{ $labels.flow }}'
-          description: 'They need help: `kvorum kit runs {{ $labels.job }}` shows the reasons. Runbook at docs/kit-operation.md#an-order-is-stuck'
+          description: 'They need help: `kvorum kit runs {{ $labels.job }}` shows the reasons. Runbook at docs/workflows/stuck-runs.md#an-order-is-stuck'
 
       - alert: KvorumRunsWithoutProgress
         expr: max by (job, flow) (kvorum_kit_run_lag_seconds) > 1800
@@ -416,4 +416,4 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.job }}: a run of {{ $labels.flow }} has made no progress for {{ $value | humanizeDuration }}'
-          description: Its step takes too long, or no instance has a version with this flow. See `kvorum kit runs {{ $labels.job }}`. Runbook at docs/kit-operation.md#an-order-is-stuck
+          description: Its step takes too long, or no instance has a version with this flow. See `kvorum kit runs {{ $labels.job }}`. Runbook at docs/workflows/stuck-runs.md#an-order-is-stuck

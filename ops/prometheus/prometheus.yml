@@ -1,7 +1,8 @@
 # Prometheus for three nodes with TLS. On Kubernetes, see kubernetes.yml.
 #
 # As soon as the nodes have an HTTP token or an access policy, /metrics needs a token, too. Give
-# Prometheus one that reads no keys, of a principal with `"roles": ["monitor"]` (docs/security.md):
+# Prometheus one that reads no keys, of a principal with `"roles": ["monitor"]`
+# (docs/operate/access-control.md):
 #
 #   kvorum access token prometheus --ttl 366d > /etc/prometheus/kvorum.token
 #

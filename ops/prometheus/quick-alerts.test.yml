@@ -102,7 +102,7 @@ tests:
           - exp_labels: { severity: warning, job: kvorum, subject: token orders }
             exp_annotations:
               summary: 'A credential expires soon: token orders'
-              description: '`kvorum doctor` says when. Follow docs/credentials.md; no restart is needed.'
+              description: '`kvorum doctor` says when. Follow docs/operate/credentials.md; no restart is needed.'
       - { eval_time: 2m, alertname: KvorumCredentialExpires, exp_alerts: [] }
       - eval_time: 10s
         alertname: KvorumCertificateExpires

@@ -20,13 +20,13 @@ export function cliPage(): string {
     '# Commands',
     prose(
       'Every command of `kvorum`, with its options and examples. `kvorum help COMMAND` prints the same ' +
-        'texts. [The command line](../cli.md) explains exit codes, retries and signals.',
+        'texts. [The command line](../reference/command-line.md) explains exit codes, retries and signals.',
     ),
     ...COMMANDS.map(({ heading, commands }) => table([heading.replace(':', ''), 'effect'], commands.map(indexRow))),
     `## ${SHARED}`,
     prose(
       'The commands that call a cluster share these options. An option with a variable can also be a key ' +
-        'of the config file: see [configuration](../configuration.md#sources).',
+        'of the config file: see [configuration](../reference/configuration.md#sources).',
     ),
     optionTable(Object.entries(CLIENT_OPTIONS)),
     ...entries.flatMap((entry) => ('commands' in entry ? groupBlocks(entry) : commandBlocks(entry, '##', 'kvorum'))),
@@ -45,7 +45,7 @@ export function configurationPage(): string {
     '# Options of a node',
     prose(
       'Every option of `kvorum start`. In the config file, the key of an option is its name in camel case: ' +
-        '`--data-dir` is `dataDir`. [Configuration](../configuration.md) explains the sources and the forms ' +
+        '`--data-dir` is `dataDir`. [Configuration](../reference/configuration.md) explains the sources and the forms ' +
         'of values. An embedded node takes [`NodeOptions`](node.md#nodeoptions).',
     ),
     prose(`Topics: ${sections.map(({ title }) => linkTo(title)).join(', ')}.`),

@@ -20,7 +20,7 @@ export interface EntryPoint {
 
 const topic = (title: string, guide: string, pattern: RegExp): Topic => ({ title, guide, pattern });
 
-const ERRORS = topic('Error handling', 'errors.md', /^src\/errors\.ts/u);
+const ERRORS = topic('Error handling', 'reference/errors.md', /^src\/errors\.ts/u);
 
 export const ENTRY_POINTS: readonly EntryPoint[] = [
   {
@@ -29,15 +29,19 @@ export const ENTRY_POINTS: readonly EntryPoint[] = [
     page: 'client.md',
     summary: 'calls a cluster: keys, watches, locks, elections, services and shards',
     topics: [
-      topic('Connecting', 'client.md', /#(?:connect|Client|ConnectOptions|CallOptions)$/u),
-      topic('Keys and values', 'client.md', /client\/(?:client|options|entry)\.ts|#(?:Key|Consistency)$/u),
-      topic('Codecs and schemas', 'client.md', /codec\.ts/u),
-      topic('Transactions', 'client.md', /txn\.ts/u),
-      topic('Watches', 'client.md', /(?:watch|subscription)\.ts/u),
-      topic('Locks, leases and elections', 'locks.md', /\/locks\/|(?:coordination|counter)\.ts|#LockMode$/u),
-      topic('Service registry', 'services.md', /\/services\//u),
-      topic('Sharding', 'sharding.md', /\/shards\b/u),
-      topic('Members and cells', 'cells.md', /members\.ts|\/cells\/|#ClusterInfo$/u),
+      topic('Connecting', 'coordinate/keys-and-watches.md', /#(?:connect|Client|ConnectOptions|CallOptions)$/u),
+      topic(
+        'Keys and values',
+        'coordinate/keys-and-watches.md',
+        /client\/(?:client|options|entry)\.ts|#(?:Key|Consistency)$/u,
+      ),
+      topic('Codecs and schemas', 'coordinate/keys-and-watches.md', /codec\.ts/u),
+      topic('Transactions', 'coordinate/keys-and-watches.md', /txn\.ts/u),
+      topic('Watches', 'coordinate/keys-and-watches.md', /(?:watch|subscription)\.ts/u),
+      topic('Locks, leases and elections', 'coordinate/locks.md', /\/locks\/|(?:coordination|counter)\.ts|#LockMode$/u),
+      topic('Service registry', 'coordinate/service-discovery.md', /\/services\//u),
+      topic('Sharding', 'coordinate/sharding.md', /\/shards\b/u),
+      topic('Members and cells', 'operate/cells.md', /members\.ts|\/cells\/|#ClusterInfo$/u),
       ERRORS,
     ],
   },
@@ -47,14 +51,14 @@ export const ENTRY_POINTS: readonly EntryPoint[] = [
     page: 'kit.md',
     summary: 'builds services: durable flows, transactions with an outbox, events, calls and settings',
     topics: [
-      topic('Services', 'kit-services.md', /kit\/service\b/u),
-      topic('Flows', 'kit-flows.md', /\/flow\/(?!record|repair)|non-retryable-error/u),
-      topic('Look-up and repair of runs', 'kit-operation.md', /\/flow\//u),
-      topic('Transactions and databases', 'kit-events.md', /\/(?:tx|database)\//u),
-      topic('Events', 'kit-events.md', /\/(?:topic|schema)\//u),
+      topic('Services', 'workflows/running-a-service.md', /kit\/service\b/u),
+      topic('Flows', 'workflows/flows.md', /\/flow\/(?!record|repair)|non-retryable-error/u),
+      topic('Look-up and repair of runs', 'workflows/stuck-runs.md', /\/flow\//u),
+      topic('Transactions and databases', 'workflows/events.md', /\/(?:tx|database)\//u),
+      topic('Events', 'workflows/events.md', /\/(?:topic|schema)\//u),
       topic(
         'Calls, rate limits, caches and settings',
-        'kit-services.md',
+        'workflows/running-a-service.md',
         /\/(?:calls|cache|http|rate-limit|setting)\//u,
       ),
       ERRORS,
@@ -68,15 +72,15 @@ export const ENTRY_POINTS: readonly EntryPoint[] = [
     topics: [
       topic(
         'Starting a node',
-        'embedding.md',
+        'coordinate/embedding.md',
         /^src\/index\.ts|#(?:KvorumNode|(?:Http|Store)Options|StoreSettings|Limits|Timing|Logger|Readiness)$/u,
       ),
-      topic('Keys and values', 'embedding.md', /(?:kvorum-node|calls|types)\.ts#(?!ClusterInfo)|#KeySpan$/u),
-      topic('Transactions and watches', 'embedding.md', /#(?:Txn|Watch)/u),
-      topic('Locks, leases and elections', 'locks.md', /coordination\.ts/u),
-      topic('The cluster and its members', 'operations.md', /(?:members|inspect)\.ts|#ClusterInfo$/u),
-      topic('The DHT', 'embedding.md', /dht\.ts/u),
-      topic('Tracing', 'operations.md', /tracing\.ts/u),
+      topic('Keys and values', 'coordinate/embedding.md', /(?:kvorum-node|calls|types)\.ts#(?!ClusterInfo)|#KeySpan$/u),
+      topic('Transactions and watches', 'coordinate/embedding.md', /#(?:Txn|Watch)/u),
+      topic('Locks, leases and elections', 'coordinate/locks.md', /coordination\.ts/u),
+      topic('The cluster and its members', 'operate/running-a-cluster.md', /(?:members|inspect)\.ts|#ClusterInfo$/u),
+      topic('The DHT', 'coordinate/embedding.md', /dht\.ts/u),
+      topic('Tracing', 'operate/running-a-cluster.md', /tracing\.ts/u),
       ERRORS,
     ],
   },
@@ -86,10 +90,10 @@ export const ENTRY_POINTS: readonly EntryPoint[] = [
     page: 'testing.md',
     summary: 'tests your services on a simulated cluster, with crashes at every point',
     topics: [
-      topic('Simulated clusters', 'simulator.md', /testing\/sim-/u),
-      topic('Simulated processes', 'simulator.md', /\/processes\//u),
-      topic('Crash tests and replays', 'kit.md', /(?:crash-everywhere|check-replay)\.ts/u),
-      topic('Checking histories', 'simulator.md', /\/checker\//u),
+      topic('Simulated clusters', 'coordinate/testing-your-service.md', /testing\/sim-/u),
+      topic('Simulated processes', 'coordinate/testing-your-service.md', /\/processes\//u),
+      topic('Crash tests and replays', 'workflows/tutorial.md', /(?:crash-everywhere|check-replay)\.ts/u),
+      topic('Checking histories', 'coordinate/testing-your-service.md', /\/checker\//u),
     ],
   },
   {
@@ -98,8 +102,8 @@ export const ENTRY_POINTS: readonly EntryPoint[] = [
     page: 'lab.md',
     summary: 'tests your services as real processes under faults',
     topics: [
-      topic('The lab and its services', 'lab.md', /#(?:faultLab|FaultLab|LabService|FaultTarget)/u),
-      topic('Runs and faults', 'lab.md', /\/lab\//u),
+      topic('The lab and its services', 'coordinate/fault-tests.md', /#(?:faultLab|FaultLab|LabService|FaultTarget)/u),
+      topic('Runs and faults', 'coordinate/fault-tests.md', /\/lab\//u),
     ],
   },
 ];

@@ -21,7 +21,7 @@ export function errorsPage(): string {
     '# Error codes',
     prose(
       'Every code, in alphabetical order, with its HTTP status. *Retry* means that the same request may ' +
-        'succeed later. [Errors](../errors.md) explains how to tell whether a failed write took effect.',
+        'succeed later. [Errors](../reference/errors.md) explains how to tell whether a failed write took effect.',
     ),
     table(
       ['code', 'status', 'cause', 'what to do'],

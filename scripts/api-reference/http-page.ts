@@ -52,7 +52,7 @@ class HttpPage {
       '# HTTP routes',
       prose(
         'Every call of the HTTP API, as `/openapi.json` of a node describes it. Read ' +
-          '[the HTTP API](../http-api.md) first: it has examples, and the rules that hold for all calls. ' +
+          '[the HTTP API](../reference/http-api.md) first: it has examples, and the rules that hold for all calls. ' +
           'A `?` marks an optional field, and `*` stands for any name.',
       ),
       prose(`Topics: ${[...topics.map(({ title }) => title), 'Types'].map(linkTo).join(', ')}.`),
@@ -60,7 +60,7 @@ class HttpPage {
       prose(
         'The calls below leave these out. Every `/v1` call takes `timeout`, every call with a name in its ' +
           'path takes `nameEncoding`, and writes take the headers for ' +
-          '[exactly-once execution](../http-api.md#exactly-once).',
+          '[exactly-once execution](../reference/http-api.md#exactly-once).',
       ),
       parameterTable([...this.#commonParameters.values()]),
       prose(

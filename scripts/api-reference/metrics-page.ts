@@ -41,7 +41,7 @@ const TOPICS = [
     title: 'HTTP',
     pattern: /^(?:http|tls|credential|audit)_/u,
     text:
-      "These metrics also count [etcd's API](../etcd.md), whose routes are paths such as `/etcdserverpb.KV/Put` and " +
+      "These metrics also count [etcd's API](../reference/etcd.md), whose routes are paths such as `/etcdserverpb.KV/Put` and " +
       '`/v3/kv/put`. Their `status` is the one that the HTTP API has for the same outcome.',
   },
   {
@@ -56,7 +56,7 @@ const TOPICS = [
     pattern: /^kit_/u,
     text:
       'A service of `kvorum/kit` has these in its `registry`, and serves them at `GET /metrics` of its `healthPort`. ' +
-      'On [cells](../cells.md), `kvorum_kit_step_failures_total` and the gauges of runs, steps, events, topics and ' +
+      'On [cells](../operate/cells.md), `kvorum_kit_step_failures_total` and the gauges of runs, steps, events, topics and ' +
       'the outbox have the further label `cell`.',
   },
 ];
@@ -94,7 +94,7 @@ export async function metricsPage(node: EmbeddedNode): Promise<string> {
     prose(
       'Every metric of a node and of a service. Counters begin at 0 with each start, unless their text says ' +
         'otherwise. Agents have only the metrics of gossip, the DHT and HTTP. ' +
-        '[Monitoring and alerts](../metrics.md) shows how to scrape them, and which ones to watch.',
+        '[Monitoring and alerts](../operate/monitoring.md) shows how to scrape them, and which ones to watch.',
     ),
     prose(`Topics: ${TOPICS.map(({ title }) => linkTo(title)).join(', ')}.`),
     ...TOPICS.flatMap((topic) => [

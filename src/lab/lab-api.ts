@@ -1,4 +1,4 @@
-/** Types of `kvorum/lab`. docs/lab.md explains their use. */
+/** Types of `kvorum/lab`. docs/coordinate/fault-tests.md explains their use. */
 import type { Duration } from '../base/duration-option.ts';
 import type { Model, ModelName, Operation } from '../checker/index.ts';
 import type { Random } from '../testing/random.ts';

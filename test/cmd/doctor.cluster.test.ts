@@ -305,7 +305,7 @@ test('advice names a section of a page that is in the package', () => {
   const sections = findings.flatMap(({ help }) => [...(help ?? '').matchAll(/see "([^"]+)" in (\S+\.md)/gu)]);
   expect(sections).toHaveLength(2);
   for (const [, section, page = ''] of sections) {
-    expect(path.dirname(page)).toBe(path.join(ROOT, 'docs'));
+    expect(path.resolve(page, '../..')).toBe(path.join(ROOT, 'docs'));
     expect(readFileSync(page, 'utf8')).toMatch(new RegExp(`^#+ ${section}$`, 'mu'));
   }
 });

@@ -61,11 +61,17 @@ test.each(['member demote', 'member dismiss n3', 'doctor --deeper', 'snapshot co
   },
 );
 
+test('each page that a message or an alert names exists', () => {
+  const named = messagesIn(ALL).flatMap(({ text }) => text.match(/\bdocs\/[\w/-]+\.md/gu) ?? []);
+  expect(named.length).toBeGreaterThan(10);
+  expect(named.filter((page) => !existsSync(path.join(ROOT, page)))).toEqual([]);
+});
+
 test('each section that a message names is on its page', () => {
   const named = messagesIn(ALL).flatMap(({ file, text }) =>
     [
       ...text.matchAll(/manual\(\s*'([^']+)',\s*'([^']+)'/gu),
-      ...text.matchAll(/"([^"$]+)" in docs\/([\w-]+\.md)/gu),
+      ...text.matchAll(/"([^"$]+)" in docs\/([\w/-]+\.md)/gu),
     ].map(([, section = '', page = '']) => ({ file, section, page: `docs/${page}` })),
   );
   expect(named.length).toBeGreaterThan(10);

@@ -14,7 +14,7 @@ import { builtCommand } from '../support/processes/built-command.ts';
 import { readPage } from './pages.ts';
 import { ADVICE, Terminal, type Stage } from './transcripts.ts';
 
-const PAGE = 'docs/cli.md';
+const PAGE = 'docs/reference/command-line.md';
 const DURATIONS = /\b[\d.]+ ?(?:ms|s|m)\b/gu;
 
 /** The first block of the page in a language that has this text. */
@@ -133,7 +133,7 @@ function stagesOf(terminal: Terminal): Stage[] {
 }
 
 test(
-  'the built command gives the output of docs/cli.md',
+  'the built command gives the output of docs/reference/command-line.md',
   { ...needs('posix', program('sleep')), timeout: 400_000 },
   async () => {
     const terminal = await Terminal.open();
@@ -142,37 +142,41 @@ test(
   },
 );
 
-test('two callers lose and double nothing in the scripts of docs/cli.md', needs('posix'), async () => {
-  const terminal = await Terminal.open();
-  await install(terminal);
-  const { directory: cwd, first } = terminal.cluster;
-  const twice = async (script: string): Promise<string[]> => {
-    const run = (name: string) =>
-      promisify(execFile)('sh', ['-c', script], {
-        cwd,
-        env: { ...terminal.environment, KVORUM_ENDPOINTS: first.url!, new: name },
-      });
-    return (await Promise.all([run('a'), run('b')])).map(({ stdout }) => stdout);
-  };
+test(
+  'two callers lose and double nothing in the scripts of docs/reference/command-line.md',
+  needs('posix'),
+  async () => {
+    const terminal = await Terminal.open();
+    await install(terminal);
+    const { directory: cwd, first } = terminal.cluster;
+    const twice = async (script: string): Promise<string[]> => {
+      const run = (name: string) =>
+        promisify(execFile)('sh', ['-c', script], {
+          cwd,
+          env: { ...terminal.environment, KVORUM_ENDPOINTS: first.url!, new: name },
+        });
+      return (await Promise.all([run('a'), run('b')])).map(({ stdout }) => stdout);
+    };
 
-  writeFileSync(path.join(cwd, 'report'), '#!/bin/sh\necho reported\n', { mode: 0o755 });
-  const reports = await twice(`date() { echo 2026-12-24; }\n${blockWith('bash', 'report/day')}`);
-  expect(reports.filter((output) => output.includes('reported'))).toHaveLength(1);
+    writeFileSync(path.join(cwd, 'report'), '#!/bin/sh\necho reported\n', { mode: 0o755 });
+    const reports = await twice(`date() { echo 2026-12-24; }\n${blockWith('bash', 'report/day')}`);
+    expect(reports.filter((output) => output.includes('reported'))).toHaveLength(1);
 
-  await first.put('config', 'old');
-  // Stands for jq, and returns only when both callers have read.
-  const jq = `jq() {
+    await first.put('config', 'old');
+    // Stands for jq, and returns only when both callers have read.
+    const jq = `jq() {
     '${process.execPath}' -p "String(JSON.parse(fs.readFileSync(0))$1)"
     touch "$new"
     until [ -e a ] && [ -e b ]; do sleep 0.05; done
   }`;
-  const outputs = await twice(`${jq}\n${blockWith('sh', '--if-revision')}`);
-  const winners = ['a', 'b'].filter((_, at) => !outputs[at]!.includes('somebody was faster'));
-  expect(winners).toEqual([(await first.client().get('config'))?.value]);
-});
+    const outputs = await twice(`${jq}\n${blockWith('sh', '--if-revision')}`);
+    const winners = ['a', 'b'].filter((_, at) => !outputs[at]!.includes('somebody was faster'));
+    expect(winners).toEqual([(await first.client().get('config'))?.value]);
+  },
+);
 
 test(
-  'the built command gives the output of docs/kit-operation.md',
+  'the built command gives the output of docs/workflows/stuck-runs.md',
   { ...needs('posix'), timeout: 400_000 },
   async () => {
     const terminal = await Terminal.open();
@@ -186,12 +190,12 @@ test(
       },
       { command: /^kvorum kit run /u, varies: DURATIONS },
     ];
-    expect(await terminal.follow('docs/kit-operation.md', stages), ADVICE).toEqual([]);
+    expect(await terminal.follow('docs/workflows/stuck-runs.md', stages), ADVICE).toEqual([]);
   },
 );
 
 test(
-  'the built command gives the output of docs/gossip-and-dht.md',
+  'the built command gives the output of docs/coordinate/gossip-and-the-dht.md',
   { ...needs('posix', program('curl')), timeout: 400_000 },
   async () => {
     const terminal = await Terminal.open();
@@ -208,6 +212,6 @@ test(
       { command: /^kvorum member list/u, before: stopOthers, awaits: /unreachable[^]*unreachable/u, varies: /\d+$/gmu },
       { command: /^kvorum dht providers/u, varies: /(?<=^alone: ).*/gmu },
     ];
-    expect(await terminal.follow('docs/gossip-and-dht.md', stages), ADVICE).toEqual([]);
+    expect(await terminal.follow('docs/coordinate/gossip-and-the-dht.md', stages), ADVICE).toEqual([]);
   },
 );

@@ -35,10 +35,13 @@ test('docs/api/cli.md has a section for every command, with its options', () => 
   expect(missing).toEqual([]);
 });
 
-test.each(['docs/cli.md', 'docs/configuration.md'])('%s names only options that exist', (page) => {
-  const declared = new Set([...GENERAL_FLAGS, ...[...commands.values()].flatMap(({ options }) => flagsOf(options))]);
-  expect(flagsIn(readPage(page)).filter((flag) => !declared.has(flag))).toEqual([]);
-});
+test.each(['docs/reference/command-line.md', 'docs/reference/configuration.md'])(
+  '%s names only options that exist',
+  (page) => {
+    const declared = new Set([...GENERAL_FLAGS, ...[...commands.values()].flatMap(({ options }) => flagsOf(options))]);
+    expect(flagsIn(readPage(page)).filter((flag) => !declared.has(flag))).toEqual([]);
+  },
+);
 
 /** Arguments of each call of `kvorum` in code, up to the next program or the end of the line. */
 function callsIn(markdown: string): string[] {

@@ -1,4 +1,6 @@
-/** Follows docs/install.md and docs/credentials.md with real processes. */
+/**
+ * Follows docs/operate/installing-a-cluster.md and docs/operate/credentials.md with real processes.
+ */
 import { execFileSync } from 'node:child_process';
 import { X509Certificate } from 'node:crypto';
 import { copyFileSync, readFileSync, statSync } from 'node:fs';
@@ -80,7 +82,8 @@ describe('a cluster from kvorum init', { ...needs('linux'), timeout: 300_000 }, 
       await delay(2000);
       await work();
     };
-    const step = (heading: string, block = 0): Promise<string> => site.run(blocksOf('credentials.md', heading)[block]!);
+    const step = (heading: string, block = 0): Promise<string> =>
+      site.run(blocksOf('operate/credentials.md', heading)[block]!);
     await work();
 
     await site.install(await step('Changing the secret'));

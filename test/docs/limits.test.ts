@@ -57,7 +57,10 @@ const EXPECTED: Readonly<Record<string, string>> = {
 };
 
 test('the numbers on the pages of limits are those of the code', () => {
-  const rows = [...tableRows(readPage('docs/limits.md'), 2), ...tableRows(readPage('docs/internals/limits.md'), 4)];
+  const rows = [
+    ...tableRows(readPage('docs/reference/limits.md'), 2),
+    ...tableRows(readPage('docs/internals/limits.md'), 4),
+  ];
   const listed = new Map(rows.map(([name = '', value = '']) => [name, value]));
   for (const [name, value] of Object.entries(EXPECTED)) {
     expect(listed.get(name)?.startsWith(value), `${name}: ${value}`).toBe(true);

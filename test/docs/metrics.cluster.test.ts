@@ -36,8 +36,8 @@ test('the page has each metric of a service, even one that is registered after i
   expect(names.filter((name) => !LISTED.has(name))).toEqual([]);
 });
 
-test('docs/metrics.md advises alerts only on metrics that exist', () => {
-  const names = readPage('docs/metrics.md').match(/\bkvorum_[a-z_]+/gu)!;
+test('docs/operate/monitoring.md advises alerts only on metrics that exist', () => {
+  const names = readPage('docs/operate/monitoring.md').match(/\bkvorum_[a-z_]+/gu)!;
   expect(names.filter((name) => !LISTED.has(name))).toEqual([]);
 });
 

@@ -48,10 +48,13 @@ test('the package has every page for users, and every file that such a page link
   expect(dead, 'name a file outside of the package in backquotes, without a link').toEqual([]);
 });
 
-test.for(['docs', 'docs/internals'])('%s/README.md links to every page beside it', (folder) => {
+test.for([
+  ['docs', '{.,start,concepts,coordinate,workflows,operate,reference}/*.md'],
+  ['docs/internals', '*.md'],
+] as const)('%s/README.md links to every page', ([folder, pattern]) => {
   const index = readPage(`${folder}/README.md`);
-  const missing = globSync('*.md', { cwd: path.join(ROOT, folder) }).filter(
-    (page) => page !== 'README.md' && !index.includes(`](${page})`),
+  const missing = globSync(pattern, { cwd: path.join(ROOT, folder) }).filter(
+    (page) => page !== 'README.md' && !index.includes(`](${page.replaceAll(path.sep, '/')})`),
   );
   expect(missing).toEqual([]);
 });

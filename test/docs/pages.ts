@@ -16,7 +16,7 @@ export const PAGES = [
   // Its links are placeholders.
   .filter((page) => page !== 'docs/adr/template.md');
 
-/** `page`: relative to the repository, such as `docs/limits.md`. */
+/** `page`: relative to the repository, such as `docs/reference/limits.md`. */
 export function readPage(page: string): string {
   return readFileSync(path.join(ROOT, page), 'utf8');
 }

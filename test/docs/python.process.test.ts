@@ -1,4 +1,4 @@
-/** Runs the code of docs/python.md against a real node. */
+/** Runs the code of docs/coordinate/python.md against a real node. */
 import { once } from 'node:events';
 import { mkdtempSync, writeFileSync } from 'node:fs';
 import http from 'node:http';
@@ -17,7 +17,7 @@ const TOKEN = 'an-example-http-token';
 /** Shorter than on the page, so that a lock outlives its TTL within seconds. */
 const TTL_SECONDS = 3;
 const [LOCK = '', ELECTION = '', MODULE = ''] = Array.from(
-  readPage('docs/python.md').matchAll(/^```python\n(.*?)^```$/gmsu),
+  readPage('docs/coordinate/python.md').matchAll(/^```python\n(.*?)^```$/gmsu),
   ([, code]) => code!,
 );
 
@@ -34,7 +34,7 @@ relay_one_batch = send
 `;
 
 describe(
-  'docs/python.md',
+  'docs/coordinate/python.md',
   { ...needs({ name: 'python', obstacle: whyMissing('Python', PYTHON, '-V') }), timeout: 60_000 },
   () => {
     const directory = suiteDirectory();

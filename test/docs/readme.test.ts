@@ -5,11 +5,11 @@ import { charts } from '../../bench/charts/charts.ts';
 import { readPage } from './pages.ts';
 
 const README = readPage('README.md').replaceAll(/\s+/gu, ' ');
-const FIGURE = /\[([\d.,]+) (times|ms|s|MiB)\b[^\]]*\]\(docs\/benchmarks\.md#([\w-]+)\)/gu;
+const FIGURE = /\[([\d.,]+) (times|ms|s|MiB)\b[^\]]*\]\(docs\/reference\/benchmarks\.md#([\w-]+)\)/gu;
 
-/** Returns the row of docs/benchmarks.md that has this anchor. */
+/** Returns the row of docs/reference/benchmarks.md that has this anchor. */
 function rowOf(anchor: string): string {
-  const rows = readPage('docs/benchmarks.md').split('\n');
+  const rows = readPage('docs/reference/benchmarks.md').split('\n');
   return rows.find((row) => row.startsWith('|') && row.includes(`<a id="${anchor}">`)) ?? '';
 }
 

@@ -1,4 +1,4 @@
-/** Runs the blocks of docs/kit-recipes.md in simulated workers. */
+/** Runs the blocks of docs/workflows/recipes.md in simulated workers. */
 import { stripTypeScriptTypes } from 'node:module';
 import { compileFunction } from 'node:vm';
 import { afterEach, beforeEach, expect, test } from 'vitest';
@@ -30,7 +30,7 @@ async function worker(
   heading: string,
   clients: object,
 ): Promise<<T>(call: (orders: Service) => Promise<T>) => Promise<T>> {
-  const section = readPage('docs/kit-recipes.md').split(`\n## ${heading}`)[1]!;
+  const section = readPage('docs/workflows/recipes.md').split(`\n## ${heading}`)[1]!;
   const code = stripTypeScriptTypes(/```ts skip\n([^]*?)```/u.exec(section)![1]!);
   const app = await cluster.startProcess(
     async (options) => {

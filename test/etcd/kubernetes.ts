@@ -1,7 +1,7 @@
 /**
- * Runs a real control plane of Kubernetes on three nodes, with the settings of docs/etcd.md: TLS,
- * client certificates and an enforced policy. It kills the leader under load. Exit code 1: a check
- * has failed.
+ * Runs a real control plane of Kubernetes on three nodes, with the settings of
+ * docs/reference/etcd.md: TLS, client certificates and an enforced policy. It kills the leader
+ * under load. Exit code 1: a check has failed.
  *
  *     node test/etcd/kubernetes.ts BIN [--kills 5]
  *
@@ -42,7 +42,7 @@ const configMap = (name: string, data = 'x'): object => ({ metadata: { name }, d
 
 /** Returns the policy as the manual has it. */
 function documentedPolicy(): string {
-  const page = readFileSync(path.join(import.meta.dirname, '../../docs/etcd.md'), 'utf8');
+  const page = readFileSync(path.join(import.meta.dirname, '../../docs/reference/etcd.md'), 'utf8');
   return /## Kubernetes\n.*?```json\n(.*?)```/su.exec(page)![1]!;
 }
 

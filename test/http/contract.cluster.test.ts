@@ -16,7 +16,7 @@ import { FakeNode } from './fake-node.ts';
 import { serve } from './wire.ts';
 
 const read = (name: string): string => readFileSync(new URL(`../../docs/${name}`, import.meta.url), 'utf8');
-const guide = read('http-api.md');
+const guide = read('reference/http-api.md');
 const reference = read('api/http.md');
 const errorGuide = read('api/errors.md');
 const document = openApiOf(ROUTES, API_VERSION);
@@ -63,7 +63,7 @@ test.each(ROUTES)('the section of $method $path has its options, and the fields 
   expect(listed).toEqual(expect.arrayContaining(own));
 });
 
-test('the conventions of docs/http-api.md hold for every call', () => {
+test('the conventions of docs/reference/http-api.md hold for every call', () => {
   for (const { method, path, query, headers = {}, mutating } of ROUTES) {
     const call = `${method} ${path}`;
     expect(Object.hasOwn(query, 'timeout'), call).toBe(path.startsWith('/v1/'));
@@ -82,7 +82,7 @@ test('every error code is in docs/api/errors.md with its status, and nothing els
 });
 
 test('every code that is spoken of exists', () => {
-  for (const text of [guide, read('errors.md'), errorGuide, JSON.stringify(document)]) {
+  for (const text of [guide, read('reference/errors.md'), errorGuide, JSON.stringify(document)]) {
     for (const [code] of text.matchAll(/ERR_[A-Z_]+/gu)) expect(Object.keys(ERRORS)).toContain(code);
   }
 });

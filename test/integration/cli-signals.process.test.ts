@@ -1,6 +1,6 @@
 /**
  * One table of signals and terminals, under `flock` and under each command that runs a program.
- * docs/cli.md names the differences.
+ * docs/reference/command-line.md names the differences.
  */
 import { spawn } from 'node:child_process';
 import { existsSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';

@@ -10,7 +10,13 @@ import { canRun, program } from '../support/needs.ts';
 import { Cluster } from './cluster.ts';
 import { blocks, exampleDirectory, ported, ROOT } from './doc-examples.ts';
 
-const PAGES = ['README.md', 'docs/transactions.md', 'docs/client.md', 'docs/locks.md', 'docs/services.md'];
+const PAGES = [
+  'README.md',
+  'docs/coordinate/transactions.md',
+  'docs/coordinate/keys-and-watches.md',
+  'docs/coordinate/locks.md',
+  'docs/coordinate/service-discovery.md',
+];
 
 async function run(
   directory: string,
@@ -53,9 +59,9 @@ test('the tutorial of the kit runs, each part with several processes in mind', {
   onTestFinished(remove);
   const env = { KVORUM_ENDPOINTS: cluster.nodes.map(({ url }) => url).join(',') };
   const outputs: string[] = [];
-  for (const { line, code } of blocks('docs/kit.md', 'ts')) {
+  for (const { line, code } of blocks('docs/workflows/tutorial.md', 'ts')) {
     const { code: exit, output } = await run(directory, code, env);
-    expect(exit, `docs/kit.md:${line} ended with ${exit}:\n${output}`).toBe(0);
+    expect(exit, `docs/workflows/tutorial.md:${line} ended with ${exit}:\n${output}`).toBe(0);
     outputs.push(output);
   }
   const [flow = '', failure = '', transaction = '', events = ''] = outputs;

@@ -1,8 +1,8 @@
 /**
- * Shows why a lock needs a fencing token (docs/locks.md). A holder that is paused for longer than
- * its lease overwrites the data of the next holder. If its token is checked, the late write is
- * refused: in a table, by a service, and in the store. sql-fence.process.test.ts tests fences in
- * SQL databases.
+ * Shows why a lock needs a fencing token (docs/coordinate/locks.md). A holder that is paused for
+ * longer than its lease overwrites the data of the next holder. If its token is checked, the late
+ * write is refused: in a table, by a service, and in the store. sql-fence.process.test.ts tests
+ * fences in SQL databases.
  */
 import { spawn } from 'node:child_process';
 import { createServer, type IncomingMessage } from 'node:http';

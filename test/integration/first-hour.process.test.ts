@@ -1,4 +1,6 @@
-/** Follows docs/tutorial.md: saves its files as printed, and runs them on a real cluster. */
+/**
+ * Follows docs/start/quick-start.md: saves its files as printed, and runs them on a real cluster.
+ */
 import assert from 'node:assert/strict';
 import { spawn, type ChildProcessWithoutNullStreams } from 'node:child_process';
 import { once } from 'node:events';
@@ -104,7 +106,7 @@ test('the programs of the first hour do what the tutorial says', async () => {
   const cluster = await Cluster.start();
   const { directory, remove } = await exampleDirectory();
   onTestFinished(remove);
-  const files = readPage('docs/tutorial.md').matchAll(/^```ts (\S+\.ts)\n(.*?)^```/gmsu);
+  const files = readPage('docs/start/quick-start.md').matchAll(/^```ts (\S+\.ts)\n(.*?)^```/gmsu);
   for (const [, name = '', code = ''] of files) await writeFile(path.join(directory, name), ported(code, cluster));
   const run: Run = (command) => new Terminal(directory, command);
 

@@ -19,7 +19,10 @@ import { checkFence, claimFence, FENCE_SQL, withFence } from '../../src/client/i
 import { needs } from '../support/needs.ts';
 import { PostgresServer } from './postgres.ts';
 
-/** The limit of docs/locks.md, and time for a busy machine. A second round would take 20 s. */
+/**
+ * The limit of docs/coordinate/locks.md, and time for a busy machine. A second round would take 20
+ * s.
+ */
 const LIMIT_MS = 10_000;
 const SLACK_MS = 8000;
 const ROWS = 'select generate_series(1, 2)';

@@ -1,4 +1,4 @@
-/** Runs the first worker of docs/sharding.md as printed. */
+/** Runs the first worker of docs/coordinate/sharding.md as printed. */
 import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { writeFile } from 'node:fs/promises';
@@ -38,7 +38,7 @@ test('the first worker of the guide shares its shards with a second one, and tak
   const cluster = await Cluster.start();
   const { directory, remove } = await exampleDirectory();
   onTestFinished(remove);
-  const example = blocks('docs/sharding.md', 'js').find(({ code }) => code.includes('acquired shard'));
+  const example = blocks('docs/coordinate/sharding.md', 'js').find(({ code }) => code.includes('acquired shard'));
   await writeFile(path.join(directory, 'worker.mjs'), ported(example?.code ?? '', cluster));
   const start = (): Worker => {
     const worker = new Worker(directory);

@@ -10,7 +10,7 @@ import type { KvorumNode } from '../../src/api/kvorum-node.ts';
 import { simCluster } from '../../src/testing/sim-cluster.ts';
 import * as fc from '../support/property.ts';
 
-/** Permissions of a principal, as docs/security.md describes them. */
+/** Permissions of a principal, as docs/operate/access-control.md describes them. */
 interface Model {
   reads(beginning: string): boolean;
   writes(beginning: string): boolean;

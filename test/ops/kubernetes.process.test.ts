@@ -125,7 +125,7 @@ esac
 `;
 
 test('a recovery on Kubernetes inspects each volume, and keeps that of the recovered member', () => {
-  const [, section = ''] = readPage('docs/deployment.md').split('### Restore and recovery\n');
+  const [, section = ''] = readPage('docs/operate/kubernetes.md').split('## Restore and recovery\n');
   const [prepare = '', inspect = '', choose = '', , end = ''] = section.match(/(?<=```bash\n).*?(?=```)/gsu) ?? [];
   const directory = testDirectory();
   const fill = (): void => {

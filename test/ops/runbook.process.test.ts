@@ -1,4 +1,4 @@
-/** Runs commands of docs/members.md. */
+/** Runs commands of docs/operate/members.md. */
 import { spawnSync } from 'node:child_process';
 import { lstatSync, mkdirSync, readdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
@@ -10,7 +10,7 @@ import { testDirectory } from '../support/temporary-directory.ts';
 
 /** Text of a section, up to the next heading. */
 function sectionOf(heading: string): string {
-  const [, rest = ''] = readPage('docs/members.md').split(`## ${heading}\n`);
+  const [, rest = ''] = readPage('docs/operate/members.md').split(`## ${heading}\n`);
   return rest.split(/^#{2,3} /mu)[0]!;
 }
 

@@ -126,8 +126,8 @@ describe('a simulated cluster', () => {
   });
 });
 
-test('the example in docs/simulator.md is the one that is run', () => {
-  const doc = readFileSync(new URL('../../docs/simulator.md', import.meta.url), 'utf8');
+test('the example in docs/coordinate/testing-your-service.md is the one that is run', () => {
+  const doc = readFileSync(new URL('../../docs/coordinate/testing-your-service.md', import.meta.url), 'utf8');
   const source = readFileSync(new URL('./example.test.ts', import.meta.url), 'utf8');
   const shown = source
     .replace("'../../src/client/index.ts'", "'kvorum/client'")

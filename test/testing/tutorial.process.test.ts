@@ -1,6 +1,6 @@
 /**
- * The test in docs/kit.md finds the defect that its text names. Without the defect it runs in
- * test/integration/docs.process.test.ts.
+ * The test in docs/workflows/tutorial.md finds the defect that its text names. Without the defect
+ * it runs in test/integration/docs.process.test.ts.
  */
 import { spawnSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -14,7 +14,7 @@ const CHARGE = `bank.post('/charges', order)`;
 
 /** Returns what the example prints if its step `charge` is this expression. */
 function run(charge: string): string {
-  const [, section = ''] = readFileSync(path.join(ROOT, 'docs/kit.md'), 'utf8').split('### 6. Tests\n');
+  const [, section = ''] = readFileSync(path.join(ROOT, 'docs/workflows/tutorial.md'), 'utf8').split('### 6. Tests\n');
   const [, code = ''] = /```ts\n(.*?)```/su.exec(section) ?? [];
   expect(code).toContain(CHARGE);
   const directory = testDirectory();

@@ -1,6 +1,6 @@
 /**
- * Fences in a SQL database (docs/locks.md). The table `kvorum_fence` holds the newest fencing token
- * of each lock and shard. A transaction of an earlier holder is refused.
+ * Fences in a SQL database (docs/coordinate/locks.md). The table `kvorum_fence` holds the newest
+ * fencing token of each lock and shard. A transaction of an earlier holder is refused.
  */
 import { invalidOption, KvorumError } from '../../errors.ts';
 import { hasMethod, isInTransaction, isSqlite } from './sql-drivers.ts';

@@ -1,9 +1,9 @@
 /**
  * Renews a lease or lock until it is ended, and determines when its holder must consider it lost.
  *
- * The holder fences itself (docs/locks.md). Its deadline counts from the moment at which the last
- * acknowledged renewal was **sent**, on its own monotonic clock. The cluster counts from the
- * arrival of the renewal, so the deadline of the holder comes first.
+ * The holder fences itself (docs/coordinate/locks.md). Its deadline counts from the moment at which
+ * the last acknowledged renewal was **sent**, on its own monotonic clock. The cluster counts from
+ * the arrival of the renewal, so the deadline of the holder comes first.
  *
  * Timers are not sufficient: a stalled event loop delays them, and so does a machine that sleeps.
  * So every method first reads a clock that includes the time asleep (`leaseNow`). No clock can stop

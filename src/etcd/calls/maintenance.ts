@@ -37,7 +37,7 @@ export const maintenanceService: Service = ({ access }) => ({
   },
 
   Downgrade() {
-    const advice = 'to go back to an earlier version of Kvorum, see "Upgrades" in docs/operations.md';
+    const advice = 'to go back to an earlier version of Kvorum, see "Upgrades" in docs/operate/running-a-cluster.md';
     throw new EtcdError('UNIMPLEMENTED', `kvorum: the version of etcd's API cannot be lowered: ${advice}`);
   },
 

@@ -45,7 +45,7 @@ export const checkCredentials: Check = (facts) => {
       const left = end.notAfterMs / 1000 - now;
       const command = end.kind === 'token' ? `, from \`kvorum access token ${end.name}\`` : '';
       const ofInit = key === 'token root' ? ', or run `kvorum init` for root.token' : '';
-      const help = `${remedy}${command}${ofInit}: ${facts.manual(section, 'credentials.md')}`;
+      const help = `${remedy}${command}${ofInit}: ${facts.manual(section, 'operate/credentials.md')}`;
       const problem = (left <= 0 ? fail : warn)(`${what} ${end.name} ${endOf(left)}`, help, 'KvorumCredentialExpires');
       return [{ ...problem, subjects: [key] }];
     }),

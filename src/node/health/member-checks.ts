@@ -49,7 +49,9 @@ export const checkVoters: Check = ({ cluster, nodes, manual }) => {
   }
   // The check `progress` has the alert.
   if (stalled.length > 0)
-    problems.push(problem(`${names(stalled)}: stalled; ${effect}`, manual('Stalled member', 'troubleshooting.md')));
+    problems.push(
+      problem(`${names(stalled)}: stalled; ${effect}`, manual('Stalled member', 'operate/troubleshooting.md')),
+    );
   if (unlinked.length > 0) {
     const message = `${names(unlinked)}: not linked to enough other voters; the next failure may cost the majority`;
     problems.push(warn(message, 'each voter must be able to dial the others: check `--advertise` and the firewalls'));
@@ -88,8 +90,8 @@ function adviceForLostVoter(name: string, cluster: ClusterView, manual: Facts['m
 function adviceWithoutMajority({ wantedVoters }: ClusterView, manual: Facts['manual']): string {
   const rescue =
     wantedVoters === undefined
-      ? manual('Loss of the majority', 'backup.md')
-      : `run \`kvorum snapshot save --stale survivor.kvorum\` before you stop any instance: ${manual('After a loss', 'embedding.md')}`;
+      ? manual('Loss of the majority', 'operate/backup.md')
+      : `run \`kvorum snapshot save --stale survivor.kvorum\` before you stop any instance: ${manual('After a loss', 'coordinate/embedding.md')}`;
   return `start them; if their data is lost, ${rescue}`;
 }
 
@@ -119,7 +121,7 @@ function unfitVoters(
 }
 
 export const checkClusters: Check = ({ nodes, manual }) => {
-  const help = `its log names the other cluster: ${manual('Two clusters', 'backup.md')}`;
+  const help = `its log names the other cluster: ${manual('Two clusters', 'operate/backup.md')}`;
   const verdict = each(nodes, '', ({ metrics }) => {
     const meets = (relation: string): boolean => (metrics?.max('kvorum_other_clusters', `"${relation}"`) ?? 0) > 0;
     const relative = ['successor', 'predecessor', 'sibling'].find(meets);
@@ -147,7 +149,7 @@ export const checkProgress: Check = ({ nodes, manual }) => {
     if (stall !== null) {
       // A member that gets a snapshot recovers by itself.
       const problem = stall === 'snapshot' ? warn : fail;
-      const help = manual('Stalled member', 'troubleshooting.md');
+      const help = manual('Stalled member', 'operate/troubleshooting.md');
       return { ...problem(`is stalled: ${STALL_REASONS[stall]}`, help, 'KvorumMemberStalled'), subjects: [stall] };
     }
     const { metrics } = node;
@@ -170,14 +172,14 @@ export const checkHosts: Check = ({ cluster, nodes, manual }) => {
     const causes = Object.keys(SICKNESSES) as Sickness[];
     const cause = own === null ? reported : causes.find((one) => own.max('kvorum_replica_sick', `"${one}"`) === 1);
     if (cause === undefined) return [];
-    const help = manual('Sick member', 'troubleshooting.md');
+    const help = manual('Sick member', 'operate/troubleshooting.md');
     return [{ ...warn(`${name} is sick: ${SICKNESSES[cause]}`, help, 'KvorumMemberSick'), node: name }];
   });
   return problems.length > 0 ? problems : null;
 };
 
 export const checkReplicas: Check = ({ cluster, nodes, manual }) => {
-  const damaged = manual('A corrupt data directory', 'repair.md');
+  const damaged = manual('A corrupt data directory', 'operate/damaged-members.md');
   const isRepairing = nodes.some(({ metrics }) => metrics?.max('kvorum_replica_untrusted') === 1);
   const log = ({ name, metrics }: MemberVitals): Problem | null =>
     metrics?.max('kvorum_log_damaged') === 1
@@ -200,13 +202,13 @@ export const checkReplicas: Check = ({ cluster, nodes, manual }) => {
     }
     // The difference is explained while a member is marked.
     if (isRepairing || node.metrics?.max('kvorum_replica_diverged') !== 1) return null;
-    const help = `a member that differs from a majority repairs itself; ${manual('Replicas differ', 'troubleshooting.md')}`;
+    const help = `a member that differs from a majority repairs itself; ${manual('Replicas differ', 'operate/troubleshooting.md')}`;
     return fail('the states of members differ', help, 'KvorumReplicaDiverged');
   };
   const repairs = ({ metrics }: MemberVitals): Problem | null => {
     const count = metrics?.max('kvorum_replica_recent_repairs') ?? 0;
     if (count < 2) return null;
-    const steps = cluster.wantedVoters === undefined ? `: ${manual('Replacing a member', 'members.md')}` : '';
+    const steps = cluster.wantedVoters === undefined ? `: ${manual('Replacing a member', 'operate/members.md')}` : '';
     const help = `its disk or memory is failing, so move it to another machine${steps}`;
     return warn(`has repaired its state ${count} times in a day`, help, 'KvorumRepeatedRepairs');
   };
@@ -230,11 +232,11 @@ export const checkVersions: Check = ({ cluster }) => {
 export function adviceToReplace(name: string, cluster: ClusterView, manual: Facts['manual']): string {
   const isVoter = cluster.members.some((member) => member.name === name && member.role === 'voter');
   if (isVoter && isOnlyVoter(cluster)) {
-    return `save what can be read: \`kvorum snapshot save rescued.kvorum\`; then restore that, or the last backup: ${manual('Restoring a cluster', 'backup.md')}`;
+    return `save what can be read: \`kvorum snapshot save rescued.kvorum\`; then restore that, or the last backup: ${manual('Restoring a cluster', 'operate/backup.md')}`;
   }
   if (cluster.wantedVoters !== undefined)
     return `replace the instance ${name}, or restart it with an empty data directory`;
-  return `run \`kvorum member remove ${name}\`, and let it join with an empty data directory: ${manual('Replacing a member', 'members.md')}`;
+  return `run \`kvorum member remove ${name}\`, and let it join with an empty data directory: ${manual('Replacing a member', 'operate/members.md')}`;
 }
 
 export function isOnlyVoter({ members }: ClusterView): boolean {

@@ -32,7 +32,7 @@ interface Use {
 export const checkSecret: Check = ({ cluster, nodes, manual }) => {
   const holders = nodes.map(holderOf).filter(({ secrets }) => secrets.length > 0);
   if (holders.length === 0) return null;
-  const steps = manual('Changing the secret', 'credentials.md');
+  const steps = manual('Changing the secret', 'operate/credentials.md');
   const unknown = membersOf(cluster).filter(({ name }) => holders.every((holder) => holder.name !== name));
   const apart = findApart(holders, steps) ?? findUnequal(holders, steps);
   if (apart !== null) return [apart];

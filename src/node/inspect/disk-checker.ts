@@ -183,7 +183,10 @@ export class DiskChecker implements MemberPart {
     if (isOfLog !== true) replica.trust.damaged(damage);
     else {
       this.#hasLogDamage = true;
-      logger.error({ node: name }, `damage was found in the log: ${damage}; replace this member, see docs/repair.md`);
+      logger.error(
+        { node: name },
+        `damage was found in the log: ${damage}; replace this member, see docs/operate/damaged-members.md`,
+      );
     }
     return damage;
   }

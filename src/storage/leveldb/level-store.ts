@@ -65,7 +65,7 @@ export async function openLevelStore(options: OpenOptions): Promise<Store> {
 
 const ADVICE =
   'This data directory can no longer be trusted: copy it elsewhere, do not delete files in it, and do not start this ' +
-  'member with an empty directory. The other members continue without it; docs/repair.md describes how to recover.';
+  'member with an empty directory. The other members continue without it; docs/operate/damaged-members.md describes how to recover.';
 
 async function open(options: OpenOptions): Promise<Store> {
   const log = options.log ?? (() => undefined);

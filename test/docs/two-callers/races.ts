@@ -13,14 +13,14 @@ const BILLS = `const bills = await (shared.bills ??= client.put('bills/7', '{"st
 
 export const OF_CLIENT: readonly Race[] = [
   {
-    sample: ['docs/transactions.md', 'function transfer'],
+    sample: ['docs/coordinate/transactions.md', 'function transfer'],
     seed: /^await client\.transact.*/mu,
     state: "Promise.all([stored('wallets/ann'), stored('wallets/bob')])",
     expected: { effects: ['true', 'true'], state: ['70', '30'] },
     defect: ['${requestId}', '${caller}'],
   },
   {
-    sample: ['docs/transactions.md', 'pay your open orders'],
+    sample: ['docs/coordinate/transactions.md', 'pay your open orders'],
     before: `const customer = 'ann', id = caller;
       for (const old of ['a', 'b']) await client.put('open-orders/ann/' + old, 'true');
       try {`,
@@ -30,13 +30,13 @@ export const OF_CLIENT: readonly Race[] = [
     defect: [/await tx\.list\((.*)\);/u, '(await client.list($1)).entries;'],
   },
   {
-    sample: ['docs/client.md', 'another client was faster'],
+    sample: ['docs/coordinate/keys-and-watches.md', 'another client was faster'],
     state: "(await client.get('orders/7')).version",
     expected: { effects: ['another client was faster'], state: 1 },
     defect: [" ?? 'absent'", ''],
   },
   {
-    sample: ['docs/client.md', 'stock.update('],
+    sample: ['docs/coordinate/keys-and-watches.md', 'stock.update('],
     seed: SEED,
     // Four sales compete for two pieces, so two of them must fail.
     before: `const Promise = { async all(sales) {
@@ -47,25 +47,25 @@ export const OF_CLIENT: readonly Race[] = [
     defect: ['stock.update(', '(async (key, change) => stock.put(key, change((await stock.get(key)).value)))('],
   },
   {
-    sample: ['docs/client.md', 'sold/9'],
+    sample: ['docs/coordinate/keys-and-watches.md', 'sold/9'],
     seed: SEED,
     expected: { effects: ['2', 'sold'] },
     defect: [/if: .*/u, 'if: [],'],
   },
   {
-    sample: ['docs/client.md', 'queue/1'],
+    sample: ['docs/coordinate/keys-and-watches.md', 'queue/1'],
     seed: SEED,
     expected: { effects: ['resize cat.jpg'] },
     defect: ['withLock(key', 'withLock(key + caller'],
   },
   {
-    sample: ['docs/client.md', 'revenue'],
+    sample: ['docs/coordinate/keys-and-watches.md', 'revenue'],
     state: "client.counter('revenue').add(0)",
     expected: { state: 1290 },
     defect: [/, \{ once.*\}/u, ''],
   },
   {
-    sample: ['docs/cells.md', "cells.of('customer-42')"],
+    sample: ['docs/operate/cells.md', "cells.of('customer-42')"],
     seed: SEED,
     before: 'const connectCells = () => ({ of: connect, all: [], close() {} })',
     state: "(await client.get('carts/42')).version",
@@ -73,20 +73,20 @@ export const OF_CLIENT: readonly Race[] = [
     defect: ["value('carts/42').is('open')", ''],
   },
   {
-    sample: ['docs/locks.md', 'accounts/7'],
+    sample: ['docs/coordinate/locks.md', 'accounts/7'],
     expected: {
       effects: ['shop-1', 'shop-1', expect.stringContaining('accounts/7'), expect.stringContaining('accounts/7')],
     },
   },
   {
-    sample: ['docs/locks.md', 'writeReports'],
+    sample: ['docs/coordinate/locks.md', 'writeReports'],
     before:
       'const stop = new AbortController(), { signal } = stop, writeReports = () => pay().then(() => stop.abort())',
     expected: PAID_ONCE,
     defect: ["'report'", "'report' + caller"],
   },
   {
-    sample: ['docs/locks.md', 'fenced out'],
+    sample: ['docs/coordinate/locks.md', 'fenced out'],
     // The first holder has lost the lock to the second when both write.
     before: `const lock = await client.lock('orders/42', { wait: '5s' });
       if ((shared.first ??= lock) === lock) await lock.release();
@@ -97,7 +97,7 @@ export const OF_CLIENT: readonly Race[] = [
     defect: ["token('orders/42').is(lock.token)", ''],
   },
   {
-    sample: ['docs/sharding.md', 'bank.charge'],
+    sample: ['docs/coordinate/sharding.md', 'bank.charge'],
     // Both requests have reached the owner of the bill.
     before: `const id = '7', keys = (shared.keys ??= new Set());
       const bank = { charge: (total, { idempotencyKey: key }) => keys.has(key) || (keys.add(key), effect(total)) };
@@ -107,7 +107,7 @@ export const OF_CLIENT: readonly Race[] = [
     defect: ['`bills/${id}`', 'caller'],
   },
   {
-    sample: ['docs/sharding.md', "state: 'paying'"],
+    sample: ['docs/coordinate/sharding.md', "state: 'paying'"],
     // The bill is paid and refunded while the bank delays its response to the second caller.
     before: `const id = '7', bank = { charge: () => sleep(100 + 3000 * caller) }; ${BILLS}`,
     after: "if (caller === 0) await bills.update(id, (old) => ({ ...old, state: 'refunded' }))",
@@ -116,27 +116,27 @@ export const OF_CLIENT: readonly Race[] = [
     defect: ["old?.state === 'paying' ?", 'old ?'],
   },
   {
-    sample: ['docs/your-service.md', '// once-a-day.ts'],
+    sample: ['docs/start/add-kvorum-to-your-service.md', '// once-a-day.ts'],
     after: "await onceADay(client, 'report', async () => effect('sent'))",
     expected: { effects: ['sent'] },
     defect: ['withLock(', 'withLock(caller + '],
   },
   {
-    sample: ['docs/your-service.md', '// app.ts'],
+    sample: ['docs/start/add-kvorum-to-your-service.md', '// app.ts'],
     before: 'const Fastify = () => ({ post(path, handler) { this.handler = handler; }, setErrorHandler() {} })',
     after: "await buildApp(client).handler({ params: { id: '42' } })",
     expected: PAID_ONCE,
     defect: OWN_LOCK,
   },
   {
-    sample: ['docs/your-service.md', 'function POST'],
+    sample: ['docs/start/add-kvorum-to-your-service.md', 'function POST'],
     before: 'const kvorum = connect',
     after: "effect((await POST(null, { params: { id: '42' } })).status)",
     expected: { effects: ['200', '200', 'paid'] },
     defect: OWN_LOCK,
   },
   {
-    sample: ['docs/your-service.md', '// handler.ts'],
+    sample: ['docs/start/add-kvorum-to-your-service.md', '// handler.ts'],
     after: "effect((await handler({ pathParameters: { id: '42' } })).statusCode)",
     expected: { effects: ['200', '200', 'paid'] },
     defect: OWN_LOCK,
@@ -148,7 +148,7 @@ const SETTLE = 'await sleep(10_000)';
 
 export const OF_KIT: readonly Race[] = [
   {
-    sample: ['docs/transactions.md', 'function placeOrder'],
+    sample: ['docs/coordinate/transactions.md', 'function placeOrder'],
     before: "await client.put('stock/cup', '5')",
     after:
       "await together(); await placeOrder('ann', 'cup', 'r1'); await together(); effect(await stored('stock/cup'))",
@@ -158,7 +158,7 @@ export const OF_KIT: readonly Race[] = [
     defect: ['${requestId}', '${caller}'],
   },
   {
-    sample: ['docs/transactions.md', 'a repeated webhook'],
+    sample: ['docs/coordinate/transactions.md', 'a repeated webhook'],
     before: `const orders = service('orders'), payment = { id: 'p1', order: '7', cents: 500 };
       const refund = orders.flow('refund', (run) => run.step('refund', () => effect('refunded')));
       await orders.start();
@@ -174,20 +174,20 @@ export const OF_KIT: readonly Race[] = [
     defect: ["checkout, 'order-1'", "checkout, 'order-' + caller"],
   },
   {
-    sample: ['docs/kit.md', "run.sleep('10s')"],
+    sample: ['docs/workflows/tutorial.md', "run.sleep('10s')"],
     expected: { effects: ['charged 1290', 'done', 'done', 'reserved', 'shipped'].map((what) => `order-1: ${what}`) },
   },
   {
-    sample: ['docs/kit.md', 'the card was declined'],
+    sample: ['docs/workflows/tutorial.md', 'the card was declined'],
     expected: { effects: ['released', 'reserved', 'the card was declined', 'the card was declined'] },
   },
   {
-    sample: ['docs/kit.md', "place('order-3'"],
+    sample: ['docs/workflows/tutorial.md', "place('order-3'"],
     state: "column('select state from orders')",
     expected: { state: ['paid'] },
   },
   {
-    sample: ['docs/kit.md', 'accounting.on('],
+    sample: ['docs/workflows/tutorial.md', 'accounting.on('],
     // The sample ends at the first sale that it sees, which may be that of the other caller.
     before: `const open = service; { const service = (...all) => Object.assign(open(...all), { close() {} })`,
     after: `} ${SETTLE}`,
@@ -195,7 +195,7 @@ export const OF_KIT: readonly Race[] = [
     expected: { state: [1290, 1290] },
   },
   {
-    sample: ['docs/kit-events.md', 'idempotency-key'],
+    sample: ['docs/workflows/events.md', 'idempotency-key'],
     tables: 'create table orders (id text, total int)',
     before: `const id = '42', total = 900, request = { headers: { 'idempotency-key': 'click' } };
       const placed = z.object({ order: z.string(), total: z.int() });
@@ -210,7 +210,7 @@ export const OF_KIT: readonly Race[] = [
     defect: [/once: .*\]/u, ''],
   },
   {
-    sample: ['docs/kit-events.md', 'billing.on('],
+    sample: ['docs/workflows/events.md', 'billing.on('],
     tables: 'create table invoices (id text, total int)',
     // The block publishes before it subscribes, so its transaction is put off.
     before: "const billing = service('billing'), orders = { tx(work) { this.work = work; } }",
@@ -221,14 +221,14 @@ export const OF_KIT: readonly Race[] = [
     expected: { state: [1290, 1290] },
   },
   {
-    sample: ['docs/kit-flows.md', 'orders.startRun('],
+    sample: ['docs/workflows/flows.md', 'orders.startRun('],
     before: `const orders = service('orders'), order = { id: '42' };
       const bank = { charge: () => effect('charged') }, carrier = { send: () => effect('shipped') }`,
     after: `await orders.send(checkout, '42', 'packed'); ${SETTLE}`,
     expected: { effects: ['charged', 'shipped'] },
   },
   {
-    sample: ['docs/kit-flows.md', 'payouts.add('],
+    sample: ['docs/workflows/flows.md', 'payouts.add('],
     before: `const worker = service('orders'), seller = 'ada', id = 'payout-' + caller;
       const payout = worker.flow('payout', (run) => run.step('pay', () => pay().then(() => effect(run.id))));
       const tx = (work) => worker.start().then(together).then(() => worker.tx(work));
@@ -238,7 +238,7 @@ export const OF_KIT: readonly Race[] = [
     defect: ['tx, seller', 'tx, id'],
   },
   {
-    sample: ['docs/coming-from-workflows.md', 'mail.startRun('],
+    sample: ['docs/start/coming-from-temporal.md', 'mail.startRun('],
     before: "const cluster = null, user = { id: '7' }, mailer = { send: () => effect('sent') }",
     skip: '10m',
     expected: { effects: ['sent'] },
@@ -266,9 +266,9 @@ const ORDER = "column('select state, updates from orders')";
 /** These have no `defect`: in real time, a slow machine could keep the callers apart. */
 export const ON_SERVERS: readonly Race[] = [
   { sample: ['README.md', 'instance.entities'], after: `${LISTEN}; ${ADD_ITEMS}`, state: CART, expected: ALL_ITEMS },
-  { sample: ['docs/sharding.md', 'import Fastify'], after: ADD_ITEMS, state: CART, expected: ALL_ITEMS },
+  { sample: ['docs/coordinate/sharding.md', 'import Fastify'], after: ADD_ITEMS, state: CART, expected: ALL_ITEMS },
   {
-    sample: ['docs/sharding.md', 'new pg.Pool'],
+    sample: ['docs/coordinate/sharding.md', 'new pg.Pool'],
     tables: 'create table carts (id text primary key, items jsonb)',
     before: "const instance = await client.shards('carts').join({ address })",
     after: `app.post('/carts/:id', { onRequest: ${AT_OWNER} }, ({ params, body }) =>
@@ -277,7 +277,7 @@ export const ON_SERVERS: readonly Race[] = [
     expected: ALL_ITEMS,
   },
   {
-    sample: ['docs/sharding.md', 'instance.run('],
+    sample: ['docs/coordinate/sharding.md', 'instance.run('],
     // The block declares a route and calls it, so the server starts before the first request.
     before: `const id = '42';
       let listening;
@@ -286,21 +286,35 @@ export const ON_SERVERS: readonly Race[] = [
     after: 'effect(response.status)',
     expected: { effects: ['200', '200', 'paid'] },
   },
-  { sample: ['docs/locks.md', '(db) => db.query('], tables: ORDERS, state: ORDER, expected: { state: ['paid', 2] } },
-  { sample: ['docs/locks.md', 'FENCE_SQL.table'], tables: ORDERS, state: ORDER, expected: { state: ['paid', 1] } },
+  {
+    sample: ['docs/coordinate/locks.md', '(db) => db.query('],
+    tables: ORDERS,
+    state: ORDER,
+    expected: { state: ['paid', 2] },
+  },
+  {
+    sample: ['docs/coordinate/locks.md', 'FENCE_SQL.table'],
+    tables: ORDERS,
+    state: ORDER,
+    expected: { state: ['paid', 1] },
+  },
 ];
 
 /** Samples without a race here: another test runs their text with several callers, or none can. */
 export const EXEMPT: readonly (readonly [page: string, text: string, reason: string])[] = [
-  ['docs/tutorial.md', 'function sell', 'first-hour.process.test.ts: five customers'],
-  ['docs/tutorial.md', 'withLock', 'first-hour.process.test.ts: two holders'],
-  ['docs/tutorial.md', 'withElection', 'first-hour.process.test.ts: several candidates'],
-  ['docs/tutorial.md', 'instance.entities', 'first-hour.process.test.ts: two workers'],
-  ['docs/kit-recipes.md', 'client.semaphore', 'recipes.slow.test.ts: two workers'],
-  ['docs/your-service.md', 'class OrdersController', 'suites/package/samples.ts: two instances of NestJS'],
+  ['docs/start/quick-start.md', 'function sell', 'first-hour.process.test.ts: five customers'],
+  ['docs/start/quick-start.md', 'withLock', 'first-hour.process.test.ts: two holders'],
+  ['docs/start/quick-start.md', 'withElection', 'first-hour.process.test.ts: several candidates'],
+  ['docs/start/quick-start.md', 'instance.entities', 'first-hour.process.test.ts: two workers'],
+  ['docs/workflows/recipes.md', 'client.semaphore', 'recipes.slow.test.ts: two workers'],
+  [
+    'docs/start/add-kvorum-to-your-service.md',
+    'class OrdersController',
+    'suites/package/samples.ts: two instances of NestJS',
+  ],
   ['README.md', 'startNode()', 'each caller has a cluster of its own'],
-  ['docs/locks.md', 'sequelize.query', 'a single call, without the change that it guards'],
-  ['docs/locks.md', 'in /claim', 'single calls of two handlers, without the change that they guard'],
-  ['docs/kit-orms.md', 'drizzle(pool', 'only test/suites/orm installs Drizzle'],
-  ['docs/kit-producers.md', 'producer: true', 'parts of three files, with an omitted flow'],
+  ['docs/coordinate/locks.md', 'sequelize.query', 'a single call, without the change that it guards'],
+  ['docs/coordinate/locks.md', 'in /claim', 'single calls of two handlers, without the change that they guard'],
+  ['docs/workflows/databases-and-orms.md', 'drizzle(pool', 'only test/suites/orm installs Drizzle'],
+  ['docs/workflows/web-processes-and-workers.md', 'producer: true', 'parts of three files, with an omitted flow'],
 ];

@@ -1,4 +1,4 @@
-/** All intended differences from etcd. See docs/etcd.md and docs/internals/etcd.md. */
+/** All intended differences from etcd. See docs/reference/etcd.md and docs/internals/etcd.md. */
 
 export interface Difference {
   /** Name of the case that shows the difference. The comparison fails if the case does not. */

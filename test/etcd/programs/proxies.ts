@@ -1,4 +1,4 @@
-/** Checks Traefik and HAProxy before the TLS ports, with the settings of docs/etcd.md. */
+/** Checks Traefik and HAProxy before the TLS ports, with the settings of docs/reference/etcd.md. */
 import assert from 'node:assert/strict';
 
 import { until } from '../../integration/until.ts';

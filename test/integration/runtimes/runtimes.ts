@@ -37,7 +37,7 @@ export const DENO: Runtime = {
     '--no-remote',
     '--no-prompt',
     '--node-modules-dir=manual',
-    // The permissions of docs/limits.md.
+    // The permissions of docs/reference/limits.md.
     '--allow-net=127.0.0.1',
     '--allow-env',
     '--allow-read',

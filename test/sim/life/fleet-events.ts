@@ -1,4 +1,7 @@
-/** Events that a fleet must survive, as docs/embedding.md promises. Each begins in a calm fleet. */
+/**
+ * Events that a fleet must survive, as docs/coordinate/embedding.md promises. Each begins in a calm
+ * fleet.
+ */
 import assert from 'node:assert/strict';
 import type { SimNode } from '../../../src/testing/sim-node.ts';
 import { deployBadRelease } from './bad-releases.ts';

@@ -60,7 +60,10 @@ export async function simulateReactions(
   };
 }
 
-/** See docs/limits.md#starved-members. It excuses lost leases and their shards, and no more. */
+/**
+ * See docs/reference/limits.md#starved-members. It excuses lost leases and their shards, and no
+ * more.
+ */
 function isStatedLimit({ kind, hit, parts, clients, ttlMs }: TroublePlan): boolean {
   return kind === 'starved' && hit === parts && clients >= 200 && ttlMs <= 5000;
 }

@@ -1,7 +1,7 @@
 /**
  * Client of the lab for the key-value API. It translates each answer into the outcome of the
- * request (docs/errors.md). An answer that the contract does not allow is an error of the run.
- * Values are text.
+ * request (docs/reference/errors.md). An answer that the contract does not allow is an error of the
+ * run. Values are text.
  */
 import { callNode, type NodeAnswer, type NodeCall } from './http-client.ts';
 import type { LabNode, Outcome } from '../../../src/lab/types.ts';

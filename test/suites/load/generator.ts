@@ -1,6 +1,6 @@
 /**
- * Generates heavy load from a seed. Each call is within docs/limits.md; only their sum is heavy.
- * See docs/internals/how-it-is-tested.md#heavy-load.
+ * Generates heavy load from a seed. Each call is within docs/reference/limits.md; only their sum is
+ * heavy. See docs/internals/how-it-is-tested.md#heavy-load.
  */
 import { seededRandom } from '../../integration/random.ts';
 import { ALL_KINDS, APIS, bytesOf, partOf, STOPPED_MEMBER } from './steps.ts';

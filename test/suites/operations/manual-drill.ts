@@ -37,7 +37,7 @@ export async function runManualDrill(directory: string, task: Task): Promise<str
     cleanup.defer(() => probe.close());
     await site.install(output);
     await site.ready();
-    await site.run(blocksOf('install.md', 'Installing the files')[1]!);
+    await site.run(blocksOf('operate/installing-a-cluster.md', 'Installing the files')[1]!);
   });
 
   let orders!: RunningService;
@@ -50,7 +50,7 @@ export async function runManualDrill(directory: string, task: Task): Promise<str
   const undisturbed: Task = (name, _, perform) => task(name, site, () => perform().then(() => orders.isUndisturbed()));
 
   await undisturbed('grow to five', site, async () => {
-    await site.install(await site.run(blocksOf('members.md', 'Adding a node')[0]!));
+    await site.install(await site.run(blocksOf('operate/members.md', 'Adding a node')[0]!));
     await votersAre(site, FIVE);
   });
   await undisturbed('replace a member', site, () => replaceMember(site));
@@ -101,7 +101,7 @@ export async function runManualDrill(directory: string, task: Task): Promise<str
 }
 
 async function replaceMember(site: ProductionSite): Promise<void> {
-  const [removal = '', restart = ''] = blocksOf('members.md', 'Replacing a member');
+  const [removal = '', restart = ''] = blocksOf('operate/members.md', 'Replacing a member');
   // The hardest case: the disk of the leader fails.
   await site.kvorum('member', 'lead', 'n3', '--timeout', '30s');
   const before = await viewOf(site);
@@ -115,7 +115,8 @@ async function replaceMember(site: ProductionSite): Promise<void> {
 }
 
 async function changeSecret(site: ProductionSite, orders: RunningService): Promise<void> {
-  const page = (heading: string, block = 0): Promise<string> => site.run(blocksOf('credentials.md', heading)[block]!);
+  const page = (heading: string, block = 0): Promise<string> =>
+    site.run(blocksOf('operate/credentials.md', heading)[block]!);
   const secretFile = site.fileOf('orders', '/etc/orders/kvorum.secret');
   const copySecret = (): void => copyFileSync(path.join(site.home, 'kvorum.secret'), secretFile);
   copySecret();
@@ -142,7 +143,7 @@ async function changeSecret(site: ProductionSite, orders: RunningService): Promi
 }
 
 async function shrink(site: ProductionSite): Promise<void> {
-  const [removal = '', turnOff = ''] = blocksOf('members.md', 'Removing a member');
+  const [removal = '', turnOff = ''] = blocksOf('operate/members.md', 'Removing a member');
   let output = '';
   for (const name of ['n5', 'n4']) {
     output = await site.run(removal.replaceAll('n5', name));
@@ -162,7 +163,7 @@ async function scheduleBackups(site: ProductionSite, { variables }: SeaweedServe
     name === 'AWS_ACCESS_KEY_ID' ? `export ${name}=${value} # pasted\n` : `${name} = ${value}\n`,
   );
   writeFileSync(path.join(site.home, 'kvorum.env'), lines.join(''));
-  const command = blocksOf('backup.md', 'Scheduled backups')[0]!.trimEnd();
+  const command = blocksOf('operate/backup.md', 'Scheduled backups')[0]!.trimEnd();
   await site.install(await site.run(`${command} --set backupEvery=10s --set backupKeep=30`));
   for (const name of THREE) {
     await site.runOn(name, 'systemctl restart kvorum');
@@ -172,7 +173,7 @@ async function scheduleBackups(site: ProductionSite, { variables }: SeaweedServe
 
 /** The operator's shell has no source of credentials, so the command needs those of the folder. */
 async function newestBackupTime(site: ProductionSite): Promise<string> {
-  const list = blocksOf('backup.md', 'Saving a snapshot')[0]!.trimEnd().split('\n').at(-1)!;
+  const list = blocksOf('operate/backup.md', 'Saving a snapshot')[0]!.trimEnd().split('\n').at(-1)!;
   const unset = Object.keys(process.env).flatMap((name) => (name.startsWith('AWS_') ? `${name}=` : []));
   const output = await site.run(`${unset.join(' ')} HOME=. AWS_EC2_METADATA_DISABLED=true ${list}`);
   return output.trimEnd().split('\n').at(-1)!.split(' ')[0]!;
@@ -200,7 +201,7 @@ async function loseAllDisks(site: ProductionSite): Promise<void> {
 }
 
 async function restore(site: ProductionSite, time: string): Promise<void> {
-  const [empty = '', command = '', start = ''] = blocksOf('backup.md', 'Restoring a cluster');
+  const [empty = '', command = '', start = ''] = blocksOf('operate/backup.md', 'Restoring a cluster');
   for (const name of THREE) await site.runOn(name, empty);
   // Any member will do. Its two commands need one shell.
   await site.runOn('n2', `${command.trim().replace('\n', '; ')} --time ${time}`);

@@ -111,7 +111,9 @@ export class ProductionSite {
 
   /** Variables of the service `orders`, as the page has them. */
   get serviceVariables(): Record<string, string> {
-    return variablesIn(this.localize(blocksOf('install.md', 'Services')[1]!, 'orders').trim().split('\n'));
+    return variablesIn(
+      this.localize(blocksOf('operate/installing-a-cluster.md', 'Services')[1]!, 'orders').trim().split('\n'),
+    );
   }
 
   /** `machine`: a member, `prometheus` or `orders`. `file`: such as `/etc/kvorum.json`. */
@@ -135,12 +137,15 @@ export class ProductionSite {
     return local.replaceAll(/(?<=[\s"=-])\/(?:etc|var)\//gu, (root) => this.fileOf(machine, root));
   }
 
-  /** Follows docs/install.md. It writes the files of Prometheus, but does not start it. */
+  /**
+   * Follows docs/operate/installing-a-cluster.md. It writes the files of Prometheus, but does not
+   * start it.
+   */
   async start(): Promise<void> {
     await this.install(await this.writeFiles());
     await this.ready();
     await this.addService();
-    const [token = '', installation = ''] = blocksOf('install.md', 'Prometheus');
+    const [token = '', installation = ''] = blocksOf('operate/installing-a-cluster.md', 'Prometheus');
     await this.run(token);
     for (const file of ['prometheus.yml', 'alerts.yml']) {
       writeFileSync(path.join(this.home, file), this.localize(readPage(`ops/prometheus/${file}`), 'prometheus'));
@@ -151,7 +156,10 @@ export class ProductionSite {
   /** Follows "Writing the files". Resolves with the output of `kvorum init`. */
   async writeFiles(): Promise<string> {
     const settings = Object.entries(this.#options.config ?? {}).map(([key, value]) => ` --set ${key}=${value}`);
-    const script = blocksOf('install.md', 'Writing the files')[0]!.replace('\n', `${settings.join('')}\n`);
+    const script = blocksOf('operate/installing-a-cluster.md', 'Writing the files')[0]!.replace(
+      '\n',
+      `${settings.join('')}\n`,
+    );
     this.commands += linesOf(script).length;
     const output = await this.#shell(
       `${this.localize(script)}echo "$KVORUM_CONFIG"`,
@@ -167,7 +175,7 @@ export class ProductionSite {
   async addService(): Promise<void> {
     const file = path.join(this.home, 'access.json');
     writeFileSync(file, readFileSync(file, 'utf8').replace('// "orders"', '"orders"'));
-    await this.run(blocksOf('install.md', 'Services')[0]!);
+    await this.run(blocksOf('operate/installing-a-cluster.md', 'Services')[0]!);
     this.deployService();
   }
 

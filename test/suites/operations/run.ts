@@ -13,7 +13,7 @@ import { Week, type Step } from './week.ts';
 
 /**
  * The election time-out, after which another node leads if a machine has vanished
- * (docs/guarantees.md). Planned operations need less.
+ * (docs/concepts/guarantees.md). Planned operations need less.
  */
 export const FAILOVER_MS = 1000;
 /** Operations after the end of a step that count for it, because its effects may come late. */

@@ -62,7 +62,7 @@ describe('PostgreSQL', needs('postgres'), () => {
         (work) =>
           sequelize.transaction(async (transaction) => {
             await expect(work(transaction as never)).rejects.toMatchObject(MISUSE);
-            // The adapter of docs/locks.md.
+            // The adapter of docs/coordinate/locks.md.
             await work({ query: (text, bind) => sequelize.query(text, { bind, transaction }) });
           }),
       ];

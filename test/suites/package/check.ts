@@ -67,7 +67,7 @@ async function check(isQuick: boolean, only: string | undefined): Promise<void> 
     'dist/src/index.js',
     'dist/src/index.d.ts',
     'dist/cmd/kvorum.js',
-    'docs/operations.md',
+    'docs/operate/running-a-cluster.md',
     'docs/images/cluster.svg',
     'examples/shop/README.md',
     'README.md',
@@ -140,7 +140,7 @@ function installWithPnpm(tarball: string): void {
   const tools = makeProject('tools');
   run('npm', ['install', '--no-audit', '--no-fund', 'pnpm'], tools);
   const project = makeProject('pnpm-project');
-  // As in docs/your-service.md.
+  // As in docs/start/add-kvorum-to-your-service.md.
   const allowed = ['--allow-build=classic-level', '--allow-build=msgpackr-extract'];
   run(join(tools, 'node_modules', '.bin', 'pnpm'), ['add', tarball, ...allowed], project);
   writePrograms(project);

@@ -1,8 +1,8 @@
 /**
- * Runs the service of docs/sharding.md as printed, with the packed package. The lab must pass it
- * with its values in Kvorum and in PostgreSQL. A rolling deploy under load must fail no request in
- * any framework of that page, although each has an error handler that hides all errors. Meanwhile,
- * event streams are open and callers hang up. Each framework has its usual middleware.
+ * Runs the service of docs/coordinate/sharding.md as printed, with the packed package. The lab must
+ * pass it with its values in Kvorum and in PostgreSQL. A rolling deploy under load must fail no
+ * request in any framework of that page, although each has an error handler that hides all errors.
+ * Meanwhile, event streams are open and callers hang up. Each framework has its usual middleware.
  *
  *   npm run build && node test/suites/package/owners.ts [kvorum postgres fastify express nest hono]
  */
@@ -35,7 +35,7 @@ const BANK_MS = 400;
 const MAX_LATENCY_MS = 2000;
 const ORIGIN = 'https://shop.example';
 
-const SAMPLES = (['ts', 'js'] as const).flatMap((language) => blocks('docs/sharding.md', language));
+const SAMPLES = (['ts', 'js'] as const).flatMap((language) => blocks('docs/coordinate/sharding.md', language));
 const sampleWith = (part: string): string => SAMPLES.find(({ code }) => code.includes(part))!.code;
 const SERVICE = sampleWith('import Fastify');
 

@@ -1,7 +1,8 @@
 /**
- * Runs the samples of docs/your-service.md with the packed packages: Fastify, a serverless
- * function, the starters of NestJS with their Jest, and a production build of Next.js. The first
- * line of a sample names its file. Only the time of the cron job is changed, to every second.
+ * Runs the samples of docs/start/add-kvorum-to-your-service.md with the packed packages: Fastify, a
+ * serverless function, the starters of NestJS with their Jest, and a production build of Next.js.
+ * The first line of a sample names its file. Only the time of the cron job is changed, to every
+ * second.
  */
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
@@ -14,7 +15,7 @@ import { connect, type Client } from '../../../src/client/index.ts';
 import { freePorts } from '../../support/processes/ports.ts';
 import { folder, INSTALL, makeProject, root, run, step, TIMEOUT_MS } from './workspace.ts';
 
-const PAGE = readFileSync(join(root, 'docs', 'your-service.md'), 'utf8');
+const PAGE = readFileSync(join(root, 'docs', 'start', 'add-kvorum-to-your-service.md'), 'utf8');
 
 /** The code of the reader. It records each report in the cluster. */
 const SHOP = `import { connect, type Lock } from 'kvorum-client';

@@ -144,6 +144,6 @@ function installCompiler(version: string): string {
 }
 
 function tutorialParts(): string[] {
-  const page = readFileSync(join(root, 'docs', 'kit.md'), 'utf8');
+  const page = readFileSync(join(root, 'docs', 'workflows', 'tutorial.md'), 'utf8');
   return [...page.matchAll(/^```ts\n([^]*?)^```/gm)].map(([, code = '']) => code);
 }

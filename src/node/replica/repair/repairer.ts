@@ -241,7 +241,10 @@ export class Repairer implements MemberPart {
     const { isUsable, level } = replica.trust;
     if (level === 'degraded' && healthy.length > 0) {
       const next = 'this member serves the records that it can verify; start a voter, or promote a healthy learner';
-      return logger.error({ node: name }, `no healthy voter can lead during a repair: ${next}; see docs/repair.md`);
+      return logger.error(
+        { node: name },
+        `no healthy voter can lead during a repair: ${next}; see docs/operate/damaged-members.md`,
+      );
     }
     const next =
       healthy.length > 0
@@ -249,7 +252,10 @@ export class Repairer implements MemberPart {
         : isUsable
           ? 'this member serves the records that it can verify'
           : 'this member serves nothing until one returns';
-    logger.error({ node: name }, `no member was found to repair the state from: ${next}; see docs/repair.md`);
+    logger.error(
+      { node: name },
+      `no member was found to repair the state from: ${next}; see docs/operate/damaged-members.md`,
+    );
   }
 }
 

@@ -6,7 +6,7 @@ import { expect, test } from 'vitest';
 import { EXCUSES } from './excuses.ts';
 
 test('the limits of a strict service are the excuses of the model', () => {
-  const page = readFileSync(new URL('../../../../docs/kit-edge-cases.md', import.meta.url), 'utf8');
+  const page = readFileSync(new URL('../../../../docs/reference/edge-cases-of-flows.md', import.meta.url), 'utf8');
   const section = page.split('\n## ').find((each) => each.startsWith('Limits of a strict service'))!;
   expect(Array.from(section.matchAll(/^- \*\*(.*?)\.\*\*/gmu), ([, limit]) => limit)).toEqual(EXCUSES);
 });

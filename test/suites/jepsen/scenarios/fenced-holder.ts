@@ -19,7 +19,7 @@ const ROUNDS: readonly { readonly how: Pause; readonly careful: boolean; readonl
   { how: 'block', careful: true, leaderKilled: false },
 ];
 
-/** Shows why a lock needs its token: docs/locks.md. */
+/** Shows why a lock needs its token: docs/coordinate/locks.md. */
 export const fencedHolder: Scenario = {
   number: 13,
   name: 'fenced-holder',

@@ -14,7 +14,7 @@ const WORKERS = 12;
  */
 const FEW_WORKERS = 5;
 
-/** Work sharding with real processes and databases: docs/sharding.md. */
+/** Work sharding with real processes and databases: docs/coordinate/sharding.md. */
 export const shardWorkers: Scenario = {
   number: 21,
   name: 'shard-workers',

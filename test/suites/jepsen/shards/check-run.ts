@@ -1,6 +1,6 @@
 /**
- * Checks the records of a run against the rules of work sharding (docs/sharding.md), and prints its
- * figures.
+ * Checks the records of a run against the rules of work sharding (docs/coordinate/sharding.md), and
+ * prints its figures.
  */
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';

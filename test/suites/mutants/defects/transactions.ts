@@ -1,4 +1,4 @@
-/** Defects in `transact`, in the order of the rules in docs/transactions.md. */
+/** Defects in `transact`, in the order of the rules in docs/coordinate/transactions.md. */
 import { inArea } from '../types.ts';
 
 const ATTEMPT = 'src/client/transactions/attempt.ts';

@@ -37,7 +37,7 @@ export const FAILED_BACKUP: Incident = {
   alert: 'KvorumBackupTooOld',
   says: /no backup has been confirmed/u,
   cause: async (watched) => {
-    const script = /^### Confirmed backups\n[^]*?```bash\n([^]*?)```/mu.exec(readPage('docs/backup.md'))![1]!;
+    const script = /^### Confirmed backups\n[^]*?```bash\n([^]*?)```/mu.exec(readPage('docs/operate/backup.md'))![1]!;
     writeFileSync(path.join(watched.site.home, 'backup.sh'), `kvorum() { "$NODE" "$ENTRY" "$@"; }\n${script}`);
     const backUp = (age: string): Promise<string> =>
       watched.site.run(`KEY=key bash -c 'age() { ${age}; }; . ./backup.sh'`);
@@ -173,23 +173,23 @@ async function leaderOf({ site }: WatchedSite): Promise<string> {
   return (JSON.parse(await site.run('kvorum member list -o json')) as { leader: string }).leader;
 }
 
-/** Follows "Replacing a member" of docs/members.md. */
+/** Follows "Replacing a member" of docs/operate/members.md. */
 async function replace({ site }: WatchedSite, name: string): Promise<void> {
-  const [removal = '', restart = ''] = blocksOf('members.md', 'Replacing a member');
+  const [removal = '', restart = ''] = blocksOf('operate/members.md', 'Replacing a member');
   await site.run(removal.replace('n3', name));
   await site.runOn(name, restart);
   await site.ready();
 }
 
-/** Runs a block of docs/credentials.md. */
+/** Runs a block of docs/operate/credentials.md. */
 function follow({ site }: WatchedSite, heading: string, block = 0): Promise<string> {
-  return site.run(blocksOf('credentials.md', heading)[block]!);
+  return site.run(blocksOf('operate/credentials.md', heading)[block]!);
 }
 
 async function renewTokens(watched: WatchedSite): Promise<void> {
   await follow(watched, 'Lost admin access');
   await follow(watched, 'Renewing a token');
-  await watched.site.run(blocksOf('install.md', 'Prometheus')[0]!);
+  await watched.site.run(blocksOf('operate/installing-a-cluster.md', 'Prometheus')[0]!);
   await distribute(watched);
   await watched.logIn();
 }
@@ -218,7 +218,7 @@ async function renewAuthority(watched: WatchedSite): Promise<void> {
 /** Copies the tokens and ca.crt to the service and to Prometheus. */
 async function distribute({ site }: WatchedSite): Promise<void> {
   site.deployService();
-  const copies = blocksOf('install.md', 'Prometheus')[1]!.split('\n').slice(0, 2);
+  const copies = blocksOf('operate/installing-a-cluster.md', 'Prometheus')[1]!.split('\n').slice(0, 2);
   await site.runOn('prometheus', copies.join('\n'), site.home);
 }
 
