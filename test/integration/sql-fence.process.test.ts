@@ -24,8 +24,8 @@ const ROW_FENCE = 'update orders set state = $1, fence = $2 where name = $3 and 
 const lost = (code: 'ERR_LOCK_LOST' | 'ERR_SHARD_LOST', claimed: number | null): unknown =>
   expect.objectContaining({ code, details: expect.objectContaining({ claimed }) as unknown });
 
-test('the statements in docs/coordinate/locks.md equal those of the client', () => {
-  const page = readFileSync(path.join(import.meta.dirname, '../../docs/coordinate/locks.md'), 'utf8');
+test('the statements in docs/reference/sql-fences.md equal those of the client', () => {
+  const page = readFileSync(path.join(import.meta.dirname, '../../docs/reference/sql-fences.md'), 'utf8');
   for (const statement of [FENCE_SQL.table, MARKED_CLAIM, MARKED_CHECK]) {
     expect(page).toContain(`\n${statement};\n`);
   }

@@ -91,7 +91,7 @@ function adviceWithoutMajority({ wantedVoters }: ClusterView, manual: Facts['man
   const rescue =
     wantedVoters === undefined
       ? manual('Loss of the majority', 'operate/backup.md')
-      : `run \`kvorum snapshot save --stale survivor.kvorum\` before you stop any instance: ${manual('After a loss', 'coordinate/embedding.md')}`;
+      : `run \`kvorum snapshot save --stale survivor.kvorum\` before you stop any instance: ${manual('After a loss', 'coordinate/equal-instances.md')}`;
   return `start them; if their data is lost, ${rescue}`;
 }
 

@@ -129,14 +129,14 @@ export const OF_CLIENT: readonly Race[] = [
     defect: OWN_LOCK,
   },
   {
-    sample: ['docs/start/add-kvorum-to-your-service.md', 'function POST'],
+    sample: ['docs/reference/frameworks-and-build-tools.md', 'function POST'],
     before: 'const kvorum = connect',
     after: "effect((await POST(null, { params: { id: '42' } })).status)",
     expected: { effects: ['200', '200', 'paid'] },
     defect: OWN_LOCK,
   },
   {
-    sample: ['docs/start/add-kvorum-to-your-service.md', '// handler.ts'],
+    sample: ['docs/reference/frameworks-and-build-tools.md', '// handler.ts'],
     after: "effect((await handler({ pathParameters: { id: '42' } })).statusCode)",
     expected: { effects: ['200', '200', 'paid'] },
     defect: OWN_LOCK,
@@ -308,7 +308,7 @@ export const EXEMPT: readonly (readonly [page: string, text: string, reason: str
   ['docs/start/quick-start.md', 'instance.entities', 'first-hour.process.test.ts: two workers'],
   ['docs/workflows/recipes.md', 'client.semaphore', 'recipes.slow.test.ts: two workers'],
   [
-    'docs/start/add-kvorum-to-your-service.md',
+    'docs/reference/frameworks-and-build-tools.md',
     'class OrdersController',
     'suites/package/samples.ts: two instances of NestJS',
   ],

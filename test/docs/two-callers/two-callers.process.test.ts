@@ -11,7 +11,8 @@ import { blocksOf, PAGES, type Block } from '../pages.ts';
 import { raceInSimulator, raceOnServers, type Race } from './race.ts';
 import { EXEMPT, OF_CLIENT, OF_KIT, ON_SERVERS } from './races.ts';
 
-const BLOCKS = PAGES.filter((page) => /^(?:README|docs\/[^/]+)\.md$/u.test(page)).flatMap(blocksOf);
+const MANUAL = /^(?:README\.md$|docs\/(?!(?:adr|api|internals)\/))/u;
+const BLOCKS = PAGES.filter((page) => MANUAL.test(page)).flatMap(blocksOf);
 
 /** Signs of a change to shared state. Calls of `run` are none, since a run has one owner. */
 const CHANGES = [

@@ -1,5 +1,5 @@
 /**
- * Events that a fleet must survive, as docs/coordinate/embedding.md promises. Each begins in a calm
+ * Events that a fleet must survive, as docs/coordinate/equal-instances.md promises. Each begins in a calm
  * fleet.
  */
 import assert from 'node:assert/strict';

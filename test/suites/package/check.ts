@@ -140,7 +140,7 @@ function installWithPnpm(tarball: string): void {
   const tools = makeProject('tools');
   run('npm', ['install', '--no-audit', '--no-fund', 'pnpm'], tools);
   const project = makeProject('pnpm-project');
-  // As in docs/start/add-kvorum-to-your-service.md.
+  // As in docs/reference/frameworks-and-build-tools.md.
   const allowed = ['--allow-build=classic-level', '--allow-build=msgpackr-extract'];
   run(join(tools, 'node_modules', '.bin', 'pnpm'), ['add', tarball, ...allowed], project);
   writePrograms(project);

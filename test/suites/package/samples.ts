@@ -1,8 +1,7 @@
 /**
- * Runs the samples of docs/start/add-kvorum-to-your-service.md with the packed packages: Fastify, a
- * serverless function, the starters of NestJS with their Jest, and a production build of Next.js.
- * The first line of a sample names its file. Only the time of the cron job is changed, to every
- * second.
+ * Runs the samples of `PAGES` with the packed packages: Fastify, a serverless function, the
+ * starters of NestJS with their Jest, and a production build of Next.js. The first line of a sample
+ * names its file. Only the time of the cron job is changed, to every second.
  */
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
@@ -15,7 +14,8 @@ import { connect, type Client } from '../../../src/client/index.ts';
 import { freePorts } from '../../support/processes/ports.ts';
 import { folder, INSTALL, makeProject, root, run, step, TIMEOUT_MS } from './workspace.ts';
 
-const PAGE = readFileSync(join(root, 'docs', 'start', 'add-kvorum-to-your-service.md'), 'utf8');
+const PAGES = ['start/add-kvorum-to-your-service.md', 'reference/frameworks-and-build-tools.md'];
+const SECTIONS = PAGES.flatMap((page) => readFileSync(join(root, 'docs', page), 'utf8').split(/^## /m));
 
 /** The code of the reader. It records each report in the cluster. */
 const SHOP = `import { connect, type Lock } from 'kvorum-client';
@@ -155,7 +155,7 @@ async function checkNext(setting: Setting): Promise<void> {
 /** Writes the samples of `sections`, and `more` files. `shared`: folder of the common files. */
 function writeSamples(project: string, shared: string, sections: string[], more: Record<string, string>): void {
   const samplesOf = (heading: string): [string, string][] => {
-    const section = PAGE.split(/^## /m).find((text) => text.startsWith(`${heading}\n`)) ?? '';
+    const section = SECTIONS.find((text) => text.startsWith(`${heading}\n`)) ?? '';
     const samples = [...section.matchAll(/^```ts\n\/\/ (\S+)\n([^]*?)^```/gm)];
     assert.notEqual(samples.length, 0, `the page has no samples for ${heading}`);
     return samples.map(([, name, code]) => [name!, code!.replace('0 3 * * *', '* * * * * *')]);
