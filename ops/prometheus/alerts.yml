@@ -1,4 +1,4 @@
-# Alerts for Kvorum, for `rule_files` of Prometheus. docs/operate/monitoring.md has their remedies.
+# Alerts for Kvorum, for `rule_files` of Prometheus. docs/reference/alerts.md has their remedies.
 #
 # Nodes are scraped at GET /metrics of their HTTP address, with the job name `kvorum`: see
 # prometheus.yml. The nodes of several cells also need the label `cell`: otherwise a healthy cell

@@ -23,7 +23,7 @@ const IDS = ['1', '2', '3', '4'];
 const PATIENCE = { timeout: 120_000, interval: 50 };
 const CLIENT = { timeout: '60s', attemptTimeout: '20s' } as const;
 const events = topic('orders', { paid: z.object({ order: z.string(), n: z.number() }) }, { key: 'order' });
-/** As in docs/operate/cells.md and docs/workflows/stuck-runs.md. */
+/** As in docs/reference/cell-moves-and-hashing.md and docs/workflows/running-a-service.md. */
 const PRINCIPALS = {
   orders: { write: ['orders', 'kit/s/orders/', 'kit/t/orders/'] },
   mover: { write: [''], roles: ['operate'] },

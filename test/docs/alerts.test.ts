@@ -5,10 +5,10 @@ import { parse } from 'yaml';
 
 import { codeIn, readPage, ROOT, tableRows } from './pages.ts';
 
-test('docs/operate/monitoring.md has a remedy for every alert of ops/prometheus/alerts.yml, and no other alert', () => {
+test('docs/reference/alerts.md has a remedy for every alert of ops/prometheus/alerts.yml, and no other alert', () => {
   const rules = readPage('ops/prometheus/alerts.yml').matchAll(/^ *- alert: (\w+)$/gmu);
   const declared = Array.from(rules, ([, name]) => name);
-  const listed = tableRows(readPage('docs/operate/monitoring.md'), 3).map(([name = '']) => codeIn(name)[0]);
+  const listed = tableRows(readPage('docs/reference/alerts.md'), 3).map(([name = '']) => codeIn(name)[0]);
   expect(declared.length).toBeGreaterThan(0);
   expect(listed).toEqual(declared);
 });
@@ -22,8 +22,8 @@ interface Rule {
 const { groups } = parse(readPage('ops/prometheus/alerts.yml')) as { groups: { rules: Rule[] }[] };
 const RULES = groups.flatMap(({ rules }) => rules);
 
-test('docs/operate/monitoring.md has exactly the critical alerts in bold', () => {
-  const bold = tableRows(readPage('docs/operate/monitoring.md'), 3).filter(([name = '']) => name.startsWith('**'));
+test('docs/reference/alerts.md has exactly the critical alerts in bold', () => {
+  const bold = tableRows(readPage('docs/reference/alerts.md'), 3).filter(([name = '']) => name.startsWith('**'));
   const critical = RULES.filter(({ labels }) => labels.severity === 'critical');
   expect(bold.map(([name = '']) => codeIn(name)[0])).toEqual(critical.map(({ alert }) => alert));
 });

@@ -36,8 +36,9 @@ test('the page has each metric of a service, even one that is registered after i
   expect(names.filter((name) => !LISTED.has(name))).toEqual([]);
 });
 
-test('docs/operate/monitoring.md advises alerts only on metrics that exist', () => {
-  const names = readPage('docs/operate/monitoring.md').match(/\bkvorum_[a-z_]+/gu)!;
+test('the pages on monitoring and alerts name only metrics that exist', () => {
+  const pages = readPage('docs/operate/monitoring.md') + readPage('docs/reference/alerts.md');
+  const names = pages.match(/\bkvorum_[a-z_]+/gu)!;
   expect(names.filter((name) => !LISTED.has(name))).toEqual([]);
 });
 

@@ -1,7 +1,7 @@
 /**
  * Maps a name to its cell: 64-bit FNV-1a of the UTF-8 bytes, then the jump consistent hash (Lamping
  * and Veach, 2014). Stored data depends on this function, so it never changes.
- * docs/operate/cells.md specifies it for other languages.
+ * docs/reference/cell-moves-and-hashing.md specifies it for other languages.
  */
 const FNV_OFFSET = 0xcbf29ce484222325n;
 const FNV_PRIME = 0x100000001b3n;

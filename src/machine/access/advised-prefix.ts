@@ -9,7 +9,7 @@
 import { prefixEnd, REGISTRY_PREFIX } from '../../kv/keys.ts';
 import type { ByteKey } from '../../kv/types.ts';
 
-/** Parts of src/kit/keys.ts, as docs/workflows/stuck-runs.md grants them. */
+/** Parts of src/kit/keys.ts, as docs/workflows/running-a-service.md grants them. */
 const KIT_PART = /^kit\/[st]\/[^/]+\//u;
 const SUBSCRIBER_PART = /^kit\/t\/[^/]+\/c\/[^/]+\//u;
 

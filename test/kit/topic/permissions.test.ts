@@ -22,7 +22,7 @@ import { orderEvents } from './sqlite-subscriber.ts';
 let cluster: SimCluster;
 afterEach(() => cluster.close());
 
-/** As in docs/workflows/stuck-runs.md. */
+/** As in docs/workflows/running-a-service.md. */
 const PRINCIPALS = {
   orders: { write: ['orders', 'kit/s/orders/', 'kit/t/orders/'] },
   billing: { write: ['billing', 'kit/s/billing/', 'kit/t/orders/c/billing/'], read: ['kit/t/orders/'] },

@@ -306,8 +306,8 @@ async function restoreBeside(world: LifeWorld, machine: SimNode): Promise<void> 
 }
 
 /**
- * False for the two limits in docs/operate/backup.md: the disk of a member that was alone does not
- * stop for a successor, and only another member can tell a member from its copy.
+ * False for the two limits in docs/reference/edge-cases-of-recovery.md: the disk of a member that
+ * was alone does not stop for a successor, and only another member can tell a member from its copy.
  */
 function mustStop({ clusterId, members }: LifeWorld, images: readonly Image[]): boolean {
   if (images.length === 1 && images[0]!.clusterId !== clusterId) return false;
