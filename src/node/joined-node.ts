@@ -4,6 +4,7 @@
  */
 import type { ClusterInfo } from '../api/kvorum-node.ts';
 import type { KvorumError } from '../errors.ts';
+import { isVoter } from '../raft/configuration.ts';
 import type { NodeId } from '../raft/types.ts';
 import { ACCESS_KEY } from '../machine/access/policy.ts';
 import type { LinePosition } from '../storage/snapshot-file/snapshot-format.ts';
@@ -27,6 +28,7 @@ import { DiskChecker } from './inspect/disk-checker.ts';
 import { Inspector } from './inspect/inspector.ts';
 import { EndWatch } from './membership/founding/end-watch.ts';
 import { MemberManager } from './membership/member-manager.ts';
+import { VoterLinks } from './membership/voter-links.ts';
 import { voteFields, voteOptionsOf } from './membership/votes/vote-frames.ts';
 import { zoneIn } from './options/metadata.ts';
 import type { CopyReports } from './peers/copy-reports.ts';
@@ -60,6 +62,7 @@ export interface JoinedNode {
   readonly services: GroupApi;
   readonly transfer: Transfer;
   readonly members: MemberManager;
+  readonly voterLinks: VoterLinks;
   readonly discovery: PeerDiscovery;
   readonly ackedIndexes: AckedIndexRecorder;
   readonly inspector: Inspector;
@@ -293,6 +296,7 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
     }),
     transfer: new Transfer({ env, replica, bootEpoch, voters, hosts, send }),
     members,
+    voterLinks: createVoterLinks(options, members, inspector),
     discovery: new PeerDiscovery({
       ...context,
       metadata,
@@ -326,6 +330,30 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
 
 export function isMember({ machine }: Replica, id: NodeId): boolean {
   return machine.members.some((member) => member.id === id);
+}
+
+function createVoterLinks(
+  { replica, runtime }: JoinedNodeOptions,
+  members: MemberManager,
+  { exchange }: Inspector,
+): VoterLinks {
+  const { identity, options, transport } = runtime;
+  return new VoterLinks({
+    name: options.name,
+    logger: options.logger,
+    isDue: () => replica.caughtUp && (!members.movesVotes || members.ownVote.reason === null),
+    unlinked: () => {
+      const { configuration } = replica.core.status();
+      return replica.machine.members.filter(
+        ({ id }) => id !== identity.id && isVoter(configuration, id) && transport.peer(id) === undefined,
+      );
+    },
+    askLeader: () => void exchange.read(),
+    mayLeaderReach: (id) => {
+      const { leader } = replica.softState;
+      return leader === null || (leader !== identity.id && exchange.reaches(leader, id) !== false);
+    },
+  });
 }
 
 function scheduleBackups(plan: BackupPlan, options: JoinedNodeOptions, joined: () => JoinedNode): BackupSchedule {

@@ -15,6 +15,7 @@ export function listParts(joined: JoinedNode, runtime: PeerRuntime, staged: () =
     joined.services,
     joined.transfer,
     joined.members,
+    joined.voterLinks,
     joined.ackedIndexes,
     joined.keptPolicy,
     joined.inspector,

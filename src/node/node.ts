@@ -48,7 +48,7 @@ import type { Inspection } from '../api/inspect.ts';
 import { describeCluster, describeReplica, type MemberSources } from './cluster-info.ts';
 import { registerMemberMetrics } from './member-metrics.ts';
 import { resolveOptions, type ResolvedOptions } from './options/options.ts';
-import { hasStarted, readinessOf } from './readiness.ts';
+import { hasStarted, isServing, readinessOf } from './readiness.ts';
 import { RemoteServer } from './remote/server.ts';
 import type { NodeServer } from './types/server.ts';
 import { isAlone, lostAlone } from './replica/repair/repairer.ts';
@@ -423,11 +423,8 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     return readinessOf({
       failure: this.#failure,
       phase: this.#phase,
-      clusterId: this.clusterId,
-      replica: this.#joined?.replica ?? null,
-      stall: this.#joined?.stalls.reason ?? null,
+      joined: this.#joined,
       awaitsPolicy: this.#awaitsPolicy,
-      votes: this.#joined?.members.movesVotes === true ? this.#joined.members.ownVote : null,
     });
   }
 
@@ -444,7 +441,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       joined: () => this.#joined,
       parts: () => this.#parts,
       phase: () => this.#phase,
-      isReady: () => this.#joined !== null && this.readiness().ready,
+      isReady: () => isServing(this.readiness()),
       closed: this.#leaving.signal,
       fail: (error, isMutual) => this.#refused(error, isMutual),
       staged: () => this.#commitLater(true),

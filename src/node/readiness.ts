@@ -2,21 +2,16 @@
 import { WAITING, type NodePhase } from './node-phase.ts';
 import type { JoinedNode } from './joined-node.ts';
 import type { ResolvedOptions } from './options/options.ts';
-import type { Replica } from './replica/replica.ts';
 import type { Readiness } from '../api/kvorum-node.ts';
-import { STALL_REASONS, type StallReason } from '../api/replica-status.ts';
+import { STALL_REASONS } from '../api/replica-status.ts';
 
 export interface NodeState {
   readonly failure: Error | null;
   readonly phase: NodePhase;
-  readonly clusterId: string;
   /** Null until the node has joined its cluster. */
-  readonly replica: Replica | null;
-  readonly stall: StallReason | null;
+  readonly joined: JoinedNode | null;
   /** The node does not know the access policy yet. */
   readonly awaitsPolicy: boolean;
-  /** Null without the option `voters`. `reason`: why the node waits for a vote to move. */
-  readonly votes: { readonly reason: string | null } | null;
 }
 
 /** The mark itself may name a key, and readiness needs no credentials. */
@@ -28,15 +23,21 @@ const STATES = {
 } as const;
 
 export function readinessOf(state: NodeState): Readiness {
-  const { failure, phase, clusterId, replica, stall } = state;
+  const { failure, phase, joined } = state;
   const closing = phase === 'closing';
   const checks: { name: string; ok: boolean; detail: string }[] = [];
   const check = (name: string, ok: boolean, detail: string): void => void checks.push({ name, ok, detail });
   check('running', failure === null, failure?.message ?? 'no failure');
   check('open', !closing, closing ? 'the node is closing' : 'not closing');
-  if (replica === null || phase in WAITING) {
+  if (joined === null || phase in WAITING) {
     check('joined', false, WAITING[phase] ?? 'waiting to join');
   } else {
+    const {
+      clusterId,
+      replica,
+      stalls: { reason: stall },
+      voterLinks,
+    } = joined;
     const { leader } = replica.softState;
     const { commit: committed } = replica.core.status();
     const { appliedIndex, members } = replica.machine;
@@ -49,15 +50,26 @@ export function readinessOf(state: NodeState): Readiness {
     const isStuck = stall !== null && level !== 'withdrawn';
     check('applying', !isStuck, isStuck ? `stalled: ${STALL_REASONS[stall]}` : 'committed entries can be applied');
     check('same-state', level !== 'withdrawn', STATES[level === 'withdrawn' ? mark!.kind : level]);
-    if (state.votes !== null) check('votes', state.votes.reason === null, state.votes.reason ?? 'no vote is due');
+    const { movesVotes, ownVote } = joined.members;
+    if (movesVotes) check('votes', ownVote.reason === null, ownVote.reason ?? 'no vote is due');
+    if (voterLinks.reason !== null) check('links', false, voterLinks.reason);
     if (state.awaitsPolicy) check('policy', false, 'waiting for the first access policy');
   }
   return { ready: checks.every(({ ok }) => ok), checks };
 }
 
+/** True if the node is ready, or only waits for links. A Hello is sent before its link exists. */
+export function isServing({ checks }: Readiness): boolean {
+  return checks.every(({ name, ok }) => ok || name === 'links');
+}
+
 /** True when the start of a node with `voters` resolves. `isNew`: it has joined in this process. */
-export function hasStarted({ members, replica }: JoinedNode, options: ResolvedOptions, isNew: boolean): boolean {
-  if (members.ownVote.reason === null && replica.caughtUp) return true;
+export function hasStarted(
+  { members, replica, voterLinks }: JoinedNode,
+  options: ResolvedOptions,
+  isNew: boolean,
+): boolean {
+  if (members.ownVote.reason === null && replica.caughtUp) return voterLinks.reason === null;
   if (isNew || !members.ownVote.isStranded) return false;
   // The program may restart the other members after this one. A log that names this node has the
   // data up to its admission.

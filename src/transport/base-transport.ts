@@ -173,8 +173,8 @@ export abstract class BaseTransport<L extends BaseLink> implements Transport {
   }
 
   abstract close(): Promise<void>;
-  /** Dials once. Calls `done` once, at the end of admission. */
-  protected abstract dial(address: string, done: (result: DialResult) => void): void;
+  /** Dials once. Calls `done` once, at the end of admission. `only`: the one peer to admit. */
+  protected abstract dial(address: string, done: (result: DialResult) => void, only?: NodeId): void;
   /** Peer id of this node. */
   protected abstract readonly ownPeerId: string;
 
@@ -185,6 +185,11 @@ export abstract class BaseTransport<L extends BaseLink> implements Transport {
 
   disconnect(address: string): void {
     this.reconnector.disconnect(address);
+  }
+
+  dialPeer(id: NodeId, address: string): void {
+    parseAddress(address);
+    if (!this.closing && this.peer(id) === undefined) this.#dialWithEachForm(address, () => undefined, id);
   }
 
   peers(): readonly Peer[] {
@@ -269,14 +274,15 @@ export abstract class BaseTransport<L extends BaseLink> implements Transport {
     return { peers, refused: this.#refusals.counts(), malformed: this.#malformed };
   }
 
-  #dialWithEachForm(address: string, done: (result: DialResult) => void): void {
-    this.dial(address, (result) => {
+  #dialWithEachForm(address: string, done: (result: DialResult) => void, only?: NodeId): void {
+    const dialled = (result: DialResult): void => {
       if (result.type === 'refused' && this.#refusedForms.has(address) && !this.closing) {
-        return this.#dialWithEachForm(address, done);
+        return this.#dialWithEachForm(address, done, only);
       }
       this.#refusedForms.delete(address);
       done(result);
-    });
+    };
+    this.dial(address, dialled, only);
   }
 
   /** Returns true if the secret has another form to try with the peer that refused this one. */

@@ -555,12 +555,16 @@ class MemoryTransport extends BaseTransport<MemoryLink> {
     this.#links.clear();
   }
 
-  protected dial(address: string, done: (result: DialResult) => void): void {
+  protected dial(address: string, done: (result: DialResult) => void, only?: NodeId): void {
     this.#network.dial(this, address, (link) => {
       if (!(link instanceof MemoryLink)) return done(link);
       // A process that was paused may find the connection closed already, and gets no further event
       // for it.
       if (link.phase === 'closed') return done({ type: 'reset' });
+      if (only !== undefined && link.id !== only) {
+        link.close();
+        return done({ type: 'failed' });
+      }
       if (this.peer(link.id) !== undefined) {
         link.close();
         return done({ type: 'linked', id: link.id });

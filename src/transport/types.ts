@@ -231,6 +231,11 @@ export interface Transport {
   connect(address: string): void;
   disconnect(address: string): void;
   /**
+   * Dials an address once, unless the peer is connected. If a node with another key listens there,
+   * the connection ends before admission, so neither side learns of the other's cluster.
+   */
+  dialPeer(id: NodeId, address: string): void;
+  /**
    * Finds the peer addresses that `address` stands for: several if its host is the name of several
    * machines, else itself. Null: the name cannot be resolved now. Calls `done` at once only for an
    * IP address. Absent in a network without DNS. `limit`: most addresses; default 32.

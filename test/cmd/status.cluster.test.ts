@@ -20,10 +20,7 @@ test.each([
   const state = {
     failure: null,
     phase: 'running',
-    clusterId: '7',
-    stall: null,
-    votes: null,
-    replica,
+    joined: { clusterId: '7', replica, stalls: { reason: null }, members: {}, voterLinks: { reason: null } },
   };
   const { ready, checks } = readinessOf(state as unknown as NodeState);
   const lines = checks.map(({ name, ok, detail }) => `[${ok ? '+' : '-'}]${name} ${ok ? 'ok' : 'failed'}: ${detail}\n`);

@@ -181,6 +181,18 @@ export function transportConformance(name: string, makeHarness: () => Harness): 
       expect(a.transport.peer('1')).toBeUndefined();
     });
 
+    test('a dial for one peer links that peer, and begins no admission with another node', async () => {
+      const h = start();
+      const a = await h.create({ name: 'a' });
+      const b = await h.create({ name: 'b' });
+      const stranger = await h.create({ name: 'stranger' });
+      a.transport.dialPeer(b.id, stranger.transport.address);
+      await h.pass(300);
+      expect([a.events, stranger.events, a.credentials, stranger.credentials]).toEqual([[], [], [], []]);
+      a.transport.dialPeer(b.id, b.transport.address);
+      await h.until(() => linked(a, b) && linked(b, a), 'a and b linked');
+    });
+
     test('delivers frames whole and in order, of every size from nothing to the limit, however they are cut into parts', async () => {
       const max = 3 * 1024 * 1024;
       const [a, b, h] = await pair({ limits: { maxFrameBytes: { raft: max } } });

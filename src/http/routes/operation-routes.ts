@@ -278,7 +278,8 @@ export const OPERATION_ROUTES: readonly Route[] = [
     description:
       'Ready: the node has joined its cluster, knows a leader, has caught up, is neither stalled nor closing, ' +
       'and does not await the repair of its state. A damaged member without a donor is ready, and says so in ' +
-      'the check same-state.',
+      'the check same-state. After its start, a member also waits up to 40 s for a link to every voter that the ' +
+      'leader can reach.',
     query: PROBE_QUERY,
     answers: {
       200: { description: 'Ready', content: [{ type: 'text/plain' }] },

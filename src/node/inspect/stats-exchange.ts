@@ -128,6 +128,16 @@ export class StatsExchange {
     return tellers.length === 0 || (verdicts.length === 0 ? null : verdicts.includes(true));
   }
 
+  /**
+   * Returns whether another member sees `id` alive and has a link to it; null until that member
+   * reports. False if it is of an earlier release that does not tell.
+   */
+  reaches(member: NodeId, id: NodeId): boolean | null {
+    const report = this.of(member);
+    if (report?.isFresh === true) return report.status?.unhealthy.has(id) === false;
+    return this.#options.messenger.isLinked(member) && !this.#speaks(member) ? false : null;
+  }
+
   /** Throws for a malformed frame. */
   frame(from: NodeId, bytes: Uint8Array): void {
     const message = decodeStats(bytes);

@@ -15,6 +15,7 @@ import type { MemberRecord, RemovedMember } from '../../machine/types.ts';
 import type { NodeId } from '../../raft/types.ts';
 import type { DialFailure } from '../../transport/dial-failure.ts';
 import { contactsOf } from './join-frames.ts';
+import { LastHosts } from './last-hosts.ts';
 import { AddressTable } from '../peers/address-table.ts';
 import type { NodeContext } from '../peers/node-context.ts';
 import { loadContacts, stageContacts } from '../records/join-records.ts';
@@ -42,6 +43,7 @@ const MIN_DISCONNECT_DELAY_MS = 3000;
 export class MemberConnections {
   readonly table: AddressTable;
   readonly #options: MemberConnectionsOptions;
+  readonly #lastHosts: LastHosts;
   /** Members of the configuration in force. */
   #members: ReadonlyMap<NodeId, MemberRecord> = new Map();
   #removed: readonly RemovedMember[] = [];
@@ -55,6 +57,7 @@ export class MemberConnections {
     const { env, links, transport } = (this.#options = options);
     this.table = new AddressTable({ env, links, transport: () => transport, skips: (at) => this.#own.has(at) });
     this.#contacts = loadContacts(options.store);
+    this.#lastHosts = new LastHosts(options);
   }
 
   /** `inForce`: members of the configuration in force; `committed`: members of the applied one. */
@@ -64,6 +67,7 @@ export class MemberConnections {
     const before = this.#members;
     this.#members = new Map(inForce.members.map((member) => [member.id, member]));
     this.#dialMembers();
+    this.#lastHosts.update(inForce.members);
     for (const { id, address } of before.values()) {
       const hasMoved = (this.#members.get(id)?.address ?? address) !== address;
       if (!hasMoved || !this.table.rows.some((row) => row.address === address)) continue;
@@ -86,6 +90,7 @@ export class MemberConnections {
   /** Called when a peer has connected. It may have been removed during its handshake. */
   peerUp(): void {
     if (this.#closed) return;
+    this.#lastHosts.update([...this.#members.values()]);
     for (const removed of this.#removed) this.#disconnectRemoved(removed);
   }
 
@@ -97,6 +102,7 @@ export class MemberConnections {
   close(): void {
     this.#closed = true;
     this.table.stopLookups();
+    this.#lastHosts.close();
     for (const cancel of this.#disconnecting.values()) cancel();
     this.#disconnecting.clear();
   }

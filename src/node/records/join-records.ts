@@ -3,9 +3,12 @@
  * members, and the secret that it received. An agent keeps the agent key instead of the secret.
  */
 import { KvorumError } from '../../errors.ts';
+import type { NodeId } from '../../raft/types.ts';
+import { isAddress } from '../../transport/address.ts';
 import type { NodeRecords, Store } from '../../storage/types.ts';
 
 const CONTACTS = 'cluster/contacts';
+const LAST_HOSTS = 'cluster/lastHosts';
 const SECRET = 'cluster/secret';
 const AGENT_KEY = 'cluster/agentKey';
 const CAUGHT_UP_AT = 'cluster/caughtUpAt';
@@ -22,6 +25,18 @@ export function loadContacts(store: Store): readonly string[] {
 
 export function stageContacts(store: Store, contacts: readonly string[]): void {
   store.node.set(CONTACTS, [...contacts]);
+}
+
+/** Loads the addresses of the last links to the members. Damaged entries are skipped. */
+export function loadLastHosts(store: Store): ReadonlyMap<NodeId, string> {
+  const stored = store.node.get(LAST_HOSTS);
+  const isEntry = (entry: unknown): entry is [NodeId, string] =>
+    Array.isArray(entry) && typeof entry[0] === 'string' && typeof entry[1] === 'string' && isAddress(entry[1]);
+  return new Map(Array.isArray(stored) ? stored.filter(isEntry) : []);
+}
+
+export function stageLastHosts(store: Store, addresses: ReadonlyMap<NodeId, string>): void {
+  store.node.set(LAST_HOSTS, [...addresses]);
 }
 
 /** Loads the received secret; null if there is none. Throws ERR_CORRUPT. */

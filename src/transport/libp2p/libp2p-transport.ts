@@ -30,6 +30,7 @@ import type { LinkOwner } from './link.ts';
 import { inMicrotask } from './microtask.ts';
 import type { OutStream } from './out-stream.ts';
 import { memberId } from './peer-id.ts';
+import type { NodeId } from '../../raft/types.ts';
 import type { DialResult } from '../reconnect.ts';
 import { SocketGuard } from './socket-guard.ts';
 import { CHANNELS } from '../types.ts';
@@ -165,11 +166,11 @@ class Libp2pTransport extends BaseTransport<Link> implements LinkOwner {
     }
   }
 
-  protected dial(address: string, done: (result: DialResult) => void): void {
-    void this.#dial(address, done);
+  protected dial(address: string, done: (result: DialResult) => void, only?: NodeId): void {
+    void this.#dial(address, done, only);
   }
 
-  async #dial(address: string, done: (result: DialResult) => void): Promise<void> {
+  async #dial(address: string, done: (result: DialResult) => void, only?: NodeId): Promise<void> {
     let link: Link | undefined;
     try {
       const connection = await this.#libp2p.dial(toMultiaddr(parseAddress(address)), {
@@ -179,6 +180,10 @@ class Libp2pTransport extends BaseTransport<Link> implements LinkOwner {
       });
       link = this.#links.get(connection);
       if (link === undefined) return done({ type: 'reset' });
+      if (only !== undefined && link.id !== only) {
+        void link.close();
+        return done({ type: 'failed' });
+      }
       if (this.peer(link.id) !== undefined) {
         void link.close();
         return done({ type: 'linked', id: link.id });

@@ -26,7 +26,7 @@ async function stage() {
     env: time.process(() => 0),
     store,
     transport: {
-      peer: (id: string) => (linked.has(id) ? ({ id } as Peer) : undefined),
+      peer: (id: string) => (linked.has(id) ? ({ id, address: `n${id}:1`, host: `n${id}` } as Peer) : undefined),
       drop: (id: string, code: string) => void dropped.push([id, code]),
     } as unknown as Transport,
     links: {
