@@ -28,6 +28,11 @@ export interface ClientEnvironment {
 /** Longest delay of setTimeout, which treats a longer one as 1 ms. */
 export const MAX_DELAY_MS = 2 ** 31 - 1;
 
+/** Limits a delay to those of setTimeout. Node.js warns of the negative time to a past deadline. */
+export function timerDelay(delayMs: number): number {
+  return Math.max(0, Math.min(delayMs, MAX_DELAY_MS));
+}
+
 /**
  * Adds the time asleep to a monotonic clock, which stands still meanwhile on Linux. It detects
  * sleep when the wall clock advances by more than the monotonic clock between two calls. A wall
@@ -84,7 +89,7 @@ export const REAL_ENVIRONMENT: ClientEnvironment = {
   wallNow: () => Date.now(),
   random: () => Math.random(),
   after: (delayMs, task, background = false) => {
-    const timer: unknown = setTimeout(task, Math.min(delayMs, MAX_DELAY_MS));
+    const timer: unknown = setTimeout(task, timerDelay(delayMs));
     if (background && canUnref(timer)) timer.unref();
     return () => clearTimeout(timer as ReturnType<typeof setTimeout>);
   },

@@ -4,7 +4,7 @@
  */
 import { performance } from 'node:perf_hooks';
 import { clearTimeout, setTimeout } from 'node:timers';
-import { MAX_DELAY_MS, REAL_ENVIRONMENT, sleepAwareClock, type ClientEnvironment } from '../../base/environment.ts';
+import { REAL_ENVIRONMENT, sleepAwareClock, timerDelay, type ClientEnvironment } from '../../base/environment.ts';
 
 const now = (): number => performance.now();
 const { now: wallNow } = Date;
@@ -15,7 +15,7 @@ export const EMBEDDED_ENVIRONMENT: ClientEnvironment = {
   leaseNow: sleepAwareClock(now, wallNow),
   wallNow,
   after: (delayMs, task, background = false) => {
-    const timer = setTimeout(task, Math.min(delayMs, MAX_DELAY_MS));
+    const timer = setTimeout(task, timerDelay(delayMs));
     if (background) timer.unref();
     return () => clearTimeout(timer);
   },

@@ -5,6 +5,7 @@
 import { performance } from 'node:perf_hooks';
 import { nextTick } from 'node:process';
 import { clearInterval, clearTimeout, setImmediate, setInterval, setTimeout } from 'node:timers';
+import { timerDelay } from '../../base/environment.ts';
 
 export interface Environment {
   /** Monotonic clock, in milliseconds. */
@@ -57,7 +58,7 @@ export const realEnvironment: Environment = {
     return () => clearInterval(timer);
   },
   after: (delayMs, task) => {
-    const timer = setTimeout(task, delayMs);
+    const timer = setTimeout(task, timerDelay(delayMs));
     return () => clearTimeout(timer);
   },
 };
