@@ -259,6 +259,7 @@ export class ServerContext {
     }
     // Without a policy, a node without an HTTP token ignores tokens.
     if (this.httpTokens === null && access?.revision === 0) return ANONYMOUS;
+    if (this.#cannotCheckYet(token, connection.certified)) return null;
     this.#refusals?.record(socket.remoteAddress, () => (isAccessToken ? { reason: access?.whyInvalid(token) } : {}));
     return null;
   }
@@ -268,9 +269,8 @@ export class ServerContext {
     const connection = connectionOf(socket);
     const token = connection.bearerToken(authorization);
     const { certified } = connection;
-    const needsPolicy = token?.startsWith(ACCESS_TOKEN_PREFIX) ?? certified !== null;
     // The caller may be valid, and status 401 would end its watches for good.
-    if (needsPolicy && this.access?.isPending === true) {
+    if (this.#cannotCheckYet(token, certified)) {
       return new KvorumError('ERR_NO_LEADER', 'the node has not joined its cluster yet');
     }
     let reason = 'this request needs Authorization: Bearer with the right token';
@@ -278,6 +278,11 @@ export class ServerContext {
     else if (authorization === undefined && certified !== null)
       reason += `: the access policy has no principal ${certified.name}, which the client certificate names`;
     return new KvorumError('ERR_UNAUTHENTICATED', reason);
+  }
+
+  /** True if the credential needs the access policy, which a starting node does not have. */
+  #cannotCheckYet(token: string | undefined, certified: Caller | null): boolean {
+    return (token?.startsWith(ACCESS_TOKEN_PREFIX) ?? certified !== null) && this.access?.isPending === true;
   }
 
   /** A certificate stands in for the HTTP token only if the policy has its principal. */

@@ -14,6 +14,8 @@ const directory = suiteDirectory();
 const stop = new AbortController();
 let starting: Promise<unknown>;
 let url: string;
+const warnings: string[] = [];
+const ignore = (): void => undefined;
 
 beforeAll(async () => {
   const [port, own, absent] = (await freePorts(3)) as [number, number, number];
@@ -25,6 +27,7 @@ beforeAll(async () => {
     listen: `127.0.0.1:${own}`,
     initialCluster: { n1: `127.0.0.1:${own}`, n2: `127.0.0.1:${absent}` },
     http: { port, token: TOKEN },
+    logger: { debug: ignore, info: ignore, warn: (_, message) => void warnings.push(message), error: ignore },
     signal: stop.signal,
   }).catch((error: unknown) => {
     if (error !== stop.signal.reason) throw error;
@@ -40,6 +43,15 @@ afterAll(async () => {
 /** `no-store` is the mode of an EventSource. */
 const get = (path: string, accept = 'text/event-stream', token = TOKEN): Promise<Response> =>
   fetch(url + path, { cache: 'no-store', headers: { accept, authorization: `Bearer ${token}` } });
+
+// This test comes first, because an address gets one line a minute.
+test('the log reports a wrong HTTP token, but no access token that the node cannot check yet', async () => {
+  const refusals = (): string[] => warnings.filter((message) => message.includes('token missing or wrong'));
+  await (await get('/v1/kv/a', '*/*', 'kva1.of-a-service')).text();
+  expect(refusals()).toEqual([]);
+  await (await get('/v1/kv/a', '*/*', 'a-wrong-http-token')).text();
+  expect(refusals()).toHaveLength(1);
+});
 
 const STREAMS = ROUTES.filter(isStream).map(({ path }) => path.replace(/\{\w+\}/u, 'a'));
 
