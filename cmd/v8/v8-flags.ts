@@ -6,7 +6,7 @@
 import { setFlagsFromString } from 'node:v8';
 
 /** Versions of Node.js whose V8 has the flags. V8 prints an error for unknown flags. */
-const TRIED_VERSIONS = ['v22.', 'v24.'];
+const TRIED_VERSIONS = ['v22.', 'v24.', 'v26.'];
 
 const changed = new Map<string, { readonly value: number; readonly original: number }>();
 

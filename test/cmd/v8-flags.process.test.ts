@@ -18,6 +18,20 @@ const PROGRAM = `
   console.log(JSON.stringify(hashes));
 `;
 
+test.each([
+  ['v22.18.0', true],
+  ['v26.0.0', true],
+  ['v99.0.0', false],
+])('Node.js %s gets the heap flags: %s', (version, isTried) => {
+  const program = `Object.defineProperty(process, 'version', { value: '${version}' });${PROGRAM}`;
+  const { stdout } = spawnSync(process.execPath, ['--no-warnings', '--input-type=module', '--eval', program], {
+    env: { ...process.env, NODE_OPTIONS: '' },
+    encoding: 'utf8',
+  });
+  const [original, changed] = JSON.parse(stdout) as number[];
+  expect(changed !== original).toBe(isTried);
+});
+
 test('a changed flag of V8 is reset while a code cache is created', () => {
   const { stdout, stderr } = spawnSync(process.execPath, ['--no-warnings', '--input-type=module', '--eval', PROGRAM], {
     env: { ...process.env, NODE_OPTIONS: '' },
