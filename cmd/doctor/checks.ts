@@ -42,6 +42,11 @@ export interface NodeReport {
 
 const TLS = manual('TLS', 'operate/credentials.md');
 
+/** The order matters: Kubernetes restarts a pod whose liveness probe finds its port closed. */
+const USE_TLS =
+  'use --https, and move clients and health probes to it; then limit --http to 127.0.0.1. With --tls-client-ca, ' +
+  `a probe without a certificate must call that local address: ${TLS}`;
+
 /** Reasons for which members have sent no report. */
 type Gaps = Partial<Pick<MemberViews, 'clearText' | 'failures'>>;
 
@@ -126,7 +131,7 @@ function checkExposure(nodes: readonly (NodeReport & { readonly name: string })[
   });
   const clear = each(remote, ok, (node) => {
     if (node.isOpen || !isOpenToNetwork(node, 'http')) return null;
-    return warn('the token crosses the network in clear text', `use --https, and then --http off: ${TLS}`);
+    return warn('the token crosses the network in clear text', USE_TLS);
   });
   const problems = [open, clear].flatMap((result) => (result === null || typeof result === 'string' ? [] : result));
   return problems.length > 0 ? problems : open;

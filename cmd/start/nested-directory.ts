@@ -48,7 +48,7 @@ function isUnreadable(directory: string): boolean {
   }
 }
 
-function isDataDirectory(directory: string): boolean {
+export function isDataDirectory(directory: string): boolean {
   // The marker alone may be a config file of the same name.
   return [MARKER, DATABASE].every((name) => existsSync(path.join(directory, name)));
 }

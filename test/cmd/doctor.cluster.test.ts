@@ -324,6 +324,23 @@ test.each([
   expect(found).toEqual([expect.objectContaining({ level, message })]);
 });
 
+test('the advice against clear text moves the probes before it closes their port', () => {
+  const report = node('n1', { endpoint: 'http://10.0.0.1:7101', members: three.slice(0, 1) });
+  const { help } = examine([report], NOW).find(({ check }) => check === 'http')!;
+  expect(help).toMatch(/health probes to it; then limit --http to 127\.0\.0\.1\. With --tls-client-ca, a probe/u);
+});
+
+test('the data of an embedded node is checked, not the open volume around it', needs('posix'), async () => {
+  const volume = testDirectory();
+  const dataDir = path.join(volume, 'node');
+  chmodSync(volume, 0o777);
+  const real = await startNode({ dataDir });
+  onTestFinished(async () => await real.close());
+  expect(checkModes(volume, [])).toMatchObject([{ level: 'ok' }]);
+  chmodSync(dataDir, 0o755);
+  expect(checkModes(volume, [])).toMatchObject([{ level: 'warn', help: `chmod go= ${dataDir}` }]);
+});
+
 test('a single node that listens for the network without a token is found over loopback', async () => {
   const dataDir = testDirectory();
   const real = await startNode({ dataDir, http: { host: '0.0.0.0', port: 0 } });
