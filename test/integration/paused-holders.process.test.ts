@@ -20,8 +20,8 @@ import { needs } from '../support/needs.ts';
 import { PostgresServer } from './postgres.ts';
 
 /**
- * The limit of docs/reference/sql-fences.md, and time for a busy machine. A second round would take 20
- * s.
+ * The limit of docs/reference/sql-fences.md, and time for a busy machine. A second round would take
+ * 20 s.
  */
 const LIMIT_MS = 10_000;
 const SLACK_MS = 8000;

@@ -1,6 +1,6 @@
 /**
- * Events that a fleet must survive, as docs/coordinate/equal-instances.md promises. Each begins in a calm
- * fleet.
+ * Events that a fleet must survive, as docs/coordinate/equal-instances.md promises. Each begins in
+ * a calm fleet.
  */
 import assert from 'node:assert/strict';
 import type { SimNode } from '../../../src/testing/sim-node.ts';
