@@ -42,10 +42,12 @@ test(`the TypeScript blocks of ${PAGES.join(', ')} run, with the output in their
   const cluster = await Cluster.start();
   const { directory, remove } = await exampleDirectory();
   onTestFinished(remove);
+  // The README exports this variable before its programs.
+  const env = { KVORUM_ENDPOINTS: cluster.nodes.map(({ url }) => url).join(',') };
   const all = PAGES.flatMap((page) => blocks(page, 'ts'));
   expect(all.length).toBeGreaterThanOrEqual(PAGES.length);
   for (const { page, line, code } of all) {
-    const { code: exit, output } = await run(directory, ported(code, cluster));
+    const { code: exit, output } = await run(directory, ported(code, cluster), page === 'README.md' ? env : {});
     expect(exit, `${page}:${line} ended with ${exit}:\n${output}`).toBe(0);
     // Comments after `console.log(x);` with the expected output, if it is constant.
     const told = [...code.matchAll(/^\s*console\.log\(.*\);[ \t]*\/\/ (true|false|null|hello true|shop-1)$/gm)];
@@ -71,7 +73,7 @@ test('the tutorial of the kit runs, each part with several processes in mind', {
   expect(events).toContain('{ total: 1290 }');
 });
 
-/** Expected output of each command of the README: its table of parts, then its blocks. */
+/** Expected output of each command: the table of parts in how-it-works.md, then the README. */
 const PRINTS: readonly (readonly [RegExp, RegExp])[] = [
   [/ member lead /, /n2/],
   [/ member list$/, /HEALTH[^]*alive/],
@@ -84,13 +86,13 @@ const PRINTS: readonly (readonly [RegExp, RegExp])[] = [
   [/^curl -X PUT /, /^\{"revision":\d+,"created":true\}$/m],
   [/^curl http/, /^world$/m],
   [/ lock /, /^\d{14,}$/m],
-  [/ status$/, /n1[^]*n2[^]*n3/],
 ];
 
-test('the commands of the README have the documented output', async () => {
+test('the commands of the README and of the table of parts have the documented output', async () => {
   const cluster = await Cluster.start();
   const text = readFileSync(path.join(ROOT, 'README.md'), 'utf8');
-  const ofParts = [...text.matchAll(/`src\/\w+` .* `(.+)` \|$/gm)].map(([, words]) => `npm run -s kvorum -- ${words}`);
+  const parts = readFileSync(path.join(ROOT, 'docs/concepts/how-it-works.md'), 'utf8');
+  const ofParts = [...parts.matchAll(/`src\/\w+` \| `(.+)` \|$/gm)].map(([, words]) => `npm run -s kvorum -- ${words}`);
   const ofBlocks = [...text.matchAll(/^```sh\n([^]*?)^```/gm)]
     .flatMap(([, block = '']) => block.split('\n'))
     .map((line) => line.replace(/\s+#.*$/, '').trim())

@@ -13,6 +13,18 @@ const BILLS = `const bills = await (shared.bills ??= client.put('bills/7', '{"st
 
 export const OF_CLIENT: readonly Race[] = [
   {
+    sample: ['README.md', 'client.transact('],
+    state: "stored('stock/cup')",
+    expected: { effects: ['ordered, 2 left', 'ordered, 2 left'], state: '2' },
+    defect: ["request-1'", "request-' + caller"],
+  },
+  {
+    sample: ['README.md', 'withFence(db'],
+    state: "column('select state from bills union all select space from kvorum_fence')",
+    expected: { state: ['paid', 'bills/42'] },
+    defect: [/withFence\(db, lock, \(fenced\) => fenced/u, '(db'],
+  },
+  {
     sample: ['docs/coordinate/transactions.md', 'function transfer'],
     seed: /^await client\.transact.*/mu,
     state: "Promise.all([stored('wallets/ann'), stored('wallets/bob')])",
@@ -265,7 +277,6 @@ const ORDER = "column('select state, updates from orders')";
 
 /** These have no `defect`: in real time, a slow machine could keep the callers apart. */
 export const ON_SERVERS: readonly Race[] = [
-  { sample: ['README.md', 'instance.entities'], after: `${LISTEN}; ${ADD_ITEMS}`, state: CART, expected: ALL_ITEMS },
   { sample: ['docs/coordinate/sharding.md', 'import Fastify'], after: ADD_ITEMS, state: CART, expected: ALL_ITEMS },
   {
     sample: ['docs/coordinate/sharding.md', 'new pg.Pool'],
@@ -312,7 +323,6 @@ export const EXEMPT: readonly (readonly [page: string, text: string, reason: str
     'class OrdersController',
     'suites/package/samples.ts: two instances of NestJS',
   ],
-  ['README.md', 'startNode()', 'each caller has a cluster of its own'],
   ['docs/coordinate/locks.md', 'sequelize.query', 'a single call, without the change that it guards'],
   ['docs/coordinate/locks.md', 'in /claim', 'single calls of two handlers, without the change that they guard'],
   ['docs/workflows/databases-and-orms.md', 'drizzle(pool', 'only test/suites/orm installs Drizzle'],
