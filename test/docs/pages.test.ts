@@ -2,6 +2,7 @@ import { existsSync, globSync } from 'node:fs';
 import path from 'node:path';
 import { expect, test } from 'vitest';
 
+import { llmsText } from '../../scripts/api-reference/llms-text.ts';
 import { PAGES, readPage, ROOT } from './pages.ts';
 
 const withoutCode = (markdown: string): string => markdown.replaceAll(/^ *```.*?^ *```$/gmsu, '');
@@ -57,6 +58,13 @@ test.for([
     (page) => page !== 'README.md' && !index.includes(`](${page.replaceAll(path.sep, '/')})`),
   );
   expect(missing).toEqual([]);
+});
+
+test('llms.txt is current, and links to every page of the manual', () => {
+  const text = readPage('llms.txt');
+  expect(text, 'run `npm run docs:api`').toBe(llmsText());
+  const manual = PAGES.filter((page) => /^docs\/(?!adr|api|internals)\w+\//u.test(page));
+  expect(manual.filter((page) => !text.includes(`](${page})`))).toEqual([]);
 });
 
 test('prose wraps at 100 columns', () => {

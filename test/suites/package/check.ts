@@ -58,7 +58,7 @@ async function check(isQuick: boolean, only: string | undefined): Promise<void> 
     .filter(
       (path) =>
         /node_modules|^docs\/(?:adr|internals)\//.test(path) ||
-        !/^(?:dist\/(?:src|client|cmd|console|examples)\/|(?:docs|examples|ops)\/|package\.json$|[A-Z]+(?:\.md)?$)/.test(
+        !/^(?:dist\/(?:src|client|cmd|console|examples)\/|(?:docs|examples|ops)\/|package\.json$|llms\.txt$|[A-Z]+(?:\.md)?$)/.test(
           path,
         ),
     );
@@ -70,6 +70,7 @@ async function check(isQuick: boolean, only: string | undefined): Promise<void> 
     'docs/operate/running-a-cluster.md',
     'docs/images/cluster.svg',
     'examples/shop/README.md',
+    'llms.txt',
     'README.md',
     'LICENSE',
   ]) {
