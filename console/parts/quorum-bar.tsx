@@ -24,7 +24,7 @@ export function QuorumBar({ quorum, title = 'Quorum' }: Props): JSX.Element {
       </div>
       <div class="quorum-text">
         <span>
-          {title}: {needed} of {voters} {voters === 1 ? 'voter' : 'voters'}
+          {title}: needs {needed} of {voters} {voters === 1 ? 'voter' : 'voters'}
         </span>
         <span class={isLost ? 'bad' : ''}>{toleranceOf(quorum)}</span>
       </div>

@@ -164,17 +164,17 @@ test('each dialog names the consequences, and does what it says', async () => {
   const [before, after] = ['Quorum before', 'Quorum after'];
   await show(`members/${old.name}`, old.name);
   await confirm(page, 'Demote', {
-    says: [`${before}: 2 of 3 voters`, `${after}: 2 of 2 voters`, `kvorum member demote ${old.name}`],
+    says: [`${before}: needs 2 of 3 voters`, `${after}: needs 2 of 2 voters`, `kvorum member demote ${old.name}`],
     then: `${old.name} demoted to learner`,
   });
   await expect.poll(roleOfOld).toBe('learner');
   await confirm(page, 'Promote', {
-    says: [`${before}: 2 of 2 voters`, `${after}: 2 of 3 voters`, `kvorum member promote ${old.name}`],
+    says: [`${before}: needs 2 of 2 voters`, `${after}: needs 2 of 3 voters`, `kvorum member promote ${old.name}`],
     then: `${old.name} promoted to voter`,
   });
   await expect.poll(roleOfOld).toBe('voter');
   await confirm(page, 'Remove', {
-    says: ['A removed member cannot return.', `${after}: 2 of 2 voters`, `kvorum member remove ${old.name}`],
+    says: ['A removed member cannot return.', `${after}: needs 2 of 2 voters`, `kvorum member remove ${old.name}`],
     types: old.name,
     then: `${old.name} removed`,
   });
