@@ -45,7 +45,7 @@ metadata:
 spec:
   replicas: 5
   # An old pod stops only when a new one is ready, which means that it could take the vote.
-  # The wait stops the deploy of a release that crashes soon, and outlasts the 30 s of a newcomer.
+  # The wait stops the deploy of a release that crashes soon, and exceeds the 30 s until a new pod votes.
   minReadySeconds: 45
   strategy:
     type: RollingUpdate

@@ -26,12 +26,12 @@ cell=0
 while [ "$cell" -lt "$cells" ]; do
   name=kvorum-cell$cell
   sed -E \
-    -e '/^#/d' \
-    -e "s/^(  (name|serviceName): )kvorum\$/\\1$name/" \
+    -e '/^ *#/d' \
+    -e "s/^(  (name|serviceName): )kvorum(-client)?\$/\\1$name\\3/" \
     -e "s/^( *labels: \\{ app: kvorum) \\}/\\1, app.kubernetes.io\\/part-of: kvorum-cells }/" \
     -e "s/\\{ app: kvorum/{ app: $name/" \
     -e "s/kvorum-([0-9])/$name-\\1/g" \
-    -e "s/\\.kvorum:/.$name:/g" \
+    -e "s/\\.kvorum([:.])/.$name\\1/g" \
     -e "s/kvorum-options/$name-options/" \
     -e 's/^( *)envFrom:$/&\
 \1  - configMapRef: { name: kvorum-cells }/' \

@@ -4,8 +4,8 @@
 #     --from-literal=secret="$(openssl rand -base64 32)" --from-literal=http-token="$(openssl rand -hex 32)"
 #   kubectl apply --filename kvorum.yaml
 #
-# The first three pods form the cluster, and all others join it. docs/operate/kubernetes.md has all
-# tasks.
+# This is the cluster of ../helm/kvorum for those who do not use Helm. The first three pods bootstrap
+# it, and all others join. docs/reference/plain-manifests.md has all tasks.
 #
 # - Backups, access policy: options in the secret `kvorum-options`, such as KVORUM_BACKUP_TO.
 # - Change: applying this file restarts no pod. Run `sh rollout.sh` after it.
@@ -25,6 +25,16 @@ spec:
     - { name: http, port: 7101 }
     - { name: peers, port: 7201 }
 ---
+# For clients: one address that never changes, and only the pods that are ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: kvorum-client
+spec:
+  selector: { app: kvorum }
+  ports:
+    - { name: http, port: 7101 }
+---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -43,6 +53,9 @@ spec:
   replicas: 3
   # The cluster forms when the first three pods have met. One after the other, they would wait.
   podManagementPolicy: Parallel
+  # A restarted pod has a new address. With this wait, an update of three pods takes longer than the
+  # 30 s of a DNS cache, so a cached response always has the address of a running member.
+  minReadySeconds: 15
   # A rolling update would stop a pod while another one is down: see rollout.sh. `null` removes the
   # settings of a rolling update from a StatefulSet that has them.
   updateStrategy: { type: OnDelete, rollingUpdate: null }
@@ -54,9 +67,11 @@ spec:
     metadata:
       labels: { app: kvorum }
     spec:
-      # SIGTERM hands over leadership, so no preStop hook is needed.
+      # 5 s for preStop. Then SIGTERM hands over leadership.
       terminationGracePeriodSeconds: 30
       automountServiceAccountToken: false
+      # The Service kvorum-client would set variables that begin with KVORUM_.
+      enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
         runAsUser: 1000
@@ -91,6 +106,8 @@ spec:
           env:
             - name: KVORUM_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            - name: NAMESPACE
+              valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
             - name: KVORUM_INITIAL_CLUSTER
               value: kvorum-0=kvorum-0.kvorum:7201,kvorum-1=kvorum-1.kvorum:7201,kvorum-2=kvorum-2.kvorum:7201
             - name: KVORUM_JOIN
@@ -101,21 +118,29 @@ spec:
             # The image is read-only. With compiled code on the volume, a restart takes half the CPU.
             - { name: NODE_COMPILE_CACHE, value: /data/.compile-cache }
             - { name: KVORUM_LISTEN, value: '0.0.0.0:7201' }
-            - { name: KVORUM_ADVERTISE, value: '$(KVORUM_NAME).kvorum:7201' }
+            - { name: KVORUM_ADVERTISE, value: '$(KVORUM_NAME).kvorum.$(NAMESPACE).svc:7201' }
             - { name: KVORUM_HTTP, value: '0.0.0.0:7101' }
-            - { name: KVORUM_HTTP_ADVERTISE, value: 'http://$(KVORUM_NAME).kvorum:7101' }
+            - { name: KVORUM_HTTP_ADVERTISE, value: 'http://$(KVORUM_NAME).kvorum.$(NAMESPACE).svc:7101' }
+            # For commands of `kubectl exec`, whose default is the three ports of `kvorum local`.
+            - { name: KVORUM_ENDPOINTS, value: 'http://127.0.0.1:7101' }
             - { name: KVORUM_SECRET_FILE, value: /secrets/secret }
             - { name: KVORUM_HTTP_TOKEN_FILE, value: /secrets/http-token }
           ports:
             - { name: http, containerPort: 7101 }
             - { name: peers, containerPort: 7201 }
           livenessProbe:
-            httpGet: { path: /livez, port: http }
+            httpGet: { path: /livez, port: http, scheme: HTTP }
             periodSeconds: 10
+            timeoutSeconds: 5
             failureThreshold: 6
           readinessProbe:
-            httpGet: { path: /readyz, port: http }
+            httpGet: { path: /readyz, port: http, scheme: HTTP }
             periodSeconds: 2
+            timeoutSeconds: 2
+          lifecycle:
+            # Requests still arrive until all proxies have heard that the pod stops.
+            preStop:
+              exec: { command: [sleep, '5'] }
           resources:
             requests: { cpu: 250m, memory: 512Mi }
             limits: { memory: 2Gi }

@@ -1,6 +1,5 @@
 # Pod with the volume of kvorum-0 at /data, for `kvorum snapshot restore` and `kvorum recover`. They
-# need a stopped node: see "Kubernetes" in docs/operate/kubernetes.md, also for the volumes of other
-# members.
+# need a stopped node: see docs/reference/plain-manifests.md, also for the volumes of other members.
 apiVersion: v1
 kind: Pod
 metadata:

@@ -56,10 +56,10 @@ END
 step() {
   obstacle='the API server does not answer'
   state=$(kubectl get statefulset "$name" --output \
-    'jsonpath={.metadata.generation} {.status.observedGeneration} {.spec.replicas} {.status.updateRevision}') || return
+    'jsonpath={.metadata.generation} {.status.observedGeneration} {.spec.replicas} {.status.updateRevision} {.status.availableReplicas}') || return
   pods=$(kubectl get pods --selector "app=$name" --no-headers --output \
     'custom-columns=A:.metadata.name,B:.metadata.uid,C:.metadata.labels.controller-revision-hash,D:.status.conditions[?(@.type=="Ready")].status,E:.metadata.deletionTimestamp') || return
-  read -r generation observed replicas revision <<END
+  read -r generation observed replicas revision available <<END
 $state
 END
   obstacle='Kubernetes has not seen the change yet'
@@ -78,6 +78,8 @@ END
     return
   fi
   [ "$is_ready" = 0 ] || [ "$ready" -eq "$replicas" ] || return
+  obstacle='a pod has not been ready for minReadySeconds yet'
+  [ "$is_ready" = 0 ] || [ "${available:-0}" -ge "$replicas" ] || return
   # Without a ready pod there is no majority to lose.
   [ "$ready" -eq 0 ] || obstacle=$(check_voters "$pod" "$ready_pods" 2>&1) || return
   obstacle=$(evict "$pod" "$uid" 2>&1) || return
@@ -89,7 +91,7 @@ END
 deadline=$(($(date +%s) + patience))
 until step; do
   if [ "$(date +%s)" -gt "$deadline" ]; then
-    echo "gave up after $patience s: $obstacle. Mend that, and run this script again" >&2
+    echo "gave up after $patience s: $obstacle. Fix that, and run this script again" >&2
     exit 1
   fi
   sleep 1

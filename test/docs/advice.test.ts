@@ -10,7 +10,7 @@ import { commandsIn, DOCTOR, messagesIn, wordsOf } from './advice.ts';
 import { readPage, ROOT } from './pages.ts';
 
 const ALERTS = ['ops/prometheus/alerts.yml'];
-const ALL = ['{src,cmd,console}/**/*.{ts,tsx}', 'ops/{kubernetes,systemd}/*', ...ALERTS];
+const ALL = ['{src,cmd,console}/**/*.{ts,tsx}', 'ops/{kubernetes,systemd,helm/*/templates}/*', ...ALERTS];
 
 function disarm(command: Command): Command {
   command.configureOutput({ writeOut: () => undefined, writeErr: () => undefined });

@@ -1,31 +1,16 @@
-/**
- * The manifests for Kubernetes, compared with its API by the types of the package
- * `kubernetes-models`. The compiler also finds fields that do not exist, which a server ignores.
- */
+/** The plain manifests for Kubernetes. */
 import { spawnSync, type SpawnSyncReturns } from 'node:child_process';
-import { copyFileSync, existsSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { copyFileSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { expect, test } from 'vitest';
-import { parseAllDocuments } from 'yaml';
 
 import { readPage } from '../docs/pages.ts';
 import { needs } from '../support/needs.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
-
-interface Resource {
-  readonly apiVersion: string;
-  readonly kind: string;
-}
+import { check, MODELS, resourcesOf, type Resource } from './kubernetes-types.ts';
 
 const ROOT = path.join(import.meta.dirname, '../..');
 const FOLDER = path.join(ROOT, 'ops/kubernetes');
-const MODULES = path.join(ROOT, 'node_modules/.cache/kubernetes/node_modules');
-const hasModels = existsSync(path.join(MODULES, 'kubernetes-models'));
-const MODELS = needs({ name: 'models', obstacle: hasModels ? null : '.ci/setup has not installed kubernetes-models' });
-
-function resourcesOf(text: string): Resource[] {
-  return parseAllDocuments(text).map((document) => document.toJS() as Resource);
-}
 
 const resources = readdirSync(FOLDER)
   .filter((file) => file.endsWith('.yaml'))
@@ -35,29 +20,13 @@ function printCells(...args: readonly string[]): SpawnSyncReturns<string> {
   return spawnSync('sh', [path.join(FOLDER, 'cells.sh'), ...args], { encoding: 'utf8' });
 }
 
-/** Returns what the compiler says about the resources, which is nothing if they are correct. */
-function check(given: readonly object[]): string {
-  const directory = testDirectory();
-  symlinkSync(MODULES, path.join(directory, 'node_modules'));
-  const lines = (given as readonly Resource[]).map((resource, index) => {
-    const { apiVersion, kind } = resource;
-    // Null removes a field.
-    const type = `import('kubernetes-models/${apiVersion}/${kind}').I${kind}`;
-    return `export const resource${index}: ${type} = ${JSON.stringify(resource, (_, value: unknown) => value ?? undefined)};\n`;
-  });
-  const file = path.join(directory, 'manifests.ts');
-  writeFileSync(file, lines.join(''));
-  const options = ['--ignoreConfig', '--noEmit', '--strict', '--skipLibCheck', '--module', 'nodenext', '--types', ''];
-  return spawnSync(path.join(ROOT, 'node_modules/.bin/tsc'), [...options, file], { encoding: 'utf8' }).stdout;
-}
-
-test('Kubernetes knows all fields of the manifests', MODELS, () => {
+test('Kubernetes knows all fields of the manifests', needs(MODELS), () => {
   expect(resources.map(({ kind }) => kind)).toContain('StatefulSet');
   const example = resourcesOf(readFileSync(path.join(ROOT, 'examples/peers/kubernetes.yaml'), 'utf8'));
   expect(check([...resources, ...example, ...resourcesOf(printCells('2').stdout)])).toBe('');
 });
 
-test('a field that does not exist is found', MODELS, () => {
+test('a field that does not exist is found', needs(MODELS), () => {
   const service = resources.find(({ kind }) => kind === 'Service') as Resource & { readonly spec: object };
   const wrong = { ...service, spec: { ...service.spec, publishNotReady: true } };
   expect(check([wrong])).toContain(`'"publishNotReady"' does not exist in type`);
@@ -81,10 +50,10 @@ test('the manifest applies to the StatefulSet of an earlier release, and restart
 test('each cell has names of its own, and shares only the image, the secret and the ConfigMap', () => {
   const printed = resourcesOf(printCells('2').stdout);
   expect(printed.map(({ kind }) => kind).join(' ')).toBe(
-    `${'Service PodDisruptionBudget StatefulSet '.repeat(2)}ConfigMap`,
+    `${'Service Service PodDisruptionBudget StatefulSet '.repeat(2)}ConfigMap`,
   );
   for (const cell of [0, 1]) {
-    const text = JSON.stringify(printed.slice(3 * cell, 3 * cell + 3));
+    const text = JSON.stringify(printed.slice(4 * cell, 4 * cell + 4));
     const name = `kvorum-cell${cell}`;
     expect(text).toContain(`"${name}-0=${name}-0.${name}:7201,${name}-1=`);
     expect(text.replaceAll(name, '').match(/"\w*":"[^"]*kvorum[^"]*"|part-of":"[^"]*"/gu)).toEqual([
@@ -125,7 +94,7 @@ esac
 `;
 
 test('a recovery on Kubernetes inspects each volume, and keeps that of the recovered member', () => {
-  const [, section = ''] = readPage('docs/operate/kubernetes.md').split('## Restore and recovery\n');
+  const [, section = ''] = readPage('docs/reference/plain-manifests.md').split('## Restore and recovery\n');
   const [prepare = '', inspect = '', choose = '', , end = ''] = section.match(/(?<=```bash\n).*?(?=```)/gsu) ?? [];
   const directory = testDirectory();
   const fill = (): void => {

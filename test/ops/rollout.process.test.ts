@@ -17,12 +17,16 @@ const POD_COLUMNS = { ready: 'True <none>', unready: 'False <none>', ending: 'Tr
 const DATE = '#!/bin/sh\necho >>"$0.calls"\nwc -l <"$0.calls"\n';
 
 /** Returns the output of one step for three replicas. The lists begin with kvorum-0. */
-async function step(pods: readonly (keyof typeof POD_COLUMNS)[], voters: readonly string[]): Promise<string> {
+async function step(
+  pods: readonly (keyof typeof POD_COLUMNS)[],
+  voters: readonly string[],
+  available = 3,
+): Promise<string> {
   const directory = testDirectory();
   const kubectl = `#!/bin/sh
 case "$1 $2" in
   'get poddisruptionbudget') echo default ;;
-  'get statefulset') echo 2 2 3 new ;;
+  'get statefulset') echo 2 2 3 new ${available} ;;
   'get pods') echo '${pods.map((pod, at) => `kvorum-${at} uid old ${POD_COLUMNS[pod]}`).join('\n')}' ;;
   exec*) echo 'NAME ROLE HEALTH\n${voters.map((health, at) => `kvorum-${at} voter ${health}`).join('\n')}' ;;
   'create --raw') cat ;;
@@ -52,4 +56,9 @@ test.for([
   ['the list of members is empty', READY, [], /shows no voter/u],
 ] as const)('rollout.sh keeps the majority if %s', needs('linux'), async ([, pods, voters, output]) => {
   expect(await step(pods, voters)).toMatch(output);
+});
+
+test('rollout.sh waits for minReadySeconds, except to replace a pod that is not ready', needs('linux'), async () => {
+  expect(await step(READY, alive(3), 2)).toMatch(/has not been ready for minReadySeconds/u);
+  expect(await step(ONE_UNREADY, alive(3), 1)).toMatch(/^restarting kvorum-1/u);
 });

@@ -50,7 +50,9 @@ export async function checkRollouts(plane: ControlPlane, bin: string, directory:
     const ready = pods.filter(({ status }) => status.conditions?.some((each) => each.status === 'True'));
     for (const { metadata, spec, status } of pods) {
       const isReady = !down.has(metadata.name) && spec.containers[0]!.image === 'kvorum';
-      const conditions = [{ type: 'Ready', status: isReady ? 'True' : 'False' }];
+      // With an old date, nothing waits for `minReadySeconds`.
+      const lastTransitionTime = '2020-01-01T00:00:00Z';
+      const conditions = [{ type: 'Ready', status: isReady ? 'True' : 'False', lastTransitionTime }];
       if (status.conditions?.[0]?.status === conditions[0]!.status) continue;
       await plane.send('PATCH', `${PODS}/${metadata.name}/status`, { status: { phase: 'Running', conditions } });
     }

@@ -1,0 +1,94 @@
+{{/* Name of the StatefulSet and of its headless Service. */}}
+{{- define "kvorum.name" -}}
+{{- $name := contains "kvorum" .Release.Name | ternary .Release.Name (print .Release.Name "-kvorum") -}}
+{{- /* Kubernetes adds 11 characters to this name in a label of each pod, which may have 63. */ -}}
+{{- if not (regexMatch "^[a-z][a-z0-9-]{0,51}$" $name) -}}
+{{- fail (printf "cannot name the StatefulSet %s: choose a release name that begins with a letter, has no dots, and has at most 45 characters" $name) -}}
+{{- end -}}
+{{- $name -}}
+{{- end -}}
+
+{{- define "kvorum.labels" -}}
+app: {{ include "kvorum.name" . }}
+app.kubernetes.io/name: kvorum
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+app.kubernetes.io/managed-by: {{ .Release.Service }}
+{{- end -}}
+
+{{- define "kvorum.secret" -}}
+{{- .Values.existingSecret | default (include "kvorum.name" .) -}}
+{{- end -}}
+
+{{- define "kvorum.scheme" -}}
+{{- if .Values.tls.existingSecret }}https{{ else }}http{{ end -}}
+{{- end -}}
+
+{{- define "kvorum.port" -}}
+{{- if .Values.tls.existingSecret }}7143{{ else }}7101{{ end -}}
+{{- end -}}
+
+{{/* Variables that the chart sets, as a list. */}}
+{{- define "kvorum.ownVariables" -}}
+{{- $name := include "kvorum.name" . -}}
+- name: KVORUM_NAME
+  valueFrom: { fieldRef: { fieldPath: metadata.name } }
+- name: NAMESPACE
+  valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
+{{- /* The first three pods bootstrap the cluster, and all others join it. */}}
+- name: KVORUM_INITIAL_CLUSTER
+  value: {{ range $i := until 3 }}{{ if $i }},{{ end }}{{ $name }}-{{ $i }}={{ $name }}-{{ $i }}.{{ $name }}:7201{{ end }}
+- name: KVORUM_JOIN
+  value: {{ range $i := until 3 }}{{ if $i }},{{ end }}{{ $name }}-{{ $i }}.{{ $name }}:7201{{ end }}
+{{- /* The leader moves the votes, so scaling and a lost volume need no command. The value is the
+same for both sizes, so that scaling restarts no pod. */}}
+- { name: KVORUM_VOTERS, value: '5' }
+{{- /* The root of the volume belongs to root, so the node cannot make it private. */}}
+- { name: KVORUM_DATA_DIR, value: /data/node }
+- { name: NODE_COMPILE_CACHE, value: /data/.compile-cache }
+- { name: KVORUM_LISTEN, value: '0.0.0.0:7201' }
+- { name: KVORUM_ADVERTISE, value: '$(KVORUM_NAME).{{ $name }}.$(NAMESPACE).svc:7201' }
+{{- /* With TLS, the plain port serves only the commands of `kubectl exec`. */}}
+- { name: KVORUM_HTTP, value: '{{ if .Values.tls.existingSecret }}127.0.0.1{{ else }}0.0.0.0{{ end }}:7101' }
+- name: KVORUM_HTTP_ADVERTISE
+  value: '{{ include "kvorum.scheme" . }}://$(KVORUM_NAME).{{ $name }}.$(NAMESPACE).svc:{{ include "kvorum.port" . }}'
+- { name: KVORUM_ENDPOINTS, value: 'http://127.0.0.1:7101' }
+- { name: KVORUM_SECRET_FILE, value: /secrets/secret }
+- { name: KVORUM_HTTP_TOKEN_FILE, value: /secrets/http-token }
+{{- if .Values.tls.existingSecret }}
+- { name: KVORUM_HTTPS, value: '0.0.0.0:7143' }
+- { name: KVORUM_TLS_CERT, value: /tls/tls.crt }
+- { name: KVORUM_TLS_KEY, value: /tls/tls.key }
+- { name: KVORUM_CA_FILE, value: /tls/ca.crt }
+{{- end }}
+{{- if .Values.initialPolicy }}
+- { name: KVORUM_INITIAL_POLICY, value: /policy/access.json }
+{{- end }}
+{{- with .Values.backup }}
+{{- /* YAML reads an unquoted `off` as false. */}}
+{{- if has (toString .to) (list "off" "false") }}
+- { name: KVORUM_BACKUP_TO, value: 'off' }
+{{- else if .to }}
+- { name: KVORUM_BACKUP_TO, value: {{ .to | quote }} }
+- { name: KVORUM_BACKUP_EVERY, value: {{ .every | quote }} }
+- { name: KVORUM_BACKUP_KEEP, value: {{ .keep | toJson | quote }} }
+{{- else if .existingSecret }}
+{{- fail "backup.existingSecret is set, but backup.to is empty, so there would be no backups: set backup.to to s3://BUCKET/PREFIX" }}
+{{- end }}
+{{- end }}
+{{- end -}}
+
+{{- define "kvorum.variables" -}}
+{{- $own := include "kvorum.ownVariables" . -}}
+{{- range fromYamlArray $own -}}
+{{- if hasKey $.Values.env .name -}}
+{{- fail (printf "cannot set env.%s: the chart sets this variable from its other values" .name) -}}
+{{- end -}}
+{{- end -}}
+{{- if hasKey .Values.env "KVORUM_TLS_CLIENT_CA" -}}
+{{- fail "cannot set env.KVORUM_TLS_CLIENT_CA: the probes of Kubernetes have no client certificate. Use access tokens" -}}
+{{- end -}}
+{{- $own }}
+{{- range $name, $value := .Values.env }}
+- { name: {{ $name | quote }}, value: {{ kindIs "string" $value | ternary $value (toJson $value) | quote }} }
+{{- end }}
+{{- end -}}

@@ -1,0 +1,80 @@
+# Values of the chart. docs/operate/kubernetes.md shows how to install and operate the cluster.
+
+image:
+  # No image is published. Build ops/container/Dockerfile, and push it to your registry.
+  repository: kvorum
+  # Empty: the version of the chart.
+  tag: ''
+  pullPolicy: IfNotPresent
+  # Names of the secrets for a private registry.
+  pullSecrets: []
+
+# 3 or 5. Three members survive one failure, and five survive two. Three of five members are still a
+# majority, so no change between these two sizes can stop the cluster.
+replicas: 3
+
+# With OnDelete, an upgrade restarts no pod until you run ops/kubernetes/rollout.sh.
+updateStrategy: RollingUpdate
+
+# Kubernetes refuses a change of these values after the installation. To get more room, enlarge the
+# claims themselves.
+storage:
+  size: 10Gi
+  # Empty: the default class.
+  className: ''
+
+resources:
+  requests: { cpu: 250m, memory: 512Mi }
+  limits: { memory: 2Gi }
+
+# Secret with the keys `secret` (the cluster secret) and `http-token`. If this is empty, the first
+# installation generates one. Argo CD and `helm template` cannot see whether it exists, so they need
+# this value.
+existingSecret: ''
+
+tls:
+  # Secret with tls.crt, tls.key and ca.crt, as cert-manager writes it. Clients then use HTTPS on port
+  # 7143. The certificate needs the names NAME-client.NAMESPACE.svc, NAME.NAMESPACE.svc and
+  # *.NAME.NAMESPACE.svc.
+  existingSecret: ''
+
+# Access policy for a cluster that has none yet. Change a stored policy with `kvorum access apply`.
+# Without a policy, every caller needs the HTTP token, which gives full access.
+initialPolicy: {}
+
+backup:
+  # s3://BUCKET/PREFIX, or off if the cluster needs no backups.
+  to: ''
+  every: 1h
+  keep: 72
+  # Secret with variables such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. For a role in place of
+  # keys, set serviceAccountName.
+  existingSecret: ''
+
+# Further variables of the members, such as KVORUM_QUOTA: 4GiB. See docs/api/configuration.md.
+env: {}
+
+# Starts the pods without their nodes, for `kvorum snapshot restore` and `kvorum recover`.
+maintenance: false
+
+# These two need the Prometheus Operator. `labels` are those by which your Prometheus selects them.
+serviceMonitor:
+  enabled: false
+  labels: {}
+  # Secret with the key `token`, for a principal with the role monitor. Empty: the HTTP token.
+  tokenSecret: ''
+prometheusRule:
+  enabled: false
+  labels: {}
+
+networkPolicy:
+  enabled: false
+  # Pods that may call the members, in the form of `from` of a NetworkPolicy. Name Prometheus too.
+  # The default admits all pods of the namespace.
+  clients:
+    - podSelector: {}
+
+serviceAccountName: ''
+podAnnotations: {}
+nodeSelector: {}
+tolerations: []
