@@ -41,7 +41,7 @@ export class Authority {
   }
 
   /** Certificate for a node on 127.0.0.1 or for a client, with a serial number of its own. */
-  issue(name: string, subject = `/CN=${name}`): Issued {
+  issue(name: string, subject = `/CN=${name}`, addresses = 'IP:127.0.0.1'): Issued {
     const file = `issued-${++this.#issued}`;
     this.#request([
       '-CA',
@@ -51,7 +51,7 @@ export class Authority {
       '-subj',
       subject,
       '-addext',
-      'subjectAltName=IP:127.0.0.1',
+      `subjectAltName=${addresses}`,
       '-addext',
       'basicConstraints=critical,CA:FALSE',
       '-keyout',
