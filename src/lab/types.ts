@@ -54,7 +54,10 @@ export interface Lab {
 export interface Fault {
   /** Description for the report, e.g. `n1 n2 | n3 n4 n5` or `n3 killed`. */
   readonly what: string;
-  /** Names of the processes in whose lanes the report draws the fault. Default: a common lane. */
+  /**
+   * Names of the processes that the fault hits; of a partition, the minority. The report draws the
+   * fault in their lanes, and separates the calls to them. Default: a common lane.
+   */
   readonly targets?: readonly string[];
   /** `performance.now()` at its start, if the fault had to wait for its moment. */
   readonly startedAt?: number;
@@ -188,11 +191,18 @@ export interface Scene {
    * client needs a new one.
    */
   newClient(): number;
-  /**
-   * Records operations in the order of their ends. `ending`: how the operation counts, by default
-   * its own outcome.
-   */
-  record(operation: Operation, error?: string, ending?: Outcome['type']): void;
+  /** Records operations in the order of their ends. */
+  record(operation: Operation, error?: string, details?: CallDetails): void;
+}
+
+/** Facts about an operation that the report needs, and the history does not have. */
+export interface CallDetails {
+  /** How the operation counts. Default: by its own outcome. */
+  readonly ending?: Outcome['type'] | undefined;
+  /** Name of the only node or instance that was called. Default: none. */
+  readonly target?: string | null;
+  /** False if the duration is no latency, for example that of a watch. Default true. */
+  readonly isTimed?: boolean;
 }
 
 export type Invocation = Pick<Operation, 'op' | 'key' | 'input'>;
@@ -200,6 +210,17 @@ export type Invocation = Pick<Operation, 'op' | 'key' | 'input'>;
 export type Outcome =
   | { readonly type: 'ok'; readonly output: unknown }
   /** The operation certainly did not happen. */
-  | { readonly type: 'fail'; readonly error: string }
+  | ({ readonly type: 'fail' } & Failure)
   /** The operation may have happened, or may still happen. */
-  | { readonly type: 'unknown'; readonly error: string };
+  | ({ readonly type: 'unknown' } & Failure);
+
+export interface Failure {
+  readonly error: string;
+  /** The client could fail over to other nodes, so a fault of its target does not explain this. */
+  readonly couldFailOver?: true;
+}
+
+/** Name of the node to which an outcome belongs; null if the client could choose other nodes. */
+export function targetOf(outcome: Outcome, target: LabNode): string | null {
+  return outcome.type !== 'ok' && outcome.couldFailOver === true ? null : target.name;
+}

@@ -147,6 +147,7 @@ describe('the verdict of the lab', { ...needs('linux'), timeout: 240_000 }, () =
     );
     expect(result).toMatchObject({ verdict: 'ok', skipped: { 'kill-at-backend': 'nothing to aim at' } });
     expect(result.summary.split('\n')[0]).toContain('Skipped: kill-at-backend.');
+    expect(result.summary).toContain('\nFaults: pause-leader.\nChecks: your check; recovery after faults.\n');
   });
 
   test('after SIGTERM, the service behind a script gets its time to shut down', async () => {

@@ -4,10 +4,17 @@ import type { Chance, Fault, Lab, LabNode } from '../types.ts';
 /** A directed link. */
 export type Link = readonly [from: LabNode, to: LabNode];
 
-export async function cut(lab: Lab, links: readonly Link[], what: string): Promise<Fault> {
+/** `apart`: the nodes that the cut separates from the majority. */
+export async function cut(
+  lab: Lab,
+  links: readonly Link[],
+  what: string,
+  apart: readonly LabNode[] = [],
+): Promise<Fault> {
   await Promise.all(links.map(async ([from, to]) => await lab.network.block(from, to)));
   return {
     what,
+    targets: apart.map(({ name }) => name),
     heal: async () => {
       await Promise.all(links.map(async ([from, to]) => await lab.network.unblock(from, to)));
     },

@@ -132,7 +132,7 @@ export class Schedule {
   #next(): ListedNemesis;
   #next(beside: ListedNemesis): ListedNemesis | null;
   #next(beside?: ListedNemesis): ListedNemesis | null {
-    if (this.#pending.length === 0) this.#beginRound();
+    if (this.#pending.length === 0 && this.#options.totalMs !== null) this.#beginRound();
     const candidates = this.#pending.filter(
       ({ layer }) => beside === undefined || (layer === 'network') !== (beside.layer === 'network'),
     );

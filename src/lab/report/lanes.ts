@@ -6,7 +6,7 @@ import type { Operation } from '../../checker/index.ts';
 import { actionText } from '../../checker/words.ts';
 import type { FaultRecord } from '../faults/fault-log.ts';
 import type { Mark } from '../types.ts';
-import { escape } from './chart.ts';
+import { escape, rect, text as textAt, ticksOf } from './chart.ts';
 import { spanOf } from './explanation.ts';
 
 /** Time in which an instance held a lock, a leadership or shards, by `performance.now()`. */
@@ -80,11 +80,19 @@ export const LANE_STYLE = `
 .lanes .done { fill: #d5ddd7; stroke: #5c6b61; stroke-width: 0.5; } .lanes .open { fill: #fff; stroke: #555; stroke-dasharray: 3 2; }
 .lanes .shade { fill: #f5c667; fill-opacity: 0.14; } .lanes text.alarm { fill: #b01515; font-weight: 700; } .lanes text.on-red { fill: #fff; font-weight: 700; }`;
 
+/** Whether the picture shows the seconds around a violation, and not the whole run. */
+export function hasFocus({ culprits, focus }: Lanes): boolean {
+  return culprits.length > 0 || focus !== undefined;
+}
+
 export function drawLanes(lanes: Lanes): string {
   const [fromMs, toMs] = windowOf(lanes);
   const x = (ms: number): number => LEFT + Math.min(1, Math.max(0, (ms - fromMs) / (toMs - fromMs))) * (RIGHT - LEFT);
-  const bars = barsOf(lanes).filter((bar) => bar.toMs >= fromMs && bar.fromMs <= toMs);
-  const isZoomed = lanes.culprits.length > 0 || lanes.focus !== undefined;
+  const isZoomed = hasFocus(lanes);
+  // Over a whole run, the chart shows the operations of all clients better than a common lane.
+  const operations = lanes.operations.filter(({ instance }) => isZoomed || typeof instance === 'string');
+  const bars = barsOf({ ...lanes, operations }).filter((bar) => bar.toMs >= fromMs && bar.fromMs <= toMs);
+  if (bars.length === 0) return '';
   const parts: string[] = [];
   let y = LANE_GAP / 2;
   for (const lane of new Set([...lanes.names, ...bars.map((bar) => bar.lane)])) {
@@ -193,13 +201,6 @@ function rowsOf(bars: readonly Placed[]): Placed[][] {
   return rows;
 }
 
-function ticksOf(fromMs: number, toMs: number): number[] {
-  const unit = 10 ** Math.max(0, Math.floor(Math.log10((toMs - fromMs) / 10)));
-  const step = unit * ([1, 2, 5].find((factor) => (toMs - fromMs) / (factor * unit) <= 10) ?? 10);
-  const first = Math.ceil(fromMs / step);
-  return Array.from({ length: Math.floor(toMs / step) - first + 1 }, (_, index) => (first + index) * step);
-}
-
 function legend(kinds: ReadonlySet<string>, y: number): string {
   let at = 0;
   return Object.entries(KINDS)
@@ -212,13 +213,9 @@ function legend(kinds: ReadonlySet<string>, y: number): string {
     .join('');
 }
 
-function rect(from: number, to: number, y: number, height: number, style: string, title = ''): string {
-  const tip = title === '' ? '' : `<title>${escape(title)}</title>`;
-  return `<rect x="${from.toFixed(1)}" y="${y}" width="${(to - from).toFixed(1)}" height="${height}" class="${style}">${tip}</rect>`;
-}
-
+/** `y`: the top of the row. */
 function text(x: number, y: number, words: string, style: string, anchor = 'start'): string {
-  return `<text x="${x.toFixed(1)}" y="${y + 13}" class="${style}" text-anchor="${anchor}">${escape(words)}</text>`;
+  return textAt(x, y + 13, words, style, anchor);
 }
 
 function shortened(words: string, length: number): string {

@@ -1,11 +1,13 @@
 /** The report of a run: one HTML page that loads nothing. */
 import type { RunResult } from '../run/result.ts';
-import { quantile, type Second } from '../run/timeline.ts';
-import { chart, escape, type Shade } from './chart.ts';
-import { drawLanes, LANE_STYLE, type Lanes } from './lanes.ts';
+import type { Call } from '../run/timeline.ts';
+import { isAimed, type ProcessGroup } from './aimed-calls.ts';
+import { CHART_STYLE, drawChart, escape } from './chart.ts';
+import { drawLanes, hasFocus, LANE_STYLE, type Lanes } from './lanes.ts';
 
 export interface Observed {
-  readonly seconds: readonly Second[];
+  readonly calls: readonly Call[];
+  readonly groups: readonly ProcessGroup[];
   readonly lanes: Lanes;
   /** Sentence on the faults at the time of the violation; empty if there is none. */
   readonly cause: string;
@@ -21,65 +23,41 @@ td.n, th.n { text-align: right; font-variant-numeric: tabular-nums; }
 code, pre { font: 13px ui-monospace, monospace; } pre { white-space: pre-wrap; background: #f4f4f4; padding: 0.6em; }
 .ok { font-weight: 600; color: #0a5c2b; } .bad, .violation, .error { font-weight: 700; color: #a00; } .void, .unknown { font-weight: 700; color: #7a4b00; }
 svg { width: 100%; height: auto; margin: 0.6em 0 1em; break-inside: avoid; }
-svg text { font: 11px system-ui, sans-serif; fill: #111; } svg .title { font-size: 13px; font-weight: 600; } svg .label { font-size: 10px; }
-.grid { stroke: #ddd; } .axis { stroke: #111; } .frame { fill: none; stroke: #555; }
-.fault { fill: #c8a24a; fill-opacity: 0.28; } .edge { stroke: #9a7420; stroke-dasharray: 2 3; }
+svg text { font: 12px system-ui, sans-serif; fill: #111; } .grid { stroke: #ddd; } .frame { fill: none; stroke: #777; }
+header p, figcaption { font-size: 13px; color: #444; margin: 0.3em 0; } figure { margin: 0; } figure svg { margin-bottom: 0; }
+${CHART_STYLE}
 ${LANE_STYLE}
 @media print { body { margin: 0; font-size: 11px; } * { print-color-adjust: exact; -webkit-print-color-adjust: exact; } tr { break-inside: avoid; } }
 `;
 
-export function renderReport(result: RunResult, { seconds, lanes, cause, notes }: Observed): string {
-  const shown = seconds.slice(0, Math.max(1, Math.ceil(result.loadMs / 1000)));
-  const shades = result.faults
-    .toSorted((a, b) => a.startMs - b.startMs)
-    .map(({ nemesis, startMs, healedMs }): Shade => ({
-      label: nemesis,
-      fromSeconds: startMs / 1000,
-      toSeconds: healedMs / 1000,
-    }));
-  const length = shown.length;
-  const throughput = chart({
-    title: 'Operations that ended in each second',
-    unit: '1/s',
-    scale: 'linear',
-    seconds: length,
-    shades,
-    lines: [
-      { name: 'ok', color: '#0a5c2b', dashes: '', values: shown.map(({ ok }) => ok) },
-      { name: 'fail', color: '#a00', dashes: '5 3', values: shown.map(({ fail }) => fail) },
-      { name: 'unknown', color: '#333', dashes: '1 3', values: shown.map(({ unknown }) => unknown) },
-    ],
-  });
-  const of = (q: number): (number | null)[] => shown.map(({ latenciesMs }) => quantile(latenciesMs, q));
-  const latency = chart({
-    title: 'Latency of successful operations',
-    unit: 'ms',
-    scale: 'log',
-    seconds: length,
-    shades,
-    lines: [
-      { name: 'p50', color: '#0a5c2b', dashes: '', values: of(0.5) },
-      { name: 'p95', color: '#1c4f9c', dashes: '7 3', values: of(0.95) },
-      { name: 'p99', color: '#7a4b00', dashes: '3 3', values: of(0.99) },
-      { name: 'max', color: '#a00', dashes: '1 3', values: of(1) },
-    ],
-  });
+const CAPTION = `Bands are faults, until they have healed. Clients keep calling faulty processes on purpose. A failed
+call is grey if a fault had hit the process that it went to, while a majority of the nodes (and an instance of each service) was
+not hit. All other errors are coloured, so an outage stays visible.`;
+
+export function renderReport(result: RunResult, { calls, groups, lanes, cause, notes }: Observed): string {
+  const { faults, loadMs } = result;
+  const chart = drawChart({ calls, faults, loadMs, isAimed: (call) => isAimed(call, faults, groups) });
+  const figure = `<figure>${chart}<figcaption>${CAPTION}</figcaption></figure>`;
+  // The picture of a violation comes first.
+  const [first, second] = hasFocus(lanes) ? [drawLanes(lanes), figure] : [figure, drawLanes(lanes)];
   return `<!doctype html>
 <html lang="en">
 <meta charset="utf-8">
 <meta name="viewport" content="width=device-width">
 <title>Fault lab: ${result.verdict}, seed ${result.seed}</title>
 <style>${STYLE}</style>
+<header>
 <div>Fault lab: <span class="${result.verdict}">${result.verdict}</span>, seed ${result.seed}</div>
 <h1>${escape(result.summary)}</h1>
-<p>${escape(cause)}</p>
-${drawLanes(lanes)}
+${cause === '' ? '' : `<div>${escape(cause)}</div>`}
+${result.coverage.map((line) => `<p>${escape(line)}</p>`).join('')}
+${first}
+</header>
 ${problems('All violations (times of the checker are in µs)', result.violations)}${problems('Errors of the lab', result.errors)}${problems('Why the run is void', result.voids)}
 <h2>The whole run</h2>
 <p>Operations in ${(result.loadMs / 1000).toFixed(0)} s: ${result.ok} successful, ${result.fail} refused, ${result.unknown} with an unknown outcome. ${escape(result.date)}<br>
 ${notes.map(escape).join('<br>\n')}</p>
-${throughput}
-${latency}
+${second}
 <h2>Workloads</h2>
 ${table(
   ['workload', 'verdict', '#operations', '#ok', '#fail', '#unknown', '#keys', 'model', '#check, ms'],

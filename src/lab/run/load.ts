@@ -10,7 +10,17 @@ import { HistoryFile } from './history-file.ts';
 import { KeyPool } from './key-pool.ts';
 import { Timeline } from './timeline.ts';
 import type { Operation } from '../../checker/index.ts';
-import type { ActingWorkload, Chance, Invocation, LabNode, Outcome, Scene, Workload } from '../types.ts';
+import {
+  targetOf,
+  type ActingWorkload,
+  type CallDetails,
+  type Chance,
+  type Invocation,
+  type LabNode,
+  type Outcome,
+  type Scene,
+  type Workload,
+} from '../types.ts';
 import { Random } from '../../testing/random.ts';
 
 const HOME_SHARE = 0.9;
@@ -165,7 +175,7 @@ export class Load {
       },
       takeKey: () => running.keys.take(chance),
       newClient: () => running.nextClient++,
-      record: (operation, error, ending) => this.#add(running, operation, error, ending),
+      record: (operation, error, details) => this.#add(running, operation, error, details),
     };
   }
 
@@ -234,15 +244,22 @@ export class Load {
     try {
       outcome = await running.workload.perform(invocation, target, this.#giveUp.signal);
     } catch (error) {
-      this.#record(running, client, invocation, callMs, { type: 'unknown', error: 'against the contract' });
+      this.#record(running, client, invocation, target, callMs, { type: 'unknown', error: 'against the contract' });
       this.#fail(error);
       return null;
     }
-    this.#record(running, client, invocation, callMs, outcome);
+    this.#record(running, client, invocation, target, callMs, outcome);
     return outcome;
   }
 
-  #record(running: Running, client: number, invocation: Invocation, callMs: number, outcome: Outcome): void {
+  #record(
+    running: Running,
+    client: number,
+    invocation: Invocation,
+    target: LabNode,
+    callMs: number,
+    outcome: Outcome,
+  ): void {
     const operation: Operation = {
       client,
       op: invocation.op,
@@ -253,14 +270,17 @@ export class Load {
       return: outcome.type === 'ok' ? Math.ceil(this.nowMs() * 1000) : null,
       ...(outcome.type === 'fail' ? { fail: true } : {}),
     };
-    this.#add(running, operation, outcome.type === 'ok' ? undefined : outcome.error);
+    this.#add(running, operation, outcome.type === 'ok' ? undefined : outcome.error, {
+      target: targetOf(outcome, target),
+    });
   }
 
-  #add(running: Running, operation: Operation, error?: string, ending = endingOf(operation)): void {
-    const endMs = this.nowMs();
+  #add(running: Running, operation: Operation, error?: string, details: CallDetails = {}): void {
+    const { ending = endingOf(operation), target = null, isTimed = true } = details;
+    const [startMs, endMs] = [operation.call / 1000, this.nowMs()];
     running.endings[ending]++;
-    const latencyMs = (operation.return ?? operation.call) / 1000 - operation.call / 1000;
-    this.timeline.add(endMs, ending, latencyMs);
+    const latencyMs = isTimed ? (operation.return === null ? endMs : operation.return / 1000) - startMs : null;
+    this.timeline.add({ startMs, endMs, latencyMs, ending, target });
     if (error !== undefined) this.timeline.countError(error);
     running.history.add(operation);
   }

@@ -42,6 +42,8 @@ export interface RunResult {
   readonly verdict: RunVerdict;
   /** One plain sentence on what went wrong, or on what was shown. */
   readonly summary: string;
+  /** Lines that name the injected faults and the checks; empty unless the verdict is `ok`. */
+  readonly coverage: readonly string[];
   readonly violations: readonly string[];
   readonly voids: readonly string[];
   readonly errors: readonly string[];

@@ -11,7 +11,9 @@ import { Random } from '../../testing/random.ts';
 import { FaultLog, type FaultRecord } from '../faults/fault-log.ts';
 import { Schedule, type Pacing } from '../faults/schedule.ts';
 import type { LabProcess } from '../processes/lab-process.ts';
+import type { ProcessGroup } from '../report/aimed-calls.ts';
 import { causeOf, explain, type Blame, type Explanation } from '../report/explanation.ts';
+import { coverage, headline, type Extent } from '../report/headline.ts';
 import type { Holding } from '../report/lanes.ts';
 import { renderReport } from '../report/report.ts';
 import { Inconclusive, Violation, type Lab, type ListedNemesis, type Mark } from '../types.ts';
@@ -28,11 +30,13 @@ export interface RunSetup extends Pick<LoadOptions, 'workloads' | 'clients' | 'r
   readonly faults?: FaultLog;
 }
 
-export interface Closing<More> {
+export interface Closing<More> extends Pick<Extent, 'named' | 'checks'> {
   readonly loadMs: number;
   readonly skipped: readonly NemesisResult[];
   /** Each process gets a lane of the report. */
   readonly processes: readonly LabProcess[];
+  /** The instances of each service. */
+  readonly services?: readonly ProcessGroup[];
   readonly holdings?: readonly Holding[];
   /** Moments to show beside those of the faults. */
   readonly marks?: readonly Mark[];
@@ -159,16 +163,21 @@ export class Run {
 
   /** Writes verdict.json and report.html. `cause` names the faults at the time of a violation. */
   finish<More extends object>(closing: Closing<More>): RunResult & More & { readonly cause: string } {
-    const { loadMs, skipped, processes, holdings = [], notes, more } = closing;
+    const { loadMs, skipped, processes, services = [], holdings = [], named, checks, notes, more } = closing;
     const { out, seed } = this.#setup;
     const { timeline, startedAt } = this.load;
     const faults = this.faultRecords();
     const culprits = this.#wrong?.culprits ?? [];
     const blame = this.#wrong === null ? closing.blame : undefined;
     const cause = blame?.sentence ?? causeOf(culprits, faults);
+    const [verdict, ok, workloads] = [this.#verdict(), timeline.total('ok'), this.#workloads];
+    const nemeses = [...this.#nemeses, ...skipped];
+    const nodes = this.#lab.nodes.map(({ name }) => name);
+    const extent = { ok, loadMs, faults, nemeses, workloads, nodes: nodes.length, named, checks };
     const result = {
-      verdict: this.#verdict(),
-      summary: this.#summary(faults.length, skipped),
+      verdict,
+      summary: this.#problem() ?? headline(extent),
+      coverage: verdict === 'ok' ? coverage(extent) : [],
       cause,
       violations: this.violations,
       voids: this.voids,
@@ -176,12 +185,12 @@ export class Run {
       seed,
       date: new Date().toISOString(),
       loadMs: Math.round(loadMs),
-      ok: timeline.total('ok'),
+      ok,
       fail: timeline.total('fail'),
       unknown: timeline.total('unknown'),
       endings: Object.fromEntries([...timeline.errors].sort(([, a], [, b]) => b - a)),
-      workloads: this.#workloads,
-      nemeses: [...this.#nemeses, ...skipped],
+      workloads,
+      nemeses,
       faults,
       ...more,
     };
@@ -189,10 +198,11 @@ export class Run {
     const marks = [...this.#faults.marks(), ...(closing.marks ?? [])];
     const names = processes.map(({ name }) => name);
     const lanes = { startedAt, loadMs, names, faults, marks, holdings, operations, culprits, focus: blame?.span };
+    const groups = [{ names: nodes, needed: Math.floor(nodes.length / 2) + 1 }, ...services];
     writeFileSync(path.join(out, 'verdict.json'), `${JSON.stringify(result, null, 2)}\n`);
     writeFileSync(
       path.join(out, 'report.html'),
-      renderReport(result, { seconds: timeline.seconds(), lanes, cause, notes }),
+      renderReport(result, { calls: timeline.calls, groups, lanes, cause, notes }),
     );
     if (result.verdict !== 'ok')
       for (const each of processes) writeFileSync(path.join(out, `${each.name}.log`), each.logs());
@@ -205,17 +215,11 @@ export class Run {
     return this.voids.length > 0 ? 'void' : 'ok';
   }
 
-  #summary(faults: number, skipped: readonly NemesisResult[]): string {
+  /** Sentence on the first problem; null if the run has passed. */
+  #problem(): string | null {
     if (this.#wrong !== null) return this.#wrong.sentence;
     const [problem] = [...this.violations, ...this.errors, ...this.voids];
-    if (problem === undefined) {
-      const missed = [...this.#nemeses, ...skipped].filter(({ injected }) => injected === 0).map(({ name }) => name);
-      const checked = this.#workloads.every(({ model }) => model === 'none')
-        ? ''
-        : ', and their history is linearizable';
-      const unused = missed.length === 0 ? '' : ` Skipped: ${missed.join(', ')}.`;
-      return `All checks passed: ${this.load.timeline.total('ok')} operations succeeded under ${faults} ${faults === 1 ? 'fault' : 'faults'}${checked}.${unused}`;
-    }
+    if (problem === undefined) return null;
     const line = problem.split('\n', 1)[0]!.replace(/[.:]?$/u, '.');
     return this.#verdict() === 'void' ? `The run proves nothing: ${line}` : line;
   }

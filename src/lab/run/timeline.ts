@@ -1,34 +1,31 @@
-/** Results and latencies by second, for the report and for the decision whether a run counts. */
+/** Timeline keeps the calls of a run, for the report and to decide whether the run counts. */
 
 export type Ending = 'ok' | 'fail' | 'unknown';
 
-export interface Second {
-  readonly ok: number;
-  readonly fail: number;
-  readonly unknown: number;
-  /** Latencies of the operations that succeeded in this second, sorted. */
-  readonly latenciesMs: readonly number[];
+/** Times are in ms since the start of the load. */
+export interface Call {
+  readonly startMs: number;
+  readonly endMs: number;
+  /** Null if the duration of the operation is no latency, for example that of a watch. */
+  readonly latencyMs: number | null;
+  readonly ending: Ending;
+  /** Node or instance that was called; null if the client chose among several. */
+  readonly target: string | null;
 }
 
-interface Filling {
-  ok: number;
-  fail: number;
-  unknown: number;
-  latenciesMs: number[];
-}
+/** Numbers of the operations that ended in one second. */
+export type Second = Readonly<Record<Ending, number>>;
 
 export class Timeline {
-  readonly #seconds: Filling[] = [];
+  readonly calls: Call[] = [];
   readonly errors = new Map<string, number>();
+  readonly #seconds: Record<Ending, number>[] = [];
 
-  /** An operation ended `atMs` after the start of the run. */
-  add(atMs: number, ending: Ending, latencyMs: number): void {
-    const second = Math.max(0, Math.floor(atMs / 1000));
-    while (this.#seconds.length <= second) this.#seconds.push({ ok: 0, fail: 0, unknown: 0, latenciesMs: [] });
-    const filling = this.#seconds[second];
-    if (filling === undefined) throw new Error('unreachable: the list was just made long enough');
-    filling[ending]++;
-    if (ending === 'ok') filling.latenciesMs.push(latencyMs);
+  add(call: Call): void {
+    const second = Math.max(0, Math.floor(call.endMs / 1000));
+    while (this.#seconds.length <= second) this.#seconds.push({ ok: 0, fail: 0, unknown: 0 });
+    this.#seconds[second]![call.ending]++;
+    this.calls.push(call);
   }
 
   countError(error: string): void {
@@ -36,15 +33,10 @@ export class Timeline {
   }
 
   seconds(): Second[] {
-    return this.#seconds.map((second) => ({ ...second, latenciesMs: second.latenciesMs.toSorted((a, b) => a - b) }));
+    return this.#seconds.map((second) => ({ ...second }));
   }
 
   total(ending: Ending): number {
     return this.#seconds.reduce((sum, second) => sum + second[ending], 0);
   }
-}
-
-/** Quantile of sorted numbers; null if there are none. */
-export function quantile(sorted: readonly number[], q: number): number | null {
-  return sorted[Math.min(sorted.length - 1, Math.floor(q * sorted.length))] ?? null;
 }

@@ -224,7 +224,7 @@ export class ServiceClients implements ActingWorkload {
 
   #add(scene: Scene, operation: Operation & { readonly instance: string | null }, failure?: string): void {
     this.operations.push(operation);
-    scene.record(operation, failure);
+    scene.record(operation, failure, { target: operation.instance });
     const tally = this.#tallyOf(operation.op);
     tally[operation.return !== null ? 'succeeded' : operation.fail === true ? 'refused' : 'unknown']++;
     tally.lastError = failure ?? tally.lastError;

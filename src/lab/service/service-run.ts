@@ -203,13 +203,16 @@ export class ServiceRun {
   }
 
   #result(loadMs: number, skipped: readonly NemesisResult[]): LabResult {
-    const [run, { lab, instances, holders }, { seed, nemeses }] = [this.#run, this.#scope, this.#plan];
+    const [run, { lab, instances, holders }, { seed, nemeses, options }] = [this.#run, this.#scope, this.#plan];
     const marks = instances.flatMap(({ crashes }) => crashes).filter(({ at }) => at >= run.load.startedAt);
     const unused = [...run.nemeses, ...skipped].filter(({ injected }) => injected === 0);
     const backends = new Set(instances.flatMap((each) => each.backends.map(({ to }) => to)));
-    const coverage = [
+    const named: readonly string[] = typeof options.faults === 'object' ? options.faults : [];
+    const progresses = [
       ...nemeses.flatMap(({ nemesis, progress }) => (progress === undefined ? [] : [`${nemesis.name} ${progress()}.`])),
-      ...unused.map((each) => `${each.name} was not injected: ${whyUnused(each)}.`),
+      ...unused
+        .filter(({ name }) => named.includes(name))
+        .map((each) => `${each.name} was not injected: ${whyUnused(each)}.`),
     ];
     const notes = [
       ...new Set(marks.map(({ text }) => `${text}, and was started again.`)),
@@ -217,10 +220,33 @@ export class ServiceRun {
       ...(backends.size === 0
         ? []
         : [`The lab has put its links into ${[...backends].join(', ')}; backends: false turns that off.`]),
-      ...(run.violations.length + run.voids.length === 0 ? coverage : []),
+      ...(run.violations.length + run.voids.length === 0 ? progresses : []),
     ];
     const [processes, { blame }] = [[...instances, ...lab.nodes], this.#judge];
-    const result = run.finish({ loadMs, skipped, processes, holdings: holders.all, marks, blame, notes, more: {} });
+    // An instance is named after its service, for example `wallet-2`.
+    const serviceOf = (name: string): string => name.replace(/-\d+$/u, '');
+    const names = instances.map(({ name }) => name);
+    const services = [...new Set(names.map(serviceOf))].map((service) => {
+      return { names: names.filter((name) => serviceOf(name) === service), needed: 1 };
+    });
+    const checks = [
+      ...(options.invariant === undefined ? [] : ['your invariant']),
+      ...(options.check === undefined ? [] : ['your check']),
+      'recovery after faults',
+    ];
+    const result = run.finish({
+      loadMs,
+      skipped,
+      named,
+      checks,
+      processes,
+      services,
+      holdings: holders.all,
+      marks,
+      blame,
+      notes,
+      more: {},
+    });
     const verdict = result.verdict as LabResult['verdict'];
     const report = this.#keepReport(verdict);
     const isOfModel = result.workloads.some((workload) => workload.verdict === 'bad');
@@ -228,7 +254,9 @@ export class ServiceRun {
     const last = `Seed ${seed}.${report === null ? '' : ` Report: ${report}`}`;
     return {
       verdict,
-      summary: [result.summary, result.cause, ...details, ...notes, last].filter((line) => line !== '').join('\n'),
+      summary: [result.summary, result.cause, ...result.coverage, ...details, ...notes, last]
+        .filter((line) => line !== '')
+        .join('\n'),
       report,
       seed,
       operations: this.#clients.operations,

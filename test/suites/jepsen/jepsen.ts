@@ -21,6 +21,7 @@ const USAGE = `npm run jepsen -- [options]
 
   --nodes N           processes of the cluster (default 5)
   --time SECONDS      of load with faults; starting, healing and checking come on top (default 60)
+  --time round        as long as it takes to give each nemesis its turn
   --nemesis LIST      names, or partition, slow-network, network, process, machine, all, none (default all)
   --workload LIST     names, or all (default all)
   --rate N            operations a second, all workloads together (default 250)
@@ -170,7 +171,8 @@ async function main(): Promise<number> {
     given.seed === undefined
       ? Math.trunc(Math.random() * 2 ** 31) + 1
       : number('seed', given.seed, 1, Number.MAX_SAFE_INTEGER);
-  const seconds = given.time === undefined ? null : number('time', given.time, 5, 86_400);
+  const isRound = given.time === 'round' && given.scenario === undefined;
+  const seconds = given.time === undefined || isRound ? null : number('time', given.time, 5, 86_400);
   if (given.scenario !== undefined) {
     const defects = given.defect === undefined ? [] : words(given.defect);
     return playScenarios(given.scenario, { seed, network, seconds, defects, out: given.out });
@@ -178,7 +180,7 @@ async function main(): Promise<number> {
   const { kind } = await findNetwork(network);
   const options: Omit<RunOptions, 'out' | 'command' | 'say' | 'signal'> = {
     nodes,
-    seconds: seconds ?? DEFAULT_SECONDS,
+    seconds: isRound ? 'round' : (seconds ?? DEFAULT_SECONDS),
     nemeses: words(given.nemesis),
     workloads: words(given.workload),
     seed,
@@ -199,7 +201,7 @@ async function main(): Promise<number> {
     ` --rate ${options.rate} --clients ${options.clients} --network ${kind} --seed ${seed}` +
     (options.staleReads === true ? ' --stale-reads' : '');
   const result = await run({ ...options, out, command, say });
-  say(result.summary);
+  for (const line of [result.summary, ...result.coverage]) say(line);
   for (const text of result.violations) say(`VIOLATION ${text}`);
   for (const text of result.errors) say(`ERROR ${text}`);
   for (const text of result.voids) say(`VOID ${text}`);

@@ -68,5 +68,5 @@ export function outcomeOf(error: unknown, what: string, signal: AbortSignal): No
   if (signal.aborted) return { type: 'unknown', error: 'the run is over' };
   if (!KvorumError.is(error)) throw error;
   if (!EXCUSES.has(error.code)) throw new ContractError(`${what}: ${error.code}: ${error.message}`);
-  return { type: error.outcome === 'none' ? 'fail' : 'unknown', error: `client: ${error.code}` };
+  return { type: error.outcome === 'none' ? 'fail' : 'unknown', error: `client: ${error.code}`, couldFailOver: true };
 }

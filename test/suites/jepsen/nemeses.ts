@@ -29,7 +29,11 @@ export function allNemeses(): ListedNemesis[] {
     ...[kill, killAll, restart, pause, stutter, starve, transfer, snapshot].map((nemesis) =>
       listed(nemesis, 'process', []),
     ),
-    ...diskAndClockNemeses.map((nemesis) => listed(nemesis, 'machine', [])),
+    ...diskAndClockNemeses.map((nemesis) => ({
+      ...listed(nemesis, 'machine', []),
+      // The first turn of `old-copy` only makes the copy.
+      turns: nemesis.name === 'old-copy' ? 2 : 1,
+    })),
     // Not together with other faults that take a member's data or its process.
     listed(churn, 'machine', ['membership']),
   ];

@@ -78,7 +78,7 @@ export class PersistentClient {
       }
       // A refusal does not tell the outcome of earlier attempts.
       if (result.type === 'unknown') unknown = result;
-      if (performance.now() > giveUpAt || signal.aborted) return unknown ?? result;
+      if (performance.now() > giveUpAt || signal.aborted) return { ...(unknown ?? result), couldFailOver: true };
       this.retries++;
       await delay(BETWEEN_MS, undefined, { signal }).catch(() => undefined);
     }

@@ -36,8 +36,11 @@ export interface JepsenResult extends RunResult {
 
 export interface RunOptions {
   readonly nodes: number;
-  /** Duration of the load with faults. The start, healing and the checks take additional time. */
-  readonly seconds: number;
+  /**
+   * Duration of the load with faults. The start, healing and the checks take additional time.
+   * `round`: until each nemesis has had its turn.
+   */
+  readonly seconds: number | 'round';
   readonly nemeses: readonly string[];
   readonly workloads: readonly string[];
   readonly seed: number;
@@ -110,7 +113,8 @@ export async function run(options: RunOptions): Promise<JepsenResult> {
   const prepared: ListedNemesis[] = [];
   try {
     const { usable, skipped } = await probeAll(chooseNemeses(allNemeses(), options.nemeses));
-    for (const { name, skipped: reason } of skipped) say(`${name} skipped: ${reason}`);
+    for (const { name, skipped: reason } of skipped)
+      if (options.nemeses.includes(name)) say(`${name} skipped: ${reason}`);
     for (const listed of usable) {
       await listed.nemesis.prepare?.(lab);
       prepared.push(listed);
@@ -125,11 +129,15 @@ export async function run(options: RunOptions): Promise<JepsenResult> {
   }
 }
 
-function pacing(totalMs: number, nemeses: number): Pacing {
+function pacing(seconds: RunOptions['seconds'], nemeses: number): Pacing {
+  const common = { gapMs: GAP_MS, pairChance: PAIR_CHANCE };
+  if (seconds === 'round')
+    return { ...common, totalMs: null, quietMs: MAX_QUIET_MS, holdMs: [MIN_HOLD_MS, SHORTEST_MAX_HOLD_MS] };
+  const totalMs = seconds * 1000;
   const turnMs = (totalMs * (1 + PAIR_CHANCE)) / Math.max(1, nemeses);
   const maxHoldMs = Math.min(LONGEST_MAX_HOLD_MS, Math.max(SHORTEST_MAX_HOLD_MS, 2 * (turnMs - AROUND_MS)));
   const quietMs = Math.min(MAX_QUIET_MS, totalMs / 8);
-  return { totalMs, quietMs, holdMs: [MIN_HOLD_MS, maxHoldMs], gapMs: GAP_MS, pairChance: PAIR_CHANCE };
+  return { ...common, totalMs, quietMs, holdMs: [MIN_HOLD_MS, maxHoldMs] };
 }
 
 async function runOn(
@@ -145,7 +153,8 @@ async function runOn(
   const trial = new Run(lab, { ...options, workloads });
   const { load, signal } = trial;
   load.start();
-  await trial.schedule(usable, pacing(options.seconds * 1000, usable.length));
+  const paced = pacing(options.seconds, usable.length);
+  await trial.schedule(usable, paced);
   await lab.network.healAll();
   let replicas: Replicas | null = null;
   let loadMs = 0;
@@ -159,7 +168,7 @@ async function runOn(
       say(`whole again after ${((load.nowMs() - healedAt) / 1000).toFixed(1)} s`);
       const enough = load.timeline.total('ok') + AFTER_OPERATIONS;
       // Otherwise the only seconds without a fault may be the first ones, when all code is cold.
-      const warmMs = options.acceptsAnyRate === true ? 0 : Math.min(2 * MAX_QUIET_MS, (options.seconds * 1000) / 6);
+      const warmMs = options.acceptsAnyRate === true ? 0 : Math.min(2 * MAX_QUIET_MS, (paced.totalMs ?? Infinity) / 6);
       await new Promise((resolve) => setTimeout(resolve, AFTER_MS + warmMs));
       await until(() => signal.aborted || load.timeline.total('ok') >= enough, {
         what: `${AFTER_OPERATIONS} operations after the last fault`,
@@ -198,6 +207,8 @@ async function runOn(
   return trial.finish({
     loadMs,
     skipped,
+    named: options.nemeses,
+    checks: ['no acknowledged write lost', 'equal replicas', 'consistent revisions', 'no unexpected exit'],
     processes: lab.nodes,
     notes: [
       `${nodes} nodes, network ${network.kind} (${network.why}). Kvorum ${used.kvorum} (${used.commit}), Node ${used.node}, ${used.system}`,

@@ -81,6 +81,10 @@ test.each(['is closed', 'is aborted during its last write'])('a load that %s rec
   }
   await load.close();
   const open = load.records()[0]!.history.operations.filter((each) => each.return === null && each.fail !== true);
+  expect(load.timeline.calls[0]).toMatchObject({ ending: 'unknown', target: 'n1' });
   expect(open.length).toBeGreaterThanOrEqual(arrived.length);
-  if (how !== 'is closed') expect(open.at(-1)).toMatchObject({ op: 'put', key: 'watch/end' });
+  if (how === 'is closed') return;
+  expect(open.at(-1)).toMatchObject({ op: 'put', key: 'watch/end' });
+  // The last write is retried at every node, so it belongs to none.
+  expect(load.timeline.calls.at(-1)).toMatchObject({ target: null });
 });

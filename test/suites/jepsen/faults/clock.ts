@@ -20,6 +20,7 @@ async function onSome(lab: Lab, act: (shim: Shim) => string, undo: (shim: Shim) 
   }
   return {
     what: done.join(', '),
+    targets: victims.map(({ name }) => name),
     heal: async () => {
       for (const shim of shims) undo(shim);
       return await Promise.resolve();

@@ -42,6 +42,7 @@ function poisoning(lab: Lab, node: LabNode, trouble: Trouble): Fault {
   expectEnds(node, [POISONED]);
   return {
     what: `${node.name} ${trouble.what}`,
+    targets: [node.name],
     heal: async () => {
       // A node without any write for this long never hits the fault.
       const ended = await endsByItself(node, STOP_TIMEOUT_MS);

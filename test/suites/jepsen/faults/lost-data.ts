@@ -83,6 +83,7 @@ export async function damaged(lab: Lab, node: LabNode, damage: (node: LabNode) =
   lab.log(`${node.name}, ${what}: ${start.kind === 'ended' ? start.code : start.kind}`);
   return {
     what: `${node.name} ${what}`,
+    targets: [node.name],
     heal: async () => {
       await node.kill('SIGKILL');
       copyDirectory(aside, node.dataDir);
@@ -106,6 +107,7 @@ async function repairing(lab: Lab, node: LabNode, what: string, repairsBefore: n
   lab.log(`${node.name}, ${what}: ${start.kind === 'ended' ? start.code : start.kind}`);
   return {
     what: `${node.name} ${what}`,
+    targets: [node.name],
     heal: async () => {
       outOf(lab).delete(node);
       const last = await startAndSee(node, REFUSAL_TIMEOUT_MS);
@@ -230,7 +232,7 @@ export const oldCopy: Nemesis = {
       await node.kill('SIGKILL');
       await startAgain(node);
       copied.add(node);
-      return { what: `${node.name} is copied`, heal: async () => await Promise.resolve() };
+      return { what: `${node.name} is copied`, targets: [node.name], heal: async () => await Promise.resolve() };
     }
     return await damaged(lab, node, () => {
       copied.delete(node);

@@ -65,6 +65,7 @@ export const powerLoss: Nemesis = {
     for (const node of victims) outOf(lab).add(node);
     return {
       what: `${victims.map(({ name }) => name).join(' ')} without power`,
+      targets: victims.map(({ name }) => name),
       heal: async () => {
         for (const node of victims) outOf(lab).delete(node);
         await Promise.all(victims.map(async (node) => await startAgain(node)));

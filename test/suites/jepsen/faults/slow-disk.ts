@@ -20,6 +20,7 @@ export const slowDisk: Nemesis = {
     for (const shim of shims) shim.slowSyncs(delayMs, delayMs);
     return {
       what: `${victims.map(({ name }) => name).join(' ')} sync ${delayMs} to ${2 * delayMs} ms slower`,
+      targets: victims.map(({ name }) => name),
       heal: async () => {
         for (const shim of shims) shim.slowSyncs(0);
         return await Promise.resolve();

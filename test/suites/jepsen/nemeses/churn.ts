@@ -44,6 +44,7 @@ async function removed(lab: Lab, node: LabNode, before: string): Promise<Fault> 
   await asking;
   return {
     what: `${node.name} ${done ? 'removed' : 'could not be removed'}`,
+    targets: [node.name],
     heal: async () => {
       // A removal that did not finish in time may still happen, through a leader that has it in its
       // log.
@@ -60,7 +61,11 @@ async function lost(lab: Lab, node: LabNode, before: string): Promise<Fault> {
   await node.kill('SIGKILL');
   await makeNew(lab, node, { replaces: true });
   node.start();
-  return { what: `${node.name} lost its disk and is replaced`, heal: async () => await back(lab, node, before, null) };
+  return {
+    what: `${node.name} lost its disk and is replaced`,
+    targets: [node.name],
+    heal: async () => await back(lab, node, before, null),
+  };
 }
 
 /** `replaces` null: the replacement is already under way. */

@@ -22,6 +22,7 @@ export const flapping: Nemesis = {
     });
     return {
       what: `${names(left)} ⌇ ${names(right)} every ${periodMs} ms`,
+      targets: left.map(({ name }) => name),
       heal: async () => {
         await flap.stop();
         await open?.heal();

@@ -12,7 +12,7 @@ export const halves: Nemesis = {
     const nodes = shuffled(lab.chance, lab.nodes);
     const size = Math.floor(nodes.length / 2);
     const [minority, majority] = [nodes.slice(0, size), nodes.slice(size)];
-    return await cut(lab, between(minority, majority), `${names(minority)} | ${names(majority)}`);
+    return await cut(lab, between(minority, majority), `${names(minority)} | ${names(majority)}`, minority);
   },
 };
 
@@ -56,7 +56,7 @@ export const isolatedLeader: Nemesis = {
   probe,
   inject: async (lab) => {
     const leader = await leaderOrAny(lab);
-    return await cut(lab, between([leader], others(lab, leader)), `${leader.name} (leader) | the others`);
+    return await cut(lab, between([leader], others(lab, leader)), `${leader.name} (leader) | the others`, [leader]);
   },
 };
 
@@ -66,7 +66,7 @@ export const isolatedRandom: Nemesis = {
   probe,
   inject: async (lab) => {
     const node = lab.chance.pick(lab.nodes);
-    return await cut(lab, between([node], others(lab, node)), `${node.name} | the others`);
+    return await cut(lab, between([node], others(lab, node)), `${node.name} | the others`, [node]);
   },
 };
 
@@ -77,7 +77,7 @@ export const deafLeader: Nemesis = {
   inject: async (lab) => {
     const leader = await leaderOrAny(lab);
     const links = others(lab, leader).map((node): Link => [node, leader]);
-    return await cut(lab, links, `${leader.name} (leader) is deaf`);
+    return await cut(lab, links, `${leader.name} (leader) is deaf`, [leader]);
   },
 };
 
@@ -88,7 +88,7 @@ export const muteLeader: Nemesis = {
   inject: async (lab) => {
     const leader = await leaderOrAny(lab);
     const links = others(lab, leader).map((node): Link => [leader, node]);
-    return await cut(lab, links, `${leader.name} (leader) is mute`);
+    return await cut(lab, links, `${leader.name} (leader) is mute`, [leader]);
   },
 };
 

@@ -41,6 +41,7 @@ export const pause: Nemesis = {
     for (const node of paused) node.pause();
     return {
       what: `${names(paused)} paused`,
+      targets: paused.map(({ name }) => name),
       heal: async () => {
         for (const node of paused) node.resume();
         await Promise.resolve();
@@ -69,6 +70,7 @@ async function end(
   if (signal === 'SIGKILL') await gone;
   return {
     what: `${names(nodes)} ${how}`,
+    targets: nodes.map(({ name }) => name),
     heal: async () => {
       await goneInTime(nodes, gone);
       await startAgain(nodes);

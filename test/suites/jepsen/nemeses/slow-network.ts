@@ -41,6 +41,7 @@ async function shapeAll(lab: Lab, touched: readonly LabNode[], shape: LinkShape)
   for (const [from, to] of links) await lab.network.shape(from, to, shape);
   return {
     what: `${describe(shape)} at ${touched.length === lab.nodes.length ? 'all' : names(touched)}`,
+    targets: touched.map(({ name }) => name),
     heal: async () => {
       for (const [from, to] of links) await lab.network.shape(from, to, null);
     },

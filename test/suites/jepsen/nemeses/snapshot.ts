@@ -47,6 +47,7 @@ export const snapshot: Nemesis = {
     const filling = fill(lab, away, lastIndex, AbortSignal.any([stop.signal, lab.signal]));
     return {
       what: `${away.name} ${isKilled ? 'killed' : 'cut off'} until its log is compacted`,
+      targets: [away.name],
       heal: async () => {
         stop.abort();
         const compacted = await filling;

@@ -34,6 +34,7 @@ export const starve: Nemesis = {
     writeFileSync(path.join(folder, 'cgroup.procs'), String(pid));
     return {
       what: `${node.name}${node === leader ? ' (leader)' : ''} has ${percent} % of a processor`,
+      targets: [node.name],
       heal: async () => {
         group.limit(folder, -1);
         // Another fault may have killed the process, so that its group is empty.

@@ -9,7 +9,13 @@ import { KvorumError, type Lease } from '../../../../src/client/index.ts';
 import type { Operation } from '../../../../src/checker/index.ts';
 import { LibraryClients, outcomeOf } from '../library-clients.ts';
 import { PersistentClient, type Request, type Told } from '../persistent-client.ts';
-import type { ActingWorkload, LabNode, Scene } from '../../../../src/lab/types.ts';
+import {
+  targetOf,
+  type ActingWorkload,
+  type CallDetails,
+  type LabNode,
+  type Scene,
+} from '../../../../src/lab/types.ts';
 import { ContractError } from '../revision-log.ts';
 import { Lateness } from '../shards/lateness.ts';
 import { nowUs } from '../shards/records.ts';
@@ -134,7 +140,7 @@ class Leases implements ActingWorkload {
         try {
           const at = scene.nowUs();
           lease.guard();
-          life.record({ op: 'guard', input: null, output: null, call: at, return: at });
+          life.record({ op: 'guard', input: null, output: null, call: at, return: at }, undefined, { isTimed: false });
         } catch (error) {
           if (!KvorumError.is(error, 'ERR_LEASE_NOT_FOUND')) throw error;
           break;
@@ -200,8 +206,8 @@ class Life {
     this.#name = scene.newClient();
   }
 
-  record(operation: OperationTimes, error?: string): void {
-    this.#scene.record({ client: this.#name, key: this.key, ...operation }, error);
+  record(operation: OperationTimes, error?: string, details?: CallDetails): void {
+    this.#scene.record({ client: this.#name, key: this.key, ...operation }, error, details);
     if (operation.return === null) this.#name = this.#scene.newClient();
   }
 
@@ -215,7 +221,9 @@ class Life {
       : await this.#client.ask(target, request, giveUp);
     if (answer.type !== 'told') {
       const fail = answer.type === 'fail' ? { fail: true } : {};
-      this.record({ op, input, output: null, call, return: null, ...fail }, answer.error);
+      this.record({ op, input, output: null, call, return: null, ...fail }, answer.error, {
+        target: targetOf(answer, target),
+      });
       return null;
     }
     const term = answer.headers['x-raft-term'];

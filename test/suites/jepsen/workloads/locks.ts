@@ -62,8 +62,10 @@ class Locks implements ActingWorkload {
         const isUnknown = operation.return === null && operation.fail !== true && waited !== true;
         if (isUnknown) key.unknown++;
         const recorded = { client, key: key.name, ...operation };
-        if (isUnknown) scene.record(recorded, `${operation.op}: no answer`);
-        else scene.record(recorded, undefined, waited === true ? 'ok' : undefined);
+        // An acquire waits for other holders, and a report lacks the end of a failed operation.
+        const isTimed = operation.op !== 'acquire' && operation.return !== null;
+        const ending = waited === true ? 'ok' : undefined;
+        scene.record(recorded, isUnknown ? `${operation.op}: no answer` : undefined, { ending, isTimed });
       }
       this.#count(task, report);
       const [wrong] = [...report.wrong, ...resource.problems()];

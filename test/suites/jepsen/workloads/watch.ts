@@ -10,7 +10,15 @@ import type { KvClient, NotDone } from '../kv-client.ts';
 import { ALWAYS } from '../kv-client.ts';
 import { outcomeOf } from '../library-clients.ts';
 import { PersistentClient, type Told } from '../persistent-client.ts';
-import type { ActingWorkload, Chance, Invocation, Outcome, Scene } from '../../../../src/lab/types.ts';
+import {
+  targetOf,
+  type ActingWorkload,
+  type Chance,
+  type Invocation,
+  type LabNode,
+  type Outcome,
+  type Scene,
+} from '../../../../src/lab/types.ts';
 import { ContractError } from '../revision-log.ts';
 
 const PREFIX = 'watch/';
@@ -98,7 +106,7 @@ class Watchers implements ActingWorkload {
     const draw = chance.float();
     if (draw < 0.6) {
       const [key, value] = [keyOf(chance), `v${++this.#values}`];
-      await recorded(scene, { op: 'put', key, input: value }, async () => {
+      await recorded(scene, target, { op: 'put', key, input: value }, async () => {
         const result = await this.#client.put(target, key, value, ALWAYS, giveUp);
         if (result.type === 'refused') throw new Error('unreachable: there was no condition');
         return result.type === 'written' ? { type: 'ok', output: result.revision } : result;
@@ -107,7 +115,7 @@ class Watchers implements ActingWorkload {
     }
     if (draw < 0.8) {
       const key = keyOf(chance);
-      await recorded(scene, { op: 'delete', key, input: null }, async () => {
+      await recorded(scene, target, { op: 'delete', key, input: null }, async () => {
         const result = await this.#ask.ask(target, { method: 'DELETE', path: `/v1/kv/${key}` }, giveUp);
         if (result.type !== 'told') return result;
         return { type: 'ok', output: { revision: result.body['revision'], deleted: result.body['deleted'] } };
@@ -117,7 +125,7 @@ class Watchers implements ActingWorkload {
     const keys = [...new Set(Array.from({ length: chance.between(2, 4) }, () => keyOf(chance)))];
     const input = keys.map((key) => ({ op: 'put', key, value: `v${++this.#values}` }));
     const json = { then: input.map(({ key, value }) => ({ put: { key, value } })) };
-    await recorded(scene, { op: 'batch', key: PREFIX, input }, async () =>
+    await recorded(scene, target, { op: 'batch', key: PREFIX, input }, async () =>
       revisionOf(await this.#ask.ask(target, { method: 'POST', path: '/v1/txn', json }, giveUp)),
     );
   }
@@ -127,7 +135,7 @@ class Watchers implements ActingWorkload {
     if (target === undefined) throw new Error('unreachable: there is a node');
     const value = `v${++this.#values}`;
     const request = { method: 'PUT', path: `/v1/kv/${END_KEY}`, text: value } as const;
-    const outcome = await recorded(scene, { op: 'put', key: END_KEY, input: value }, async () =>
+    const outcome = await recorded(scene, target, { op: 'put', key: END_KEY, input: value }, async () =>
       revisionOf(await this.#ask.insist(target, request, scene.giveUp)),
     );
     if (outcome.type === 'ok') return this.#end.resolve(Number(outcome.output));
@@ -225,7 +233,9 @@ class Watchers implements ActingWorkload {
     if (first === null) return { over: isFailed || scene.giveUp.aborted, from };
     const output = { batches, ...(upTo >= first ? { upTo } : {}) };
     const input = { watcher, from: first, ...(span.isKey ? { key: true } : {}) };
-    scene.record({ client: name, op: 'watch', key: span.key, input, output, call, return: scene.nowUs() });
+    scene.record({ client: name, op: 'watch', key: span.key, input, output, call, return: scene.nowUs() }, undefined, {
+      isTimed: false,
+    });
     if (isStuck)
       throw new ContractError(
         `${watcher} on ${span.key} was told of ${upTo} only, ${END_TIMEOUT_MS} ms after revision ${last}`,
@@ -241,15 +251,22 @@ class Watchers implements ActingWorkload {
 }
 
 /** Records a write however it ends, because a watcher may have seen it. */
-async function recorded(scene: Scene, invocation: Invocation, write: () => Promise<Outcome>): Promise<Outcome> {
+async function recorded(
+  scene: Scene,
+  target: LabNode,
+  invocation: Invocation,
+  write: () => Promise<Outcome>,
+): Promise<Outcome> {
   const [client, call] = [scene.newClient(), scene.nowUs()];
   let outcome: Outcome = { type: 'unknown', error: 'against the contract' };
   try {
     return (outcome = await write());
   } finally {
     const open = { client, ...invocation, call, output: null, return: null };
-    if (outcome.type === 'ok') scene.record({ ...open, output: outcome.output, return: scene.nowUs() });
-    else scene.record(outcome.type === 'fail' ? { ...open, fail: true } : open, outcome.error);
+    const details = { target: targetOf(outcome, target) };
+    if (outcome.type === 'ok')
+      scene.record({ ...open, output: outcome.output, return: scene.nowUs() }, undefined, details);
+    else scene.record(outcome.type === 'fail' ? { ...open, fail: true } : open, outcome.error, details);
   }
 }
 
