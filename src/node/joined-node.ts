@@ -348,7 +348,10 @@ function createVoterLinks(
         ({ id }) => id !== identity.id && isVoter(configuration, id) && transport.peer(id) === undefined,
       );
     },
-    askLeader: () => void exchange.read(),
+    waiting: () => {
+      exchange.read();
+      members.ownVote.stillStarting();
+    },
     mayLeaderReach: (id) => {
       const { leader } = replica.softState;
       return leader === null || (leader !== identity.id && exchange.reaches(leader, id) !== false);

@@ -232,9 +232,10 @@ export interface Transport {
   disconnect(address: string): void;
   /**
    * Dials an address once, unless the peer is connected. If a node with another key listens there,
-   * the connection ends before admission, so neither side learns of the other's cluster.
+   * the connection ends before admission, so neither side learns of the other's cluster. Without
+   * this method, a restarted member waits for DNS.
    */
-  dialPeer(id: NodeId, address: string): void;
+  dialPeer?(id: NodeId, address: string): void;
   /**
    * Finds the peer addresses that `address` stands for: several if its host is the name of several
    * machines, else itself. Null: the name cannot be resolved now. Calls `done` at once only for an

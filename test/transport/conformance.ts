@@ -186,10 +186,10 @@ export function transportConformance(name: string, makeHarness: () => Harness): 
       const a = await h.create({ name: 'a' });
       const b = await h.create({ name: 'b' });
       const stranger = await h.create({ name: 'stranger' });
-      a.transport.dialPeer(b.id, stranger.transport.address);
+      a.transport.dialPeer!(b.id, stranger.transport.address);
       await h.pass(300);
       expect([a.events, stranger.events, a.credentials, stranger.credentials]).toEqual([[], [], [], []]);
-      a.transport.dialPeer(b.id, b.transport.address);
+      a.transport.dialPeer!(b.id, b.transport.address);
       await h.until(() => linked(a, b) && linked(b, a), 'a and b linked');
     });
 

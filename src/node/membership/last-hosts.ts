@@ -5,6 +5,9 @@
  * update, each member has had a link to the members that restarted before it. It stores their IP
  * addresses, and so reaches them at once after its own restart.
  *
+ * The addresses are on disk only between an orderly stop and the next start. A copy of a running
+ * member's volume therefore has none, and cannot find the original cluster from another namespace.
+ *
  * The address may belong to any other node by now, so the dial ends unless the key is the member's.
  */
 import { isIP } from 'node:net';
@@ -31,24 +34,27 @@ export class LastHosts {
   constructor(options: Pick<NodeContext, 'env' | 'store' | 'transport' | 'staged'>) {
     this.#options = options;
     this.#addresses = loadLastHosts(options.store);
+    if (this.#addresses.size > 0) this.#store(new Map());
     this.#dialAfter(FIRST_DIAL_MS);
   }
 
-  /** Stores the addresses of the linked members, and forgets those of former members. */
+  /** Notes the addresses of the linked members, and forgets those of former members. */
   update(members: readonly Pick<MemberRecord, 'id'>[]): void {
     if (this.#isClosed || members.length === 0) return;
-    const { staged, store, transport } = this.#options;
+    const { transport } = this.#options;
     const addresses = new Map<NodeId, string>();
     for (const { id } of members) {
       const peer = transport.peer(id);
       const address = peer === undefined ? this.#addresses.get(id) : directAddress(peer.address, peer.host);
       if (address !== undefined) addresses.set(id, address);
     }
-    if ([...addresses].join() === [...this.#addresses].join()) return;
     this.#addresses = addresses;
-    stageLastHosts(store, addresses);
-    staged();
     this.#dialAfter(DIAL_EVERY_MS);
+  }
+
+  /** Called when the node begins an orderly stop. */
+  stop(): void {
+    if (!this.#isClosed && this.#addresses.size > 0) this.#store(this.#addresses);
   }
 
   close(): void {
@@ -56,12 +62,17 @@ export class LastHosts {
     this.#cancelDial?.();
   }
 
+  #store(addresses: ReadonlyMap<NodeId, string>): void {
+    stageLastHosts(this.#options.store, addresses);
+    this.#options.staged();
+  }
+
   #dialAfter(delayMs: number): void {
     if (this.#cancelDial !== null || this.#addresses.size === 0) return;
     const { env, transport } = this.#options;
     this.#cancelDial = env.after(delayMs, () => {
       this.#cancelDial = null;
-      for (const [id, address] of this.#addresses) transport.dialPeer(id, address);
+      for (const [id, address] of this.#addresses) transport.dialPeer?.(id, address);
       this.#dialAfter(DIAL_EVERY_MS);
     });
   }

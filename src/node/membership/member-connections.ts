@@ -99,6 +99,10 @@ export class MemberConnections {
     return this.#members.has(id);
   }
 
+  stop(): void {
+    this.#lastHosts.stop();
+  }
+
   close(): void {
     this.#closed = true;
     this.table.stopLookups();

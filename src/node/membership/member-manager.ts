@@ -223,6 +223,10 @@ export class MemberManager implements MemberPart {
     this.#membership.peerDown(peer);
   }
 
+  stop(): void {
+    this.connections.stop();
+  }
+
   /** Rejects the pending changes with `error`, and stops dialling the members. */
   abort(error: KvorumError): void {
     this.#cancelStop?.();

@@ -32,8 +32,8 @@ export interface VoterLinksOptions {
   readonly isDue: () => boolean;
   /** Returns the other voters to which this member has no link. */
   readonly unlinked: () => readonly Voter[];
-  /** Makes the leader report its links for some seconds. */
-  readonly askLeader: () => void;
+  /** Called at each tick of the wait. It makes the leader report its links for some seconds. */
+  readonly waiting: () => void;
   /** True if the leader can reach the voter, or has not reported yet. */
   readonly mayLeaderReach: (id: NodeId) => boolean;
 }
@@ -55,11 +55,11 @@ export class VoterLinks implements MemberPart {
   }
 
   tick(nowMs: number): void {
-    const { askLeader, isDue, logger, name: node } = this.#options;
+    const { isDue, logger, name: node, waiting } = this.#options;
     const names = this.#missing();
     if (names === '' || !isDue()) return;
     this.#sinceMs ??= nowMs;
-    if (nowMs - this.#sinceMs < LINKS_WAIT_MS) return askLeader();
+    if (nowMs - this.#sinceMs < LINKS_WAIT_MS) return waiting();
     this.#isOver = true;
     logger.warn(
       { node },

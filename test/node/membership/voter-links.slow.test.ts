@@ -1,7 +1,7 @@
 /** Readiness of restarted members, and rolling updates behind a DNS cache. On virtual time. */
 import { afterEach, describe, expect, test } from 'vitest';
 import { LINKS_WAIT_MS } from '../../../src/node/membership/voter-links.ts';
-import { stageLastHosts } from '../../../src/node/records/join-records.ts';
+import { loadLastHosts, stageLastHosts } from '../../../src/node/records/join-records.ts';
 import { SimCluster, simCluster } from '../../../src/testing/sim-cluster.ts';
 import type { SimNode } from '../../../src/testing/sim-node.ts';
 import { IS_THOROUGH, TEST_SEED } from '../../support/seed.ts';
@@ -12,6 +12,8 @@ const DNS_CACHE_MS = 30_000;
 const USUAL_START_MS = 2000;
 
 let cluster: SimCluster;
+/** Number of stored addresses that each start of a pod has found. */
+let foundHosts: number[];
 
 afterEach(() => cluster.close());
 
@@ -44,6 +46,7 @@ function warningsOf(node: SimNode): string[] {
 
 /** Members with DNS names, which get a new IP address at each start. Old addresses are silent. */
 async function startPods(seed: number, nodes: number, { storesHosts }: { storesHosts: boolean }) {
+  foundHosts = [];
   cluster = new SimCluster({
     seed,
     nodes,
@@ -51,6 +54,7 @@ async function startPods(seed: number, nodes: number, { storesHosts }: { storesH
       ...platform,
       openStore: async (options) => {
         const store = await platform.openStore(options);
+        foundHosts.push(loadLastHosts(store).size);
         if (!storesHosts) stageLastHosts(store, new Map());
         return store;
       },
@@ -120,6 +124,16 @@ describe.each(SEEDS)('seed %i', (seed) => {
     expect(longestWriteMs).toBeLessThan(2000);
     expect(failed).toBe(0);
     expect(longestStartMs).toBeLessThan(USUAL_START_MS);
+  });
+
+  test('the disk of a running member has no IP addresses, so a copy of it cannot find the cluster', async () => {
+    const replace = await startPods(seed, nodes, { storesHosts: true });
+    const [node] = shuffled(cluster.nodes) as [SimNode];
+    await replace(node);
+    await cluster.advance(5000);
+    node.crash();
+    await replace(node);
+    expect(foundHosts.slice(nodes)).toEqual([nodes - 1, 0]);
   });
 
   /** Stops a follower, and cuts it off from another follower in one direction or both. */

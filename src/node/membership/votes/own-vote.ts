@@ -95,6 +95,11 @@ export class OwnVote {
     return !isOutdated && [configuration.voters, configuration.votersOutgoing].some(isLost);
   }
 
+  /** The start waits for something else, so the time as a newcomer has not begun. */
+  stillStarting(): void {
+    this.#readyMs = Infinity;
+  }
+
   sayGoodbye(): void {
     this.#phase = 'closing';
     this.#verdict = null;

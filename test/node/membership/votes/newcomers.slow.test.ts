@@ -18,6 +18,20 @@ test('a newcomer is ready at once, and votes after 30 s, although the leader has
   expect(world.voters).toHaveLength(4);
 });
 
+test('the 30 s of a newcomer begin after its wait for a link, when its service runs', async () => {
+  const world = await fleetOf(3, { voters: 5 });
+  const { cluster } = world;
+  const [follower] = followers(world);
+  const [fresh] = world.start();
+  cluster.network.cut(fresh!.address, follower!.address);
+  await cluster.advance('38s');
+  expect(fresh!.state).toBe('starting');
+  await cluster.advance('30s');
+  expect([fresh!.state, world.voters.length]).toEqual(['running', 3]);
+  await cluster.advance('10s');
+  expect(world.voters).toHaveLength(4);
+});
+
 test('a restart makes a spare a newcomer again, and the oldest proven spare gets the vote', async () => {
   const world = await fleetOf(3, { metadata: {} });
   for (let count = 0; count < 3; count++) await world.ready(world.start());
