@@ -88,7 +88,8 @@ await client.withElection('report', { repeat: true, value: node.name, signal, on
 });
 
 try {
-  await instance.close(); // hands over the shards
+  // Hands over the shards. In that second, busy connections end with a response, not in a request.
+  await Promise.all([instance.close(), sleep(1000)]);
   // A connection that a caller leaves open must not use up the time of the node.
   setTimeout(() => app.server.closeAllConnections(), 5000).unref();
   await app.close();
