@@ -31,7 +31,7 @@ while [ "$cell" -lt "$cells" ]; do
     -e "s/^( *labels: \\{ app: kvorum) \\}/\\1, app.kubernetes.io\\/part-of: kvorum-cells }/" \
     -e "s/\\{ app: kvorum/{ app: $name/" \
     -e "s/kvorum-([0-9])/$name-\\1/g" \
-    -e "s/\\.kvorum([:.])/.$name\\1/g" \
+    -e "s/([.,])kvorum([:.])/\\1$name\\2/g" \
     -e "s/kvorum-options/$name-options/" \
     -e 's/^( *)envFrom:$/&\
 \1  - configMapRef: { name: kvorum-cells }/' \

@@ -111,14 +111,14 @@ spec:
             - name: KVORUM_INITIAL_CLUSTER
               value: kvorum-0=kvorum-0.kvorum:7201,kvorum-1=kvorum-1.kvorum:7201,kvorum-2=kvorum-2.kvorum:7201
             - name: KVORUM_JOIN
-              value: kvorum-0.kvorum:7201,kvorum-1.kvorum:7201,kvorum-2.kvorum:7201
+              value: kvorum-0.kvorum:7201,kvorum-1.kvorum:7201,kvorum-2.kvorum:7201,kvorum:7201
             # The root of the volume belongs to root, so the node cannot make it private. Keep /data
             # for volumes that have their data there.
             - { name: KVORUM_DATA_DIR, value: /data/node }
             # The image is read-only. With compiled code on the volume, a restart takes half the CPU.
             - { name: NODE_COMPILE_CACHE, value: /data/.compile-cache }
             - { name: KVORUM_LISTEN, value: '0.0.0.0:7201' }
-            - { name: KVORUM_ADVERTISE, value: '$(KVORUM_NAME).kvorum.$(NAMESPACE).svc:7201' }
+            - { name: KVORUM_ADVERTISE, value: '$(KVORUM_NAME).kvorum:7201' }
             - { name: KVORUM_HTTP, value: '0.0.0.0:7101' }
             - { name: KVORUM_HTTP_ADVERTISE, value: 'http://$(KVORUM_NAME).kvorum.$(NAMESPACE).svc:7101' }
             # For commands of `kubectl exec`, whose default is the three ports of `kvorum local`.

@@ -9,8 +9,8 @@ image:
   # Names of the secrets for a private registry.
   pullSecrets: []
 
-# 3 or 5. Three members survive one failure, and five survive two. Three of five members are still a
-# majority, so no change between these two sizes can stop the cluster.
+# 3 or 5. Three members survive one failure, and five survive two. Scale down only while the first
+# three pods are ready; `helm upgrade` refuses it otherwise.
 replicas: 3
 
 # With OnDelete, an upgrade restarts no pod until you run ops/kubernetes/rollout.sh.

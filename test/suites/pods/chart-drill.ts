@@ -149,6 +149,7 @@ async function restore(release: Release, load: PodLoad): Promise<string> {
     assert.ok((JSON.parse(newest) as { revision: number }).revision >= Number(revision), newest);
   });
   const [stop = '', replace = '', start = ''] = restoreScripts();
+  await assert.rejects(release.namespace.bash(replace, path.join(ROOT, 'ops/helm')), /a node runs here\n$/u);
   let untilStop: readonly string[] = [];
   const experience = await load.during(async () => {
     await release.namespace.bash(`${stop}${replace}`, path.join(ROOT, 'ops/helm'));
@@ -181,6 +182,14 @@ export async function drillChart(drill: Drill): Promise<void> {
   await orderly('change an option', () => release.upgrade({ env: { KVORUM_QUOTA: '1GiB' } }));
   await orderly('roll back a wrong image', () => rollBackWrongImage(drill, release));
   await orderly('scale to five members', () => release.upgrade({ replicas: 5 }, 5));
+  await orderly('refuse to scale down while a member that stays is down', async () => {
+    await namespace.kubectl('delete', 'pod/kvorum-1', '--wait=false');
+    await assert.rejects(release.change({ replicas: 3 }), /cannot scale down while kvorum-1 is not ready/u);
+    await namespace.eventually('the new pod', async () => {
+      assert.ok((await namespace.pods('kvorum')).every(({ metadata }) => metadata.deletionTimestamp === undefined));
+    });
+    await release.awaitMembers(5);
+  });
   await orderly('scale to three members', () => release.upgrade({ replicas: 3 }));
   await drill.step('lose the volume of the leader', async () => {
     const { leader } = JSON.parse(await release.kvorum('status -o json')) as { leader: string };

@@ -9,7 +9,7 @@ import { until } from '../../integration/until.ts';
 export const PATIENCE_S = 600;
 
 export interface Pod {
-  readonly metadata: { readonly name: string; readonly uid: string };
+  readonly metadata: { readonly name: string; readonly uid: string; readonly deletionTimestamp?: string };
   readonly status: {
     readonly containerStatuses?: readonly {
       readonly ready: boolean;

@@ -37,8 +37,10 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- /* The first three pods bootstrap the cluster, and all others join it. */}}
 - name: KVORUM_INITIAL_CLUSTER
   value: {{ range $i := until 3 }}{{ if $i }},{{ end }}{{ $name }}-{{ $i }}={{ $name }}-{{ $i }}.{{ $name }}:7201{{ end }}
+{{- /* The last name stands for all pods. If the first three have lost their volumes, they find the
+others by it, and bootstrap no second cluster. */}}
 - name: KVORUM_JOIN
-  value: {{ range $i := until 3 }}{{ if $i }},{{ end }}{{ $name }}-{{ $i }}.{{ $name }}:7201{{ end }}
+  value: {{ range $i := until 3 }}{{ $name }}-{{ $i }}.{{ $name }}:7201,{{ end }}{{ $name }}:7201
 {{- /* The leader moves the votes, so scaling and a lost volume need no command. The value is the
 same for both sizes, so that scaling restarts no pod. */}}
 - { name: KVORUM_VOTERS, value: '5' }
@@ -46,7 +48,8 @@ same for both sizes, so that scaling restarts no pod. */}}
 - { name: KVORUM_DATA_DIR, value: /data/node }
 - { name: NODE_COMPILE_CACHE, value: /data/.compile-cache }
 - { name: KVORUM_LISTEN, value: '0.0.0.0:7201' }
-- { name: KVORUM_ADVERTISE, value: '$(KVORUM_NAME).{{ $name }}.$(NAMESPACE).svc:7201' }
+{{- /* Without the namespace, so that a copy of the volumes in another one does not dial these pods. */}}
+- { name: KVORUM_ADVERTISE, value: '$(KVORUM_NAME).{{ $name }}:7201' }
 {{- /* With TLS, the plain port serves only the commands of `kubectl exec`. */}}
 - { name: KVORUM_HTTP, value: '{{ if .Values.tls.existingSecret }}127.0.0.1{{ else }}0.0.0.0{{ end }}:7101' }
 - name: KVORUM_HTTP_ADVERTISE

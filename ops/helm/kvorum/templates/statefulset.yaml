@@ -1,5 +1,19 @@
 {{- $name := include "kvorum.name" . }}
 {{- $scheme := include "kvorum.scheme" . | upper }}
+{{- /* While pods are down, their votes move to the others, which may be those that would go. */}}
+{{- $current := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- if gt (dig "spec" "replicas" 0 $current | int) (int .Values.replicas) }}
+{{- range $i := until (int .Values.replicas) }}
+{{- $pod := lookup "v1" "Pod" $.Release.Namespace (printf "%s-%d" $name $i) }}
+{{- $isReady := false }}
+{{- range dig "status" "conditions" (list) $pod }}
+{{- if and (eq .type "Ready") (eq .status "True") }}{{ $isReady = true }}{{ end }}
+{{- end }}
+{{- if or (not $isReady) (dig "metadata" "deletionTimestamp" "" $pod) }}
+{{- fail (printf "cannot scale down while %s-%d is not ready, because the remaining members might have no majority. Repair that pod first" $name $i) }}
+{{- end }}
+{{- end }}
+{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
