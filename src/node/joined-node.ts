@@ -349,7 +349,7 @@ function createVoterLinks(
       );
     },
     waiting: () => {
-      exchange.read();
+      void exchange.read();
       members.ownVote.stillStarting();
     },
     mayLeaderReach: (id) => {
