@@ -19,8 +19,7 @@ x-environment: &environment
   KVORUM_SECRET: ${KVORUM_SECRET:?write the file .env as the head of compose.yaml shows}
   KVORUM_HTTP_TOKEN: ${KVORUM_HTTP_TOKEN:?write the file .env as the head of compose.yaml shows}
 
-x-member: &member
-  # Each service gets an image name of its own. The build cache makes them the same image.
+x-member: &member # Each service gets an image name of its own. The build cache makes them the same image.
   build: { context: ../.., dockerfile: ops/container/Dockerfile }
   restart: unless-stopped
   working_dir: /tmp
