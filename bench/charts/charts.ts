@@ -1,10 +1,12 @@
 /**
  * `node bench/charts/charts.ts` draws the charts of docs/images from the outputs of the benchmarks
- * in results/. docs/internals/benchmarks.md has the commands that write those.
+ * in results/, which measure.sh writes.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import type { SummaryRow } from '../everyday/everyday-report.ts';
 import type { Summary } from '../hosts/host-report.ts';
+import type { MachineInfo } from '../machine.ts';
 import { median, type Round } from '../result.ts';
 import { pairedBars, ratioDots, type Pair, type Ratios } from './drawings.ts';
 
@@ -14,23 +16,35 @@ const IMAGES = join(import.meta.dirname, '..', '..', 'docs', 'images');
 
 const duration = (ms: number): string =>
   ms >= 1000 ? `${Number((ms / 1000).toPrecision(2))} s` : `${Number(ms.toPrecision(2))} ms`;
+const count = (value: number): string => Number(value.toPrecision(2)).toLocaleString('en-US');
 const size = (mib: number): string => `${Math.round(mib)} MiB`;
 
 /** Returns the text of each chart, by its path. */
 export function charts(): Record<string, string> {
   return {
-    [join(IMAGES, 'against-etcd.svg')]: pairedBars('Beside etcd 3.5, three members each. Shorter is better', [
-      { title: "Writes resume after the leader's crash", ...ofCase('failover', 'ms'), format: duration },
-      { title: "A write if the leader's disk is slow", ...ofHosts('leader-slow-disk', 'laterP50Ms'), format: duration },
-      { title: 'A member is back after a partition', ...ofHosts('healed', 'readsAgainMs'), format: duration },
-      { title: 'A lone write', ...ofCase('lone-put', 'p50Ms'), format: duration },
+    [join(IMAGES, 'against-etcd.svg')]: pairedBars('Kvorum and etcd 3.5, three members each', [
+      { title: 'Writes per second (more is better)', ...ofCase('put', 'perSecond'), format: count },
+      { title: 'p99 latency of those writes', ...ofCase('put', 'p99Ms'), format: duration },
+      { title: 'Latency of a single caller', ...ofCase('lone-put', 'p50Ms'), format: duration },
+      { title: 'Latency under a light load', ...ofLight('p50Ms'), format: duration },
+      { title: "Pause if the leader's process crashes", ...ofCase('failover', 'ms'), format: duration },
+      { title: "Pause if the leader's machine vanishes", ...ofHosts('leader-vanishes', 'gapMs'), format: duration },
+      { title: "Latency if the leader's disk is slow", ...ofHosts('leader-slow-disk', 'laterP50Ms'), format: duration },
       { title: 'Memory of a member at rest', ...ofCase('rest', 'rssMiB'), format: size },
     ]),
     [join(IMAGES, 'shapes.svg')]: ratioDots('CPU time for the same work, Kvorum ÷ etcd. Left is better', ofShapes()),
   };
 }
 
-function outputOf(name: string): { readonly rounds: readonly Round[]; readonly summaries: readonly Summary[] } {
+/** Each output has one of the three lists. */
+interface Output {
+  readonly machine: MachineInfo;
+  readonly rounds: readonly Round[];
+  readonly summaries: readonly Summary[];
+  readonly summary: readonly SummaryRow[];
+}
+
+export function outputOf(name: string): Output {
   return JSON.parse(readFileSync(join(import.meta.dirname, 'results', `${name}.json`), 'utf8')) as never;
 }
 
@@ -49,11 +63,18 @@ function ofCase(name: string, figure: string): Values {
 }
 
 function ofHosts(name: Summary['case'], figure: string): Values {
-  const { summaries } = outputOf(name);
+  const { summaries } = outputOf('hosts');
   const of = (system: keyof Values): number => {
-    const summary = summaries.find((each) => each.system === system);
+    const summary = summaries.find((each) => each.case === name && each.system === system);
     return measured(summary?.figures[figure]?.median, `${name} of ${system}`);
   };
+  return { kvorum: of('kvorum'), etcd: of('etcd') };
+}
+
+function ofLight(figure: string): Values {
+  const rows = outputOf('light').summary.filter(({ shape, over }) => shape === 'rate-10' && over === null);
+  const of = (system: keyof Values): number =>
+    measured(rows.find((row) => row.system === system)?.figures[figure]?.median, `light of ${system}`);
   return { kvorum: of('kvorum'), etcd: of('etcd') };
 }
 

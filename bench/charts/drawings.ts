@@ -1,6 +1,6 @@
 /** Draws comparisons of Kvorum with etcd as SVG, in the colours of the manual's pictures. */
 
-/** One measurement of both systems. A lower value is better. */
+/** One measurement of both systems. A lower value is better, unless the title says otherwise. */
 export interface Pair {
   readonly title: string;
   readonly kvorum: number;

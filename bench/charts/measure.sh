@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Measures all figures of docs/reference/benchmarks.md, in about 40 minutes. It needs root, an idle
+# Measures all figures of docs/reference/benchmarks.md, in about 35 minutes. It needs root, an idle
 # machine, a checkout without changes, and the programs of `.ci/setup nightly`.
 #
 #   bench/charts/measure.sh FOLDER                writes FOLDER/NAME.json for each case
@@ -18,8 +18,6 @@ while read -r name arguments; do
   npm run -s bench -- $arguments -o json </dev/null >"$folder/$name.json"
 done <<'END'
 put         put --seconds 5 --vs etcd
-put-stream  put --via stream --seconds 5 --vs etcd
-put-etcd    put --via etcd --seconds 5 --vs etcd
 get         get --seconds 5 --vs etcd
 lone-put    put --clients 1 --seconds 4 --vs etcd
 light       light --seconds 10 --warmup 5 --vs etcd
@@ -28,8 +26,6 @@ hosts       hosts --case leader-vanishes,leader-slow-disk --system kvorum --vs e
 shapes      shapes --vs etcd
 with-lock   with-lock --seconds 2 --warmup 2 --vs etcd,redlock
 orders      orders --vs etcd,postgres
-updates     updates --vs etcd,redlock
 flows       flows --via stream --db new --seconds 5 --vs dbos
 rest        rest --seconds 3 --vs etcd
-records     records --keys 100000
 END

@@ -1,7 +1,7 @@
-import { readFileSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 
-import { charts } from '../../bench/charts/charts.ts';
+import { charts, outputOf } from '../../bench/charts/charts.ts';
 import { readPage } from './pages.ts';
 
 const README = readPage('README.md').replaceAll(/\s+/gu, ' ');
@@ -43,4 +43,15 @@ test('the charts show the stored outputs of the benchmarks', () => {
   for (const [path, svg] of Object.entries(charts())) {
     expect(readFileSync(path, 'utf8'), 'run `node bench/charts/charts.ts`').toBe(svg);
   }
+});
+
+test('all stored outputs are of the one commit and processor that the benchmarks name', () => {
+  const names = readdirSync(new URL('../../bench/charts/results', import.meta.url));
+  const machines = names.map((name) => outputOf(name.replace('.json', '')).machine);
+  const { commit, cpu } = machines[0]!;
+  for (const machine of machines) expect(machine).toMatchObject({ commit, cpu });
+  expect(commit).toMatch(/^[\da-f]+$/u);
+  const page = readPage('docs/reference/benchmarks.md').replaceAll(/\s+/gu, ' ');
+  expect(page).toContain(`commit \`${commit}\``);
+  expect(page).toContain(cpu.replaceAll('(R)', ''));
 });
