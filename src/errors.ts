@@ -88,7 +88,7 @@ export const ERRORS = {
    */
   ERR_MEMBERSHIP_BUSY: { status: 409, title: 'Another membership change is in progress', retryable: true },
   /**
-   * The learner did not catch up with the log within the time-out, and was not made a voter.
+   * The learner did not catch up with the log within the timeout, and was not made a voter.
    * Remedy: Check that it runs and is connected (`kvorum member list`), then try again with a
    * longer `timeout`.
    */
@@ -189,7 +189,7 @@ export const ERRORS = {
   ERR_IDEMPOTENCY_MISMATCH: { status: 422, title: 'Idempotency key was used for another request', retryable: false },
   /**
    * The caller exceeds its limits, and `reason` says which: `rate`, `requests` or `connections`; or
-   * a rate limit of `kvorum/kit` had no permit within the time-out. Remedy: Wait as long as
+   * a rate limit of `kvorum/kit` had no permit within the timeout. Remedy: Wait as long as
    * `Retry-After` or `details.retryAfterMs` says. If the load is wanted, raise `rate` or spread the
    * load over more members: docs/operate/access-control.md.
    */
@@ -197,7 +197,7 @@ export const ERRORS = {
   /** Kvorum has a bug. Remedy: Please report it, with the log lines that have the `requestId`. */
   ERR_INTERNAL: { status: 500, title: 'Internal error', retryable: false },
   /**
-   * There was no leader within the time-out: an election is under way, or a majority is down.
+   * There was no leader within the timeout: an election is under way, or a majority is down.
    * Remedy: Try again. If it lasts, see docs/operate/troubleshooting.md#no-leader.
    */
   ERR_NO_LEADER: { status: 503, title: 'No leader', retryable: true },
@@ -239,7 +239,7 @@ export const ERRORS = {
    */
   ERR_NO_INSTANCE: { status: 503, title: 'No instance of the service is registered', retryable: true },
   /**
-   * No instance owned the shard within the time-out. Remedy: Start an instance. `kvorum shards list
+   * No instance owned the shard within the timeout. Remedy: Start an instance. `kvorum shards list
    * NAME` shows why a shard waits.
    */
   ERR_NO_OWNER: { status: 503, title: 'The shard has no owner', retryable: true },

@@ -16,7 +16,7 @@ export async function checkShards(connection: Connection, nodes: readonly NodeRe
   const node = newestOf(nodes);
   const samples = node?.metrics!.labels('kvorum_shard_instance_failing') ?? [];
   const spaces = [...new Set(samples.map(({ space = '' }) => space))].slice(0, MAX_SPACES);
-  const help = `mend the cause; the instance returns by itself: ${manual('Failing instances', 'coordinate/sharding.md')}`;
+  const help = `fix the cause; the instance returns automatically: ${manual('Failing instances', 'coordinate/sharding.md')}`;
   return await Promise.all(
     spaces.map(async (space) => {
       const failing = samples.filter((sample) => sample['space'] === space);

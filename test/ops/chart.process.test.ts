@@ -1,4 +1,4 @@
-/** What the Helm chart renders without a cluster. test/suites/pods installs it on a real one. */
+/** Renders the Helm chart without a cluster. test/suites/pods installs it on a real one. */
 import { spawnSync, type SpawnSyncReturns } from 'node:child_process';
 import path from 'node:path';
 import { beforeEach, expect, test } from 'vitest';
