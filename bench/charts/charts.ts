@@ -26,7 +26,8 @@ export function charts(): Record<string, string> {
       { title: 'Writes per second (more is better)', ...ofCase('put', 'perSecond'), format: count },
       { title: 'p99 latency of those writes', ...ofCase('put', 'p99Ms'), format: duration },
       { title: 'Latency of a single caller', ...ofCase('lone-put', 'p50Ms'), format: duration },
-      { title: 'Latency under a light load', ...ofLight('p50Ms'), format: duration },
+      { title: 'Latency at 10 writes/s, new members', ...ofLight('rate-10', 'p50Ms'), format: duration },
+      { title: 'Latency at 200 writes/s, new members', ...ofLight('rate-200', 'p50Ms'), format: duration },
       { title: "Pause if the leader's process crashes", ...ofCase('failover', 'ms'), format: duration },
       { title: "Pause if the leader's machine vanishes", ...ofHosts('leader-vanishes', 'gapMs'), format: duration },
       { title: "Latency if the leader's disk is slow", ...ofHosts('leader-slow-disk', 'laterP50Ms'), format: duration },
@@ -71,8 +72,8 @@ function ofHosts(name: Summary['case'], figure: string): Values {
   return { kvorum: of('kvorum'), etcd: of('etcd') };
 }
 
-function ofLight(figure: string): Values {
-  const rows = outputOf('light').summary.filter(({ shape, over }) => shape === 'rate-10' && over === null);
+function ofLight(name: string, figure: string): Values {
+  const rows = outputOf('light').summary.filter(({ shape, over }) => shape === name && over === null);
   const of = (system: keyof Values): number =>
     measured(rows.find((row) => row.system === system)?.figures[figure]?.median, `light of ${system}`);
   return { kvorum: of('kvorum'), etcd: of('etcd') };
