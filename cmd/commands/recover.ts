@@ -35,7 +35,7 @@ const OPTIONS = {
   }),
   lost: option({
     flags: '--lost <name,...>',
-    description: 'all other voters, none of which will ever run again',
+    description: 'all other voters, none of which may run again with its old data',
     parse: names,
     fallback: undefined,
     callOnly: true,

@@ -85,11 +85,12 @@ export interface ServiceOptions<Db = unknown> {
    * Either way, `kvorum_kit_doubts_total` counts the doubt, and the process gets a warning, once
    * for each flow and code. `strict` also makes `onBug: 'hold'` the default.
    *
-   * - KVORUM_UNKNOWN_OUTCOME: a step with an undo has run out of attempts, and may have taken
-   *   effect. It is repeated until it succeeds or is refused, and the run is stuck meanwhile. A
-   *   refusal is a `NonRetryableError`, or an error with the `status` or `statusCode` 400, 402, 404
-   *   or 422. From 23 hours after its start, or a longer `retryFor`, only `retry` repeats the step,
-   *   also before an undo.
+   * - KVORUM_UNKNOWN_OUTCOME: a step with an undo or `irreversible` has run out of attempts, and
+   *   may have taken effect. The run is stuck. If the step does not use its key, the run waits for
+   *   an operator. Otherwise the step is repeated until it succeeds or is refused. A refusal is a
+   *   `NonRetryableError`, or an error with the `status` or `statusCode` 400, 402, 404 or 422. From
+   *   23 hours after its start, or a longer `retryFor`, only `retry` repeats the step, also before
+   *   an undo.
    * - KVORUM_REPEATED_ID: `kit_runs` has a finished run of the id. The start gets the outcome of
    *   that run, and the child of another parent fails with ERR_CAS_FAILED.
    * - KVORUM_LATE_COPY: the database has not stored a commit within a second. The run waits. If all
