@@ -185,3 +185,108 @@ test('a slow branch gets its sleep of a random length, although later results ha
   await world.cluster.advance('25s');
   expect([(await world.order()).state, world.effects]).toEqual(['finished', ['shipped']]);
 });
+
+test.each([
+  ['skip', ['charged', 'shipped']],
+  ['run', ['charged', 'checked', 'shipped']],
+] as const)('a step with added: %s behind an elapsed deadline holds no later replay', async (added, effects) => {
+  const world = await LedgerWorld.create();
+  const code =
+    (hasCheck: boolean): Code =>
+    (orders) =>
+      orders.flow('checkout', async (run) => {
+        await Promise.race([run.step('reserve', () => null), run.sleep('3s', { name: 'deadline' })]);
+        if (hasCheck) await run.step('check', world.effect('checked'), { added });
+        await run.step('charge', world.effect('charged'));
+        await run.sleep('20s');
+        await run.sleep('1m', { name: 'packing' });
+        await run.step('ship', world.effect('shipped'));
+      });
+  await world.up(code(false));
+  await world.start();
+  await world.cluster.advance('5s');
+  // The first replay stores the outcome of the added step, and the second has to get past it.
+  for (const time of ['40s', '80s']) {
+    await world.down();
+    await world.up(code(true));
+    await world.cluster.advance(time);
+  }
+  expect([(await world.order()).state, world.effects, world.reports]).toEqual(['finished', effects, []]);
+});
+
+test.each(['4s', 3100])('a removed sleep holds the run, and does not end a later sleep of %s', async (duration) => {
+  const world = await LedgerWorld.create();
+  const code =
+    (isOld: boolean): Code =>
+    (orders) =>
+      orders.flow('checkout', async (run) => {
+        if (isOld) await run.sleep('3s');
+        await run.step('charge', world.effect('charged'));
+        // The old owner crashes before it has stored the second sleep.
+        if (isOld) await world.delay(5000);
+        await run.sleep(duration);
+        await run.step('ship', world.effect('shipped'));
+      });
+  await world.up(code(true));
+  await world.start();
+  await world.cluster.advance('4s');
+  world.crash();
+  await world.up(code(false));
+  await world.cluster.advance('1m');
+  expect([(await world.order()).state, world.effects]).toEqual(['held', ['charged']]);
+
+  await world.down();
+  await world.up(code(true));
+  await world.cluster.advance('1m');
+  expect([(await world.order()).state, world.effects]).toEqual(['finished', ['charged', 'shipped']]);
+});
+
+test('an added step that has missed its deadline does not win in a replay with a slow branch', async () => {
+  const world = await LedgerWorld.create();
+  const code =
+    (cacheMs: number): Code =>
+    (orders) =>
+      orders.flow('checkout', async (run) => {
+        const reserve = async (): Promise<void> => {
+          await world.delay(cacheMs);
+          await run.step('reserve', world.effect('reserved'));
+          await run.sleep('30s');
+        };
+        const pay = async (): Promise<void> => {
+          const checked = run.step('check', () => world.delay(5000).then(() => true), { added: 'run' });
+          const isInTime = await Promise.race([checked, run.sleep('3s', { name: 'deadline' })]);
+          if (isInTime === true) await run.step('pay', world.effect('paid'));
+        };
+        await Promise.all([reserve(), pay()]);
+      });
+  await world.up(code(1));
+  await world.start();
+  await world.cluster.advance('10s');
+  await world.down();
+  await world.up(code(15_000));
+  await world.cluster.advance('1m');
+  expect([(await world.order()).state, world.effects]).toEqual(['finished', ['reserved']]);
+});
+
+test('a sleep that has won a race is found behind an added step', async () => {
+  const world = await LedgerWorld.create();
+  const code =
+    (hasCheck: boolean): Code =>
+    (orders) =>
+      orders.flow('checkout', async (run) => {
+        const pause = async (): Promise<void> => {
+          if (hasCheck) await run.step('check', world.effect('checked'), { added: 'skip' });
+          await run.sleep('3s');
+        };
+        await Promise.race([pause(), run.step('quote', () => world.delay(5000))]);
+        await run.step('charge', world.effect('charged'));
+        await run.sleep('30s', { name: 'packing' });
+      });
+  await world.up(code(false));
+  await world.start();
+  await world.cluster.advance('10s');
+  await world.down();
+  await world.up(code(true));
+  await world.cluster.advance('1m');
+  expect([(await world.order()).state, world.effects]).toEqual(['finished', ['charged']]);
+});

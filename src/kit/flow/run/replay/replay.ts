@@ -387,6 +387,7 @@ export class Replay implements ReplayFacts {
     this.isMisled = this.assumedAhead.size > 0 && this.#hasGoneOn;
     if (this.isMisled) return false;
     if (this.#passElapsed(now) || this.#bind(this.#sleeps.matchRest(now))) return true;
+    if (this.order.giveOptional()) return true;
     const [missing = ''] = [...this.#unasked, ...this.#owed.keys()];
     const added = [...this.#deferred.keys()].find((name) => !this.#begun.has(name));
     this.mismatch = mismatchReason({ missing, added, outcome: this.#outcome });

@@ -19,6 +19,9 @@ interface StoredResult {
   readonly begun: number;
   /** The function may ask for the result at another time, or not at all. */
   readonly isOptional: boolean;
+  /** Times at which the call began and ended, if the journal has them. */
+  readonly at?: number | undefined;
+  readonly end?: number | undefined;
 }
 
 export class ResultOrder {
@@ -47,11 +50,13 @@ export class ResultOrder {
   /** `entries`: in the order of their results. */
   constructor(entries: readonly (readonly [name: string, entry: JournalEntry])[]) {
     const results = entries.filter(([, { order }]) => order !== undefined);
-    this.#stored = results.map(([name, { order = 0, begun = 0, isOptional = false }]) => ({
+    this.#stored = results.map(([name, { order = 0, begun = 0, isOptional = false, at, end }]) => ({
       name,
       order,
       begun,
       isOptional,
+      at,
+      end,
     }));
     // Older versions do not mark the results that a replay never asks for.
     this.isChanged = results.some(([, { isOptional }]) => isOptional === undefined);
@@ -100,15 +105,42 @@ export class ResultOrder {
     return this.#advance();
   }
 
+  /**
+   * Gives the function an optional result that waits behind a result beyond `limit`. Returns
+   * whether there was such a result.
+   *
+   * Suppose that a deadline has lost its race, and has elapsed during a later sleep. Then a deploy
+   * adds a step before that sleep. The step's result is stored after that of the deadline, which
+   * waits until the function asks for the sleep. But the function needs the step's result first.
+   *
+   * A call overtakes only calls that had ended before it began. It may have lost a race to others.
+   */
+  giveOptional(): boolean {
+    let lastEnd = 0;
+    for (const [index, { name, isOptional, at = 0, end = Infinity }] of this.#stored.entries()) {
+      if (!this.#available.has(name)) continue;
+      if (isOptional && at > lastEnd) {
+        this.#stored.splice(index, 1);
+        this.#give(name);
+        return true;
+      }
+      lastEnd = Math.max(lastEnd, end);
+    }
+    return false;
+  }
+
   #advance(): boolean {
     const next = this.#next();
-    if (next === null) return false;
+    if (next !== null) this.#give(next);
+    return next !== null;
+  }
+
+  #give(name: string): void {
     this.#isQuiet = false;
     this.#begunBefore = this.#begun;
-    const give = this.#available.get(next)!;
-    this.#available.delete(next);
+    const give = this.#available.get(name)!;
+    this.#available.delete(name);
     give();
-    return true;
   }
 
   /** Returns the name of the result that the function may get now, or null. */

@@ -263,6 +263,8 @@ export class StoredSleeps {
     if (this.#isNeeded(sleep)) return true;
     if (this.#isPast(call, sleep, now) || this.#isLeftOut(sleep, now) || this.#hasSleepAhead(call)) return false;
     if (call.deadline === null && isElapsed(sleep.entry, now)) return false;
+    // The function is past the steps that followed the sleep, so a deploy may have removed it.
+    if (sleep.entry.next !== undefined && call.reached > sleep.entry.order!) return false;
     // A guess must last as long as the call asks for, but an ended sleep cannot be extended.
     const { guessedFrom } = this.#matchOf(call, sleep, now, isAmbiguous);
     return sleep.entry.order === undefined || guessedFrom === null || guessedFrom + call.ms <= now;
