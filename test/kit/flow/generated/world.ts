@@ -665,7 +665,7 @@ class World {
   async #finish(last: number): Promise<ReadonlyMap<string, string>> {
     let before = '';
     // A replay that passes a sleep takes 10 s. An hour skipped then would delay the next sleep.
-    if (this.#plan.isStrict) await this.#cluster.advance(QUIET_MS);
+    await this.#cluster.advance(QUIET_MS);
     for (let hours = 0; ; hours++) {
       await this.#hour(last + 2);
       const lists = this.#site.clients.map((client) => listRuns(client, 'orders', { limit: Infinity, now: this.#now }));
