@@ -21,8 +21,10 @@ const size = (mib: number): string => `${Math.round(mib)} MiB`;
 
 /** Returns the text of each chart, by its path. */
 export function charts(): Record<string, string> {
+  const { commit, cores, cpu } = outputOf('put').machine;
+  const caption = `Commit ${commit}. Servers and load share ${cores} cores: ${cpu.replaceAll('(R)', '')}`;
   return {
-    [join(IMAGES, 'against-etcd.svg')]: pairedBars('Kvorum and etcd 3.5, three members each', [
+    [join(IMAGES, 'against-etcd.svg')]: pairedBars('Kvorum and etcd 3.5, three members each', caption, [
       { title: 'Writes per second (more is better)', ...ofCase('put', 'perSecond'), format: count },
       { title: 'p99 latency of those writes', ...ofCase('put', 'p99Ms'), format: duration },
       { title: 'Latency of a single caller', ...ofCase('lone-put', 'p50Ms'), format: duration },
@@ -33,7 +35,11 @@ export function charts(): Record<string, string> {
       { title: "Latency if the leader's disk is slow", ...ofHosts('leader-slow-disk', 'laterP50Ms'), format: duration },
       { title: 'Memory of a member at rest', ...ofCase('rest', 'rssMiB'), format: size },
     ]),
-    [join(IMAGES, 'shapes.svg')]: ratioDots('CPU time for the same work, Kvorum ÷ etcd. Left is better', ofShapes()),
+    [join(IMAGES, 'shapes.svg')]: ratioDots(
+      'CPU time for the same work, Kvorum ÷ etcd. Left is better',
+      caption,
+      ofShapes(),
+    ),
   };
 }
 

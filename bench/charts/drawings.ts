@@ -19,6 +19,7 @@ export interface Ratios {
 const WIDTH = 820;
 const MARGIN = 24;
 const HEAD = 52;
+const FOOT = 30;
 
 const STYLE = `
     svg { --page: #ffffff; --line: #5b6673; --edge: #c9d1d9; --text: #1b232c; --soft: #56616d; --main: #0b7468; --other: #aab4bf; }
@@ -37,7 +38,7 @@ const STYLE = `
   `;
 
 /** Returns two bars for each pair. The units differ, so each pair has a scale of its own. */
-export function pairedBars(title: string, pairs: readonly Pair[]): string {
+export function pairedBars(title: string, caption: string, pairs: readonly Pair[]): string {
   const [left, longest, rowHeight] = [380, 350, 52];
   const rows = pairs.flatMap(({ title: name, format, ...values }, row) => {
     const top = HEAD + row * rowHeight;
@@ -52,11 +53,11 @@ export function pairedBars(title: string, pairs: readonly Pair[]): string {
     });
     return [text(MARGIN, top + 23, name), ...bars];
   });
-  return document(title, HEAD + pairs.length * rowHeight + 8, rows);
+  return document(title, caption, HEAD + pairs.length * rowHeight + 8, rows);
 }
 
 /** Returns a dot with its range for each row, on a logarithmic axis with 1 in its middle. */
-export function ratioDots(title: string, rows: readonly Ratios[]): string {
+export function ratioDots(title: string, caption: string, rows: readonly Ratios[]): string {
   const [middle, half, rowHeight] = [460, 320, 24];
   const doublings = Math.ceil(Math.max(1, ...rows.flatMap(({ min, max }) => [-Math.log2(min), Math.log2(max)])));
   const xOf = (ratio: number): number => Math.round(middle + (half * Math.log2(ratio)) / doublings);
@@ -74,20 +75,22 @@ export function ratioDots(title: string, rows: readonly Ratios[]): string {
       text(xOf(max) + 10, y + 5, median.toFixed(2), 'class="soft"'),
     ];
   });
-  return document(title, bottom + 36, [...grid, ...dots]);
+  return document(title, caption, bottom + 36, [...grid, ...dots]);
 }
 
 function text(x: number, y: number, content: string, attributes = ''): string {
   return `<text x="${x}" y="${y}"${attributes && ` ${attributes}`}>${content}</text>`;
 }
 
-function document(title: string, height: number, elements: readonly string[]): string {
+function document(title: string, caption: string, bottom: number, elements: readonly string[]): string {
+  const height = bottom + FOOT;
   const all = [
     `<title>${title}</title>`,
     `<style>${STYLE}</style>`,
     `<rect class="page" x="0.5" y="0.5" width="${WIDTH - 1}" height="${height - 1}" rx="10"/>`,
     text(MARGIN, 32, title, 'class="head"'),
     ...elements,
+    text(MARGIN, bottom + 12, caption, 'class="soft"'),
   ];
   const size = `viewBox="0 0 ${WIDTH} ${height}" width="${WIDTH}" height="${height}"`;
   return `<svg xmlns="http://www.w3.org/2000/svg" ${size} role="img">\n  ${all.join('\n  ')}\n</svg>\n`;
