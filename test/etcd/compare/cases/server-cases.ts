@@ -18,6 +18,14 @@ async function statuses(side: Side): Promise<Message[]> {
 }
 
 /**
+ * Commits an entry without an effect through each member. etcd responds to a membership change
+ * before its leader counts it as applied, and never responds to a change that arrives in between.
+ */
+async function finishMemberChange(side: Side): Promise<void> {
+  for (const client of side.clients) await client.call('KV.DeleteRange', { key: 'absent' });
+}
+
+/**
  * Sends a request to the gateway. `hasOwnText`: each JSON parser words the error itself. Debian
  * builds etcd with a later gateway than etcd's releases, whose errors lack the field `error`.
  */
@@ -79,14 +87,19 @@ export const SERVER_CASES: readonly Case[] = [
         side.urls.map((url) => members.filter(({ clientURLs }) => clientURLs[0] === url).length),
       );
       side.record('promote a voter', await side.client.call('Cluster.MemberPromote', { ID: header['member_id'] }));
+      await finishMemberChange(side);
       await side.call('Cluster.MemberRemove', { ID: NO_MEMBER });
+      await finishMemberChange(side);
       await side.call('Cluster.MemberPromote', { ID: NO_MEMBER });
+      await finishMemberChange(side);
       await side.call('Cluster.MemberUpdate', { ID: NO_MEMBER });
       await side.call('Cluster.MemberAdd');
       await side.call('Cluster.MemberAdd', { peerURLs: ['no URL'] });
       const { peerURLs } = members.find(({ ID }) => ID === header['member_id'])!;
+      await finishMemberChange(side);
       const { error } = await side.client.call('Cluster.MemberUpdate', { ID: header['member_id'], peerURLs });
       side.record('update a member to its own address', error ?? 'accepted');
+      await finishMemberChange(side);
       side.record('add a member twice', await side.client.call('Cluster.MemberAdd', { peerURLs }));
     },
   },
