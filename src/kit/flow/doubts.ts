@@ -7,11 +7,21 @@
 import type { KitContext } from '../types.ts';
 import type { RunName } from './record/describe-run.ts';
 
+const OLD_KEY_RISK = 'The provider may have forgotten its idempotency key, so check there for a second effect';
+const OLD_KEY_GUARD =
+  'a step that has an undo or irreversible: true, and awaits no run or message, stops for an operator instead';
+
 const CAUSES = {
   unknown_outcome: {
     fact: 'has no result, but may have taken effect',
     risk: 'If the flow catches the error, nothing undoes that effect',
     stop: 'The run is stuck until the outcome is known',
+  },
+  old_key: {
+    fact: 'was repeated more than 23 hours after it began',
+    risk: OLD_KEY_RISK,
+    stop: `${OLD_KEY_RISK}. Only ${OLD_KEY_GUARD}`,
+    remedy: OLD_KEY_GUARD,
   },
   repeated_id: {
     fact: 'has finished before, and is started again',
@@ -37,6 +47,8 @@ const CAUSES = {
     fact: 'has ended before, and its record does not tell which messages it has read',
     risk: 'Its messages are deleted, and one may have come after that end',
     stop: 'Its messages are deleted, and onError gets their names',
+    // A run that has ended cannot stop.
+    remedy: 'onError gets their names',
   },
 } as const;
 
@@ -71,10 +83,8 @@ export function reportDoubt(
   const warned = warnings.get(metrics.doubts) ?? new Set();
   if (warned.has(`${cause} ${flow} ${ownSequel}`)) return;
   warnings.set(metrics.doubts, warned.add(`${cause} ${flow} ${ownSequel}`));
-  const { fact, risk, stop } = CAUSES[cause];
+  const { fact, risk, stop, remedy } = { remedy: 'the service stops there', ...CAUSES[cause] };
   const subject = `${call === undefined ? '' : `${call} of `}the run ${JSON.stringify(id)}`;
-  // A run that has ended cannot stop.
-  const remedy = cause === 'unread_message' ? 'onError gets their names' : 'the service stops there';
   const sequel = isStrict === true ? stop : `${risk}. With strict: true, ${remedy}`;
   process.emitWarning(
     `service ${service}, flow ${flow}: ${subject} ${fact}. ${ownSequel || sequel}. Further runs are only counted`,

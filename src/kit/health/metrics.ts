@@ -20,7 +20,7 @@ export class KitMetrics {
   readonly doubts = counter(
     this.registry,
     'doubts_total',
-    'Times that a run could repeat or lose an effect, where a strict service stops, by cause: unknown_outcome, ' +
+    'Times that a run could repeat or lose an effect, by cause: unknown_outcome, old_key, ' +
       'repeated_id, other_input, late_copy, unnamed_sleep, unread_message',
     ['flow', 'cause'],
   );

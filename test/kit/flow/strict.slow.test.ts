@@ -100,6 +100,7 @@ describe('a step with an unknown outcome', () => {
     await world.call(({ orders, flow }) => orders.retry(flow, ID));
     await world.cluster.advance('3s');
     expect(bank.calls).toBe(calls + 1);
+    expect([...world.doubts]).toEqual(['unknown_outcome']);
     expect((await world.order()).reason).toContain('forgotten its key');
     await world.call(({ orders, flow }) => orders.settle(flow, ID, { step: 'charge', result: 'r-1', note: 'booked' }));
     await world.cluster.advance('1s');
@@ -643,6 +644,70 @@ describe('a payment without an undo whose answers are lost', () => {
     await world.up((orders) => orders.flow('checkout', (run) => run.step('charge', work, { attempts: 1 })), STRICT);
     await world.start();
     expect([(await world.order()).state, [...world.doubts]]).toEqual(['failed', []]);
+  });
+});
+
+describe('a step that is repeated after its provider may have forgotten the key', () => {
+  interface Outage {
+    readonly duration?: string;
+    readonly strict?: boolean;
+    readonly limits?: StepOptions;
+    readonly usesKey?: boolean;
+  }
+
+  test.for<[string, Outage, number, string[]]>([
+    ['is reported', {}, 2, ['old_key']],
+    ['is reported without strict', { strict: false, limits: { irreversible: true } }, 2, ['old_key']],
+    ['is prevented by irreversible', { limits: { irreversible: true } }, 1, ['unknown_outcome']],
+    ['is not reported within 23 hours', { duration: '22h' }, 2, []],
+    ['is not reported within retryFor', { limits: { retryFor: '3d' } }, 2, []],
+    ['is not reported without a key', { usesKey: false }, 2, []],
+  ])('the repetition after a crash %s', async ([, outage, expectedCalls, doubts]) => {
+    const { duration = '2d', strict = true, limits = {}, usesKey = true } = outage;
+    const world = await LedgerWorld.create();
+    let calls = 0;
+    const charge = async (attempt: StepAttempt): Promise<void> => {
+      if (usesKey) world.effect('charge')(attempt);
+      if (++calls === 1) await new Promise(() => undefined);
+    };
+    const code: Code = (orders) =>
+      orders.flow('checkout', async (run) => {
+        await run.step('reserve', world.effect('reserve'));
+        await run.step('charge', charge, limits);
+        await run.step('ship', world.effect('ship'));
+      });
+    await world.up(code, { strict });
+    await world.start();
+    world.crash();
+    await world.cluster.skip(duration);
+    await world.up(code, { strict });
+    await world.cluster.advance('20s');
+    expect([calls, [...world.doubts]]).toEqual([expectedCalls, doubts]);
+  });
+
+  test('an owner also reports its own late attempts, while they still fail', async () => {
+    const world = await LedgerWorld.create();
+    const charge = ({ key }: StepAttempt): Promise<never> => Promise.reject(new Error(`no answer to ${key}`));
+    const limits = { attempts: 1000, maxPause: '1s' };
+    await world.up((orders) => orders.flow('checkout', (run) => run.step('charge', charge, limits)), STRICT);
+    await world.start();
+    expect([...world.doubts]).toEqual([]);
+    await world.cluster.skip('1d');
+    await world.cluster.advance('2s');
+    expect([...world.doubts]).toEqual(['old_key']);
+  });
+
+  test('the first attempt after a long sleep and an outage is no repetition', async () => {
+    const world = await LedgerWorld.create();
+    const code: Code = (orders) =>
+      orders.flow('checkout', (run) => run.sleep('2d').then(() => run.step('charge', world.effect('charge'))));
+    await world.up(code, STRICT);
+    await world.start();
+    world.crash();
+    await world.cluster.skip('4d');
+    await world.up(code, STRICT);
+    await world.cluster.advance('20s');
+    expect([world.effects, [...world.doubts]]).toEqual([['charge'], []]);
   });
 });
 

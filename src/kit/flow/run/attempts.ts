@@ -128,6 +128,10 @@ export interface AttemptOptions {
   readonly untilSettled?: boolean | undefined;
   /** If present, a failure ends the attempts only if it is settled. */
   readonly doubt?: OutcomeDoubt | undefined;
+  /** Whether the step began so long ago that its provider may have forgotten the key. */
+  readonly isKeyOld: () => boolean;
+  /** Called after an attempt with such a key, if an earlier attempt may have taken effect. */
+  readonly onOldKey: () => void;
   /** Earlier attempts may have sent requests, for example those of an earlier owner. */
   readonly isRepetition: boolean;
   /** Ends the pauses. No further attempt follows. */
@@ -261,6 +265,8 @@ export async function attempt(
     let pauseMs: number;
     // Earlier attempts cannot take effect any more.
     const wasCertain = isCertain();
+    // An expired doubt allows only the attempt of an operator, who was told to ask the provider.
+    const isLateRepetition = (!wasCertain || requests.hasOpen()) && options.isKeyOld() && doubt?.isExpired !== true;
     control.attemptBegins();
     try {
       const result = await call(earlier + attempts + 1);
@@ -311,6 +317,8 @@ export async function attempt(
       }
       onFailure?.({ error, attempts, countedAttempts, isAttempt, isLast: isEnd, retryAfterMs: askedMs, pauseMs });
       if (isEnd) return failure(error, isSettled);
+    } finally {
+      if (isLateRepetition && isKeyUsed()) options.onOldKey();
     }
     // A run may be evicted during this pause only if the journal can store all that the loop knows.
     // It has no fields for `refusals` and `successes`, and cannot wait for an unanswered request.

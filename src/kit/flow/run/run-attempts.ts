@@ -3,6 +3,7 @@ import { KvorumError } from '../../../errors.ts';
 import type { SpanOptions } from '../../calls/spans.ts';
 import type { KitEnvironment } from '../../types.ts';
 import { NonRetryableError } from '../../calls/non-retryable-error.ts';
+import { reportDoubt } from '../doubts.ts';
 import { resultName, storedValue } from '../records.ts';
 import type { StoredBackOff } from '../records.ts';
 import type { Activity, AttemptControl } from '../repair/attempt-control.ts';
@@ -13,6 +14,7 @@ import type { AttemptResult, FailedAttempt, StepOutcome } from './attempts.ts';
 import { pauseAfterLosses } from './lost-owners.ts';
 import type { DeclaredFlow, DeclaredStep, RunAttemptOptions, Resident, RunOwner } from './run-types.ts';
 import type { Stall } from './stall-watch.ts';
+import { keyLifetimeMs, startOfStep } from './step-doubt.ts';
 import { stepKey } from './step-key.ts';
 import type { KeyedRun } from './step-key.ts';
 
@@ -155,6 +157,9 @@ export class RunAttempts {
     });
     let { failures } = earlier;
     let wasInDoubt = doubt?.isOpen === true;
+    const ownStart = environment.wallNow();
+    // The database remembers a transaction, and the journal does not store when an undo began.
+    const hasKeyAge = fields.type === 'step' && purpose !== 'undo';
     const stallOf = stalls.begin();
     // Without a spread: this code runs for each step.
     const attempts = attempt(work, {
@@ -168,6 +173,11 @@ export class RunAttempts {
       untilSuccess: given.untilSuccess,
       untilSettled: given.untilSettled,
       doubt,
+      isKeyOld: () =>
+        hasKeyAge &&
+        environment.wallNow() - startOfStep(run.journal, name, ownStart) >= keyLifetimeMs(given.limits?.retryForMs),
+      onOldKey: () =>
+        reportDoubt(context, 'old_key', { flow: run.flow.name, id: run.id }, `the step ${decodeURIComponent(name)}`),
       beginsAfterStop: given.beginsAfterStop,
       attempt: { key, signal: shard.signal },
       attempts: Math.max(1, given.attempts - earlier.failures),

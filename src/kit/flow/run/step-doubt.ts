@@ -32,6 +32,19 @@ const KEYLESS = `It has used no idempotency key, so a repetition may take effect
 
 type DoubtedRun = Pick<FailedRun, 'earlierReason' | 'journal' | 'now' | 'report' | 'reportUnknown' | 'save'>;
 
+/** With a long `retryFor`, a step declares that its provider keeps the key for that long. */
+export function keyLifetimeMs(retryForMs = 0): number {
+  return Math.max(KEY_MS, retryForMs);
+}
+
+/** Returns the time at which any owner first began a step. `ownStart`: when this owner began it. */
+export function startOfStep({ entries }: Journal, name: string, ownStart: number): number {
+  const { at = ownStart } = entries.get(name) ?? {};
+  // After a crash, only the result before the step may tell when the step began.
+  const { end = at } = [...entries.values()].find(({ next }) => next?.includes(name)) ?? {};
+  return Math.min(at, end);
+}
+
 export function isStuckInDoubt({ record }: Journal): boolean {
   return record.stuck?.startsWith(UNKNOWN) === true;
 }
@@ -98,14 +111,12 @@ export class StepDoubt implements OutcomeDoubt {
   }
 
   get isExpired(): boolean {
-    const { entries } = this.#run.journal;
-    const { at = this.#createdAt, hasChild } = entries.get(this.#name) ?? {};
-    const all = [...entries.values()];
-    // After a crash, only the result before the step may tell when the step began.
-    const { end = at } = all.find(({ next }) => next?.includes(this.#name)) ?? {};
-    const limitMs = this.isKeyless ? (this.#retryForMs ?? KEY_MS) : Math.max(KEY_MS, this.#retryForMs ?? 0);
+    const { journal } = this.#run;
+    const limitMs = this.isKeyless ? (this.#retryForMs ?? KEY_MS) : keyLifetimeMs(this.#retryForMs);
     const hasAttempts = (this.#keyUse.keylessAttempts ?? 0) < this.#attempts;
-    if (hasAttempts && this.#run.now() < Math.min(at, end) + limitMs) return false;
+    if (hasAttempts && this.#run.now() < startOfStep(journal, this.#name, this.#createdAt) + limitMs) return false;
+    const { hasChild } = journal.entries.get(this.#name) ?? {};
+    const all = [...journal.entries.values()];
     // A step that waits for a run or a message is meant to take days, and each deploy repeats it.
     return hasChild !== true && !all.some(({ inStep, order }) => inStep === this.#name && order === undefined);
   }
