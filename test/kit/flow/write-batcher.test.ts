@@ -1,7 +1,8 @@
-/** Counts the commits of runs that write at the same time. A commit takes 4 ms of virtual time. */
+/** Tests the commits of runs that write at the same time. A commit takes 4 ms of virtual time. */
 import { expect, test } from 'vitest';
 
 import { put, type Shard } from '../../../src/client/index.ts';
+import { ownedShard } from '../../../src/kit/cells/cell-shard.ts';
 import { WriteBatcher } from '../../../src/kit/flow/write-batcher.ts';
 import type { KitContext } from '../../../src/kit/types.ts';
 import { VirtualTime } from '../../../src/testing/virtual-time.ts';
@@ -70,4 +71,22 @@ test('256 runs have two commits under way', async () => {
 test('runs with quick steps do not wait for runs with slow steps', async () => {
   const { endedAtMs } = await play(16, 20, (run) => (run < 8 ? 0 : 30));
   expect(Math.max(...endedAtMs.slice(0, 8))).toBeLessThanOrEqual(22 * (COMMIT_MS + 1));
+});
+
+test('each write is committed only on the condition that its shard is still owned', async () => {
+  const time = new VirtualTime();
+  const conditionsOf = new Map<unknown, readonly unknown[]>();
+  const txn = (request: Readonly<Record<'if' | 'then', readonly unknown[]>>): Promise<{ succeeded: boolean }> => {
+    for (const operation of request.then) conditionsOf.set(operation, request.if);
+    return Promise.resolve({ succeeded: true });
+  };
+  const context = { environment: time.process(() => 0), client: { txn } } as unknown as KitContext;
+  const batcher = new WriteBatcher(context, { pending: null });
+  const writes = Array.from({ length: 8 }, (_, number) => ({
+    shard: { space: 'orders', number, token: number + 1 } as unknown as Shard,
+    operation: put(`run ${number}`, ''),
+  }));
+  await time.settle(Promise.all(writes.map(({ shard, operation }) => batcher.write(shard, () => [operation]))));
+  expect(new Set(conditionsOf.values()).size).toBeLessThan(writes.length);
+  for (const { shard, operation } of writes) expect(conditionsOf.get(operation)).toContainEqual(ownedShard(shard));
 });
