@@ -99,9 +99,9 @@ export interface ServiceOptions<Db = unknown> {
    *   has begun without `strict`.
    * - KVORUM_UNREAD_MESSAGE: a restore has brought back a run that ended more than `keepRuns` ago,
    *   and it has messages that it may not have read. `onError` gets their names.
-   * - KVORUM_OLD_KEY: a step was repeated with its key after those 23 hours. The run goes on. In a
-   *   strict service, this concerns steps with neither an undo nor `irreversible`, and steps that
-   *   wait for a run or message.
+   * - KVORUM_OLD_KEY: a step was repeated with its key more than 23 hours after its start, or after
+   *   a longer `retryFor`. As an exception, even a strict run does not stop for this if the step
+   *   has neither an undo nor `irreversible`, or waits for a run or message.
    *
    * The second, third and fifth need a database, and `keepRuns` above 0.
    */
