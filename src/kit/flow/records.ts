@@ -117,6 +117,11 @@ export interface JournalEntry {
   /** Number of steps and waits that the flow had begun when it got the result. */
   readonly begun?: number;
   /**
+   * Present if the flow has got this result in the middle of a replay, as with an added step: the
+   * highest `order` that the replay had reached. The result itself gets a higher `order`.
+   */
+  readonly givenAfter?: number;
+  /**
    * Start of the first attempt, or of the wait, in milliseconds since 1970. A new owner that
    * repeats a step counts from its own first attempt, unless the step has an entry. Entries of
    * older versions have no times.

@@ -685,6 +685,30 @@ describe('a step that is repeated after its provider may have forgotten the key'
     expect([calls, [...world.doubts]]).toEqual([expectedCalls, doubts]);
   });
 
+  test('an irreversible step also stops if an added step has got its result first', async () => {
+    const world = await LedgerWorld.create();
+    let calls = 0;
+    const never = new Promise(() => undefined);
+    const charge = (attempt: StepAttempt): unknown => {
+      world.effect('charge')(attempt);
+      return ++calls === 1 ? never : null;
+    };
+    const code: Code = (orders) =>
+      orders.flow('checkout', (run) =>
+        Promise.all([
+          run.step('check', () => (calls === 0 ? never : null), { added: 'run' }),
+          world.delay(500).then(() => run.step('charge', charge, { irreversible: true })),
+        ]),
+      );
+    await world.up(code, STRICT);
+    await world.start();
+    world.crash();
+    await world.cluster.skip('2d');
+    await world.up(code, STRICT);
+    await world.cluster.advance('20s');
+    expect([calls, (await world.order()).state]).toEqual([1, 'stuck']);
+  });
+
   test('an owner also reports its own late attempts, while they still fail', async () => {
     const world = await LedgerWorld.create();
     const charge = ({ key }: StepAttempt): Promise<never> => Promise.reject(new Error(`no answer to ${key}`));

@@ -277,8 +277,9 @@ export class RunCalls implements CalledRun {
     this.#open.set(name, open);
     this.#messages.keep(name, open);
     if (!this.#replay.hasBegun(name)) this.#journal.begins(name, open);
-    // An earlier owner stored all results before it began a step.
-    const isRepetition = this.#run.isTakenOver;
+    // An earlier owner stored all results before it began a step. But an added step can get a new
+    // result while a slower branch has not yet reached a step that the earlier owner began.
+    const isRepetition = this.#run.isTakenOver || this.#replay.hasBegun(name);
     this.#run.stepBegins();
     const hasUndo = type === 'step' && step.undo !== undefined;
     const hasEffect = hasUndo || step.isIrreversible === true || (type === 'step' && stored?.isInDoubt === true);
@@ -348,6 +349,7 @@ export class RunCalls implements CalledRun {
       ...fields,
       order: this.#journal.nextOrder(),
       begun: this.#run.order.begun,
+      ...(fields.isOptional && this.#run.order.earlyFields),
       at,
       end,
       started,
@@ -445,7 +447,8 @@ export class RunCalls implements CalledRun {
   #recordChildren(name: string, single: ChildOutcome | null): JournalEntry {
     const journal = this.#journal;
     const { id: _, ...outcome } = single ?? { id: '' };
-    const entry = { ...journal.entries.get(name)!, order: journal.nextOrder(), begun: this.#run.order.begun };
+    const { begun, earlyFields } = this.#run.order;
+    const entry = { ...journal.entries.get(name)!, order: journal.nextOrder(), begun, ...earlyFields };
     try {
       journal.set(name, { ...entry, ...outcome });
     } catch (error) {
@@ -509,7 +512,7 @@ export class RunCalls implements CalledRun {
    * The run is past an added call. A run that is being undone only passes it, to reach its undos.
    */
   #skip(name: string, fields: JournalEntry): undefined {
-    if (!this.#isAborting) this.#skipped.set(name, fields);
+    if (!this.#isAborting) this.#skipped.set(name, { ...fields, ...this.#run.order.earlyFields });
     this.#waits.races.ended(name);
     return undefined;
   }

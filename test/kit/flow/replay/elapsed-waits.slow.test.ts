@@ -187,14 +187,16 @@ test('a slow branch gets its sleep of a random length, although later results ha
 });
 
 test.each([
-  ['skip', ['charged', 'shipped']],
-  ['run', ['charged', 'checked', 'shipped']],
-] as const)('a step with added: %s behind an elapsed deadline holds no later replay', async (added, effects) => {
+  ['skip', false, ['charged', 'shipped']],
+  ['run', false, ['charged', 'checked', 'shipped']],
+  ['run', true, ['charged', 'checked', 'shipped']],
+] as const)('added: %s behind an elapsed deadline holds no replay (open wait: %s)', async (added, waits, effects) => {
   const world = await LedgerWorld.create();
   const code =
     (hasCheck: boolean): Code =>
     (orders) =>
       orders.flow('checkout', async (run) => {
+        if (hasCheck && waits) void run.waitFor('cancel', { added: 'run' });
         await Promise.race([run.step('reserve', () => null), run.sleep('3s', { name: 'deadline' })]);
         if (hasCheck) await run.step('check', world.effect('checked'), { added });
         await run.step('charge', world.effect('charged'));
@@ -268,7 +270,46 @@ test('an added step that has missed its deadline does not win in a replay with a
   expect([(await world.order()).state, world.effects]).toEqual(['finished', ['reserved']]);
 });
 
-test('a sleep that has won a race is found behind an added step', async () => {
+test.each([true, false])(
+  'an added step never beats a message from before its start (deploy: %s)',
+  async (isDeployed) => {
+    const world = await LedgerWorld.create();
+    const code =
+      (hasCheck: boolean, cacheMs = 1): Code =>
+      (orders) =>
+        orders.flow('checkout', async (run) => {
+          const reserve = async (): Promise<void> => {
+            await world.delay(cacheMs);
+            await run.step('reserve', world.effect('reserved'));
+            await run.sleep('1m');
+          };
+          const pay = async (): Promise<void> => {
+            const stopped = run.waitFor('stop').then(() => false);
+            if (!hasCheck) return void (await stopped);
+            await world.delay(2000);
+            const checked = run.step('check', () => world.delay(9000).then(() => true), { added: 'run' });
+            if (await Promise.race([stopped, checked])) await run.step('pay', world.effect('paid'));
+          };
+          await Promise.all([reserve(), pay()]);
+        });
+    await world.up(code(!isDeployed));
+    await world.start();
+    await world.call(({ orders, flow }) => orders.send(flow, ID, 'stop'));
+    await world.cluster.advance('1s');
+    if (isDeployed) {
+      await world.down();
+      await world.up(code(true));
+      await world.wake();
+    }
+    await world.cluster.advance('15s');
+    await world.down();
+    await world.up(code(true, 15_000));
+    await world.cluster.advance('1m');
+    expect([(await world.order()).state, world.effects]).toEqual(['finished', ['reserved']]);
+  },
+);
+
+test.each(['3s', '4s'])('a sleep that has won a race is found behind an added step, as %s', async (duration) => {
   const world = await LedgerWorld.create();
   const code =
     (hasCheck: boolean): Code =>
@@ -276,7 +317,7 @@ test('a sleep that has won a race is found behind an added step', async () => {
       orders.flow('checkout', async (run) => {
         const pause = async (): Promise<void> => {
           if (hasCheck) await run.step('check', world.effect('checked'), { added: 'skip' });
-          await run.sleep('3s');
+          await run.sleep(hasCheck ? duration : '3s');
         };
         await Promise.race([pause(), run.step('quote', () => world.delay(5000))]);
         await run.step('charge', world.effect('charged'));

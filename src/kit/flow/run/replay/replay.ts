@@ -382,7 +382,8 @@ export class Replay implements ReplayFacts {
     if (this.#bind(this.#matchSleeps(now))) return true;
     if (this.isStill) this.order.isChanged = true;
     if (this.order.quiet()) return true;
-    if (this.isComplete || !this.isStill || isBusy || this.#conflict !== null) return false;
+    if (this.isComplete || !this.isStill || this.#conflict !== null) return false;
+    if (isBusy) return this.order.giveOptional();
     if (this.#skipAdded(now)) return true;
     this.isMisled = this.assumedAhead.size > 0 && this.#hasGoneOn;
     if (this.isMisled) return false;

@@ -19,9 +19,8 @@ interface StoredResult {
   readonly begun: number;
   /** The function may ask for the result at another time, or not at all. */
   readonly isOptional: boolean;
-  /** Times at which the call began and ended, if the journal has them. */
-  readonly at?: number | undefined;
-  readonly end?: number | undefined;
+  /** See `JournalEntry.givenAfter`. */
+  readonly givenAfter?: number | undefined;
 }
 
 export class ResultOrder {
@@ -30,6 +29,8 @@ export class ResultOrder {
   /** Results that the function waits for, and that are available. */
   readonly #available = new Map<string, () => void>();
   #begun = 0;
+  /** Highest order of the stored results that the function has got, without optional results. */
+  #reached = 0;
   /** `begun` when the function got its last result. */
   #begunBefore = -1;
   /** True if the event loop has run all microtasks since the last result. */
@@ -50,13 +51,12 @@ export class ResultOrder {
   /** `entries`: in the order of their results. */
   constructor(entries: readonly (readonly [name: string, entry: JournalEntry])[]) {
     const results = entries.filter(([, { order }]) => order !== undefined);
-    this.#stored = results.map(([name, { order = 0, begun = 0, isOptional = false, at, end }]) => ({
+    this.#stored = results.map(([name, { order = 0, begun = 0, isOptional = false, givenAfter }]) => ({
       name,
       order,
       begun,
       isOptional,
-      at,
-      end,
+      givenAfter,
     }));
     // Older versions do not mark the results that a replay never asks for.
     this.isChanged = results.some(([, { isOptional }]) => isOptional === undefined);
@@ -80,6 +80,11 @@ export class ResultOrder {
   /** Number of steps and waits that the function has begun. */
   get begun(): number {
     return this.#begun;
+  }
+
+  /** Fields for the entry of a new result that the function gets now, ahead of stored results. */
+  get earlyFields(): Pick<JournalEntry, 'givenAfter'> {
+    return this.isComplete ? {} : { givenAfter: this.#reached };
   }
 
   begin(): void {
@@ -113,20 +118,16 @@ export class ResultOrder {
    * adds a step before that sleep. The step's result is stored after that of the deadline, which
    * waits until the function asks for the sleep. But the function needs the step's result first.
    *
-   * A call overtakes only calls that had ended before it began. It may have lost a race to others.
+   * A result overtakes only results that it also preceded when it was new. So a race that it has
+   * lost stays lost.
    */
   giveOptional(): boolean {
-    let lastEnd = 0;
-    for (const [index, { name, isOptional, at = 0, end = Infinity }] of this.#stored.entries()) {
-      if (!this.#available.has(name)) continue;
-      if (isOptional && at > lastEnd) {
-        this.#stored.splice(index, 1);
-        this.#give(name);
-        return true;
-      }
-      lastEnd = Math.max(lastEnd, end);
-    }
-    return false;
+    const available = this.#stored.filter(({ name }) => this.#available.has(name));
+    const optional = available.find(({ isOptional }) => isOptional);
+    if (optional?.givenAfter === undefined || optional.givenAfter >= available[0]!.order) return false;
+    this.#stored.splice(this.#stored.indexOf(optional), 1);
+    this.#give(optional.name);
+    return true;
   }
 
   #advance(): boolean {
@@ -158,6 +159,7 @@ export class ResultOrder {
     if (stored === undefined) return this.#available.keys().next().value ?? null;
     if (!stored.isOptional && stored.order > this.limit) return null;
     this.#stored.splice(index, 1);
+    if (!stored.isOptional) this.#reached = Math.max(this.#reached, stored.order);
     return stored.name;
   }
 }

@@ -70,6 +70,7 @@ export class StoredSleeps {
   readonly #index = new SleepIndex<StoredSleep>();
   /** Deferred calls of `run.sleep` that have no stored sleep yet. */
   readonly #waiting = new Set<SleepCall>();
+  readonly #entries: readonly JournalEntry[];
   readonly #isUnasked: (name: string) => boolean;
 
   /** `isUnasked`: the name is that of a position for which the function has not asked. */
@@ -77,6 +78,7 @@ export class StoredSleeps {
     entries: readonly (readonly [name: string, entry: JournalEntry])[],
     isUnasked: (name: string) => boolean,
   ) {
+    this.#entries = entries.map(([, entry]) => entry);
     this.#isUnasked = isUnasked;
     const waits = groupBy(
       entries.filter(([name]) => isWaitName(name) && !isNumberedSleep(name) && isUnasked(name)),
@@ -264,10 +266,15 @@ export class StoredSleeps {
     if (this.#isPast(call, sleep, now) || this.#isLeftOut(sleep, now) || this.#hasSleepAhead(call)) return false;
     if (call.deadline === null && isElapsed(sleep.entry, now)) return false;
     // The function is past the steps that followed the sleep, so a deploy may have removed it.
-    if (sleep.entry.next !== undefined && call.reached > sleep.entry.order!) return false;
+    if (sleep.entry.next !== undefined && call.reached > sleep.entry.order! && !this.#mayHaveWon(sleep)) return false;
     // A guess must last as long as the call asks for, but an ended sleep cannot be extended.
     const { guessedFrom } = this.#matchOf(call, sleep, now, isAmbiguous);
     return sleep.entry.order === undefined || guessedFrom === null || guessedFrom + call.ms <= now;
+  }
+
+  /** A parallel call has ended later. If it has lost a race, it leads to the same steps. */
+  #mayHaveWon({ entry: sleep }: StoredSleep): boolean {
+    return this.#entries.some(({ order = 0, at = Infinity }) => order > sleep.order! && at < sleep.end!);
   }
 
   /** Builds the match, and decides whether it is a guess: see `SleepMatch.guessedFrom`. */

@@ -434,6 +434,7 @@ export class RunWaits {
       ...fields,
       order: journal.nextOrder(),
       begun: order.begun,
+      ...order.earlyFields,
       ...(at !== undefined && { at }),
       end,
       ...(taken !== null && { message: taken.id }),
