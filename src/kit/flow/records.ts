@@ -117,8 +117,8 @@ export interface JournalEntry {
   /** Number of steps and waits that the flow had begun when it got the result. */
   readonly begun?: number;
   /**
-   * Present if the flow has got this result in the middle of a replay, as with an added step: the
-   * highest `order` that the replay had reached. The result itself gets a higher `order`.
+   * Present if the flow has needed this result in the middle of a replay, as with an added step:
+   * the highest `order` that the replay had reached. The result itself gets a higher `order`.
    */
   readonly givenAfter?: number;
   /**

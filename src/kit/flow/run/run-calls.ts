@@ -46,7 +46,7 @@ import { keyFields, stepKey } from './step-key.ts';
 import type { KeyFields } from './step-key.ts';
 import { DoubtedErrors } from './uncaught-doubts.ts';
 import { undoField } from './end/undo.ts';
-import type { RunWaits, WaitFields } from './waits/run-waits.ts';
+import type { RunWaits } from './waits/run-waits.ts';
 import { prolonged, startOfWait, warnOfAmbiguity } from './waits/wait-limit.ts';
 import type { WaitPromise } from './waits/wait-races.ts';
 
@@ -349,7 +349,6 @@ export class RunCalls implements CalledRun {
       ...fields,
       order: this.#journal.nextOrder(),
       begun: this.#run.order.begun,
-      ...(fields.isOptional && this.#run.order.earlyFields),
       at,
       end,
       started,
@@ -447,8 +446,7 @@ export class RunCalls implements CalledRun {
   #recordChildren(name: string, single: ChildOutcome | null): JournalEntry {
     const journal = this.#journal;
     const { id: _, ...outcome } = single ?? { id: '' };
-    const { begun, earlyFields } = this.#run.order;
-    const entry = { ...journal.entries.get(name)!, order: journal.nextOrder(), begun, ...earlyFields };
+    const entry = { ...journal.entries.get(name)!, order: journal.nextOrder(), begun: this.#run.order.begun };
     try {
       journal.set(name, { ...entry, ...outcome });
     } catch (error) {
@@ -543,7 +541,7 @@ export class RunCalls implements CalledRun {
         continue;
       }
       const stored = prolonged(this.#journal.entries.get(call.name), request, guessedFrom);
-      const fields = this.#waitFields(request, stored, isOptional, inStep);
+      const fields = this.#waits.fieldsOf(request, stored, isOptional, inStep);
       if (permission === 'skip') return this.#skip(call.name, { ...fields, isSkipped: true });
       if (this.#hasFailed || this.#run.hasLeft || (machine.hasOutcome && inStep === undefined)) return forever();
       if (stored === undefined && !this.#mayBeginWait(request, isInner)) return forever();
@@ -576,26 +574,6 @@ export class RunCalls implements CalledRun {
     if (!run.isStrict || this.#journal.record.isStrict !== true) return true;
     run.foundBug('in a strict service, a sleep with a number or date needs the option name');
     return false;
-  }
-
-  /** A wait that an older version has stored stays in the form of that version. */
-  #waitFields(
-    request: WaitRequest,
-    stored: JournalEntry | undefined,
-    isOptional: boolean,
-    inStep: string | undefined,
-  ): WaitFields {
-    const { type } = request;
-    if (stored !== undefined && stored.after === undefined) return { type, isOptional };
-    const given = request.duration ?? (request.isTimeoutNumber && !isOptional ? request.timeoutMs! : undefined);
-    const { after = this.#journal.lastOrder, duration = given } = stored ?? {};
-    return {
-      type,
-      isOptional,
-      after,
-      ...(duration !== undefined && { duration }),
-      ...(inStep !== undefined && { inStep }),
-    };
   }
 
   /** A sleep has got a sleep of the journal. */
@@ -683,6 +661,7 @@ export class RunCalls implements CalledRun {
     this.#names.add(name);
     if (this.#isInStep) this.clock.ignore(name);
     if (this.#run.hasLeft) this.#owner.resume(this.#run);
+    this.#run.order.markEarlyResult(this.#journal);
     this.#replay.asked(name);
     this.#run.moved();
     this.#run.check();

@@ -270,46 +270,52 @@ test('an added step that has missed its deadline does not win in a replay with a
   expect([(await world.order()).state, world.effects]).toEqual(['finished', ['reserved']]);
 });
 
-test.each([true, false])(
-  'an added step never beats a message from before its start (deploy: %s)',
-  async (isDeployed) => {
-    const world = await LedgerWorld.create();
-    const code =
-      (hasCheck: boolean, cacheMs = 1): Code =>
-      (orders) =>
-        orders.flow('checkout', async (run) => {
-          const reserve = async (): Promise<void> => {
-            await world.delay(cacheMs);
-            await run.step('reserve', world.effect('reserved'));
-            await run.sleep('1m');
-          };
-          const pay = async (): Promise<void> => {
-            const stopped = run.waitFor('stop').then(() => false);
-            if (!hasCheck) return void (await stopped);
-            await world.delay(2000);
-            const checked = run.step('check', () => world.delay(9000).then(() => true), { added: 'run' });
-            if (await Promise.race([stopped, checked])) await run.step('pay', world.effect('paid'));
-          };
-          await Promise.all([reserve(), pay()]);
-        });
-    await world.up(code(!isDeployed));
-    await world.start();
-    await world.call(({ orders, flow }) => orders.send(flow, ID, 'stop'));
-    await world.cluster.advance('1s');
-    if (isDeployed) {
-      await world.down();
-      await world.up(code(true));
-      await world.wake();
-    }
-    await world.cluster.advance('15s');
+test.each([
+  ['begins after it, in unchanged code', false, false],
+  ['begins after it, in a deploy', true, false],
+  ['ends first, but is awaited later', true, true],
+])('an added step does not beat a message in a slow replay if it %s', async (_, isDeployed, isEarly) => {
+  const world = await LedgerWorld.create();
+  const code =
+    (hasCheck: boolean, cacheMs = 1): Code =>
+    (orders) =>
+      orders.flow('checkout', async (run) => {
+        const reserve = async (): Promise<void> => {
+          await world.delay(cacheMs);
+          await run.step('reserve', world.effect('reserved'));
+          await run.sleep('1m');
+        };
+        const check = () => run.step('check', () => true, { added: 'run' });
+        const pay = async (): Promise<void> => {
+          const stopped = run.waitFor('stop').then(() => false);
+          if (!hasCheck) return void (await stopped);
+          const early = isEarly ? check() : null;
+          await world.delay(2000);
+          if (await Promise.race([stopped, early ?? check()])) await run.step('pay', world.effect('paid'));
+        };
+        await Promise.all([reserve(), pay()]);
+      });
+  await world.up(code(!isDeployed));
+  await world.start();
+  await world.call(({ orders, flow }) => orders.send(flow, ID, 'stop'));
+  await world.cluster.advance('1s');
+  if (isDeployed) {
     await world.down();
-    await world.up(code(true, 15_000));
-    await world.cluster.advance('1m');
-    expect([(await world.order()).state, world.effects]).toEqual(['finished', ['reserved']]);
-  },
-);
+    await world.up(code(true, 500));
+    await world.wake();
+  }
+  await world.cluster.advance('15s');
+  await world.down();
+  await world.up(code(true, 20_000));
+  await world.cluster.advance('90s');
+  expect([(await world.order()).state, world.effects]).toEqual(['finished', ['reserved']]);
+});
 
-test.each(['3s', '4s'])('a sleep that has won a race is found behind an added step, as %s', async (duration) => {
+test.each([
+  ['3s', false],
+  ['4s', false],
+  ['4s', true],
+])('a sleep that has won a race is found behind an added step, as %s (crash: %s)', async (duration, crashes) => {
   const world = await LedgerWorld.create();
   const code =
     (hasCheck: boolean): Code =>
@@ -319,15 +325,21 @@ test.each(['3s', '4s'])('a sleep that has won a race is found behind an added st
           if (hasCheck) await run.step('check', world.effect('checked'), { added: 'skip' });
           await run.sleep(hasCheck ? duration : '3s');
         };
-        await Promise.race([pause(), run.step('quote', () => world.delay(5000))]);
+        if (crashes) await run.step('load', () => null);
+        await Promise.race([pause(), run.step('quote', () => world.delay(8000))]);
         await run.step('charge', world.effect('charged'));
-        await run.sleep('30s', { name: 'packing' });
+        await run.sleep('1m', { name: 'packing' });
       });
   await world.up(code(false));
   await world.start();
-  await world.cluster.advance('10s');
+  await world.cluster.advance('4s');
+  if (crashes) {
+    world.crash();
+    await world.up(code(false));
+  }
+  await world.cluster.advance('35s');
   await world.down();
   await world.up(code(true));
-  await world.cluster.advance('1m');
+  await world.cluster.advance('100s');
   expect([(await world.order()).state, world.effects]).toEqual(['finished', ['charged']]);
 });

@@ -11,6 +11,7 @@
  * Stored results come before new ones. Only an optional result, or `isChanged`, breaks the order.
  */
 import type { JournalEntry } from '../../records.ts';
+import type { Journal } from '../journal.ts';
 
 interface StoredResult {
   readonly name: string;
@@ -47,6 +48,8 @@ export class ResultOrder {
   isStrict = false;
   /** Order of the last position whose result the function may get so far. See StoredSleeps. */
   limit = Infinity;
+  /** New result that has come ahead of stored results, as long as the function reacts to it. */
+  #earlyResult: string | null = null;
 
   /** `entries`: in the order of their results. */
   constructor(entries: readonly (readonly [name: string, entry: JournalEntry])[]) {
@@ -82,9 +85,17 @@ export class ResultOrder {
     return this.#begun;
   }
 
-  /** Fields for the entry of a new result that the function gets now, ahead of stored results. */
+  /** Fields for the entry of an added call that the function needs to continue its replay. */
   get earlyFields(): Pick<JournalEntry, 'givenAfter'> {
     return this.isComplete ? {} : { givenAfter: this.#reached };
+  }
+
+  /** The function makes a call. If an early result has led to it, later replays need that too. */
+  markEarlyResult(journal: Pick<Journal, 'entries' | 'set'>): void {
+    if (this.#earlyResult === null) return;
+    const entry = journal.entries.get(this.#earlyResult);
+    if (entry?.order !== undefined && entry.givenAfter === undefined)
+      journal.set(this.#earlyResult, { ...entry, ...this.earlyFields });
   }
 
   begin(): void {
@@ -107,6 +118,7 @@ export class ResultOrder {
   /** The event loop has run all microtasks. Returns whether the function got a result. */
   quiet(): boolean {
     this.#isQuiet = true;
+    this.#earlyResult = null;
     return this.#advance();
   }
 
@@ -118,8 +130,8 @@ export class ResultOrder {
    * adds a step before that sleep. The step's result is stored after that of the deadline, which
    * waits until the function asks for the sleep. But the function needs the step's result first.
    *
-   * A result overtakes only results that it also preceded when it was new. So a race that it has
-   * lost stays lost.
+   * A result overtakes only results that it also preceded when it was new, and only if the
+   * function then went on at once. A function that waited may have seen the other results first.
    */
   giveOptional(): boolean {
     const available = this.#stored.filter(({ name }) => this.#available.has(name));
@@ -160,6 +172,7 @@ export class ResultOrder {
     if (!stored.isOptional && stored.order > this.limit) return null;
     this.#stored.splice(index, 1);
     if (!stored.isOptional) this.#reached = Math.max(this.#reached, stored.order);
+    this.#earlyResult = stored.order === 0 && !this.isComplete ? stored.name : null;
     return stored.name;
   }
 }

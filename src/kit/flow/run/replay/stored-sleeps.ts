@@ -70,7 +70,7 @@ export class StoredSleeps {
   readonly #index = new SleepIndex<StoredSleep>();
   /** Deferred calls of `run.sleep` that have no stored sleep yet. */
   readonly #waiting = new Set<SleepCall>();
-  readonly #entries: readonly JournalEntry[];
+  readonly #entries: readonly (readonly [name: string, entry: JournalEntry])[];
   readonly #isUnasked: (name: string) => boolean;
 
   /** `isUnasked`: the name is that of a position for which the function has not asked. */
@@ -78,7 +78,7 @@ export class StoredSleeps {
     entries: readonly (readonly [name: string, entry: JournalEntry])[],
     isUnasked: (name: string) => boolean,
   ) {
-    this.#entries = entries.map(([, entry]) => entry);
+    this.#entries = entries;
     this.#isUnasked = isUnasked;
     const waits = groupBy(
       entries.filter(([name]) => isWaitName(name) && !isNumberedSleep(name) && isUnasked(name)),
@@ -274,7 +274,12 @@ export class StoredSleeps {
 
   /** A parallel call has ended later. If it has lost a race, it leads to the same steps. */
   #mayHaveWon({ entry: sleep }: StoredSleep): boolean {
-    return this.#entries.some(({ order = 0, at = Infinity }) => order > sleep.order! && at < sleep.end!);
+    // After a crash, a step counts from its repetition, and only `next` shows that it began before.
+    const earlier = this.#entries.filter(([, { order = Infinity }]) => order < sleep.order!);
+    const begun = new Set(earlier.flatMap(([, { next = [] }]) => next));
+    return this.#entries.some(
+      ([name, { order = 0, at = Infinity }]) => order > sleep.order! && (at < sleep.end! || begun.has(name)),
+    );
   }
 
   /** Builds the match, and decides whether it is a guess: see `SleepMatch.guessedFrom`. */

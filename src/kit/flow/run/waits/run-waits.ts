@@ -148,6 +148,26 @@ export class RunWaits {
     return this.#waits.size > 0 || this.#run.children.isAwaited;
   }
 
+  /** A wait that an older version has stored stays in the form of that version. */
+  fieldsOf(
+    request: WaitRequest,
+    stored: JournalEntry | undefined,
+    isOptional: boolean,
+    inStep: string | undefined,
+  ): WaitFields {
+    const { type } = request;
+    if (stored !== undefined && stored.after === undefined) return { type, isOptional };
+    const given = request.duration ?? (request.isTimeoutNumber && !isOptional ? request.timeoutMs! : undefined);
+    const { after = this.#run.journal.lastOrder, duration = given } = stored ?? {};
+    return {
+      type,
+      isOptional,
+      after,
+      ...(duration !== undefined && { duration }),
+      ...(inStep !== undefined && { inStep }),
+    };
+  }
+
   /**
    * Begins a wait, and resolves with its result. Its deadline goes into the next commit, even while
    * a step is open. Otherwise a replay after a crash would count the duration anew.
@@ -434,7 +454,6 @@ export class RunWaits {
       ...fields,
       order: journal.nextOrder(),
       begun: order.begun,
-      ...order.earlyFields,
       ...(at !== undefined && { at }),
       end,
       ...(taken !== null && { message: taken.id }),
