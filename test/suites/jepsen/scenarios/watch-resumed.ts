@@ -149,6 +149,12 @@ async function snapshotInBetween(stage: Stage): Promise<void> {
 async function whatIsGone(stage: Stage, record: WatchRecord, from: number, client: Client): Promise<void> {
   const leader = await stage.leader();
   await client.compact(record.lastRevision);
+  // A watch from a revision reads the history of its node, which may lag behind the leader.
+  for (const node of stage.lab.nodes) {
+    const hasCompacted = async (): Promise<boolean> =>
+      (await stage.metric(node, 'kvorum_kv_compacted_revision')) === record.lastRevision;
+    stage.must(await stage.comes(hasCompacted, END_TIMEOUT_MS), `${node.name} has applied the compaction`);
+  }
   try {
     for await (const batch of client.watch({ prefix: PREFIX, from })) {
       stage.must(false, `a watch from ${from}, which is compacted, gave revision ${batch.revision}`);
