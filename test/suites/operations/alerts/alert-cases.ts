@@ -1,4 +1,5 @@
 /** The incidents and the routine of the alert drill. Each leaves a healthy cluster behind. */
+import { X509Certificate } from 'node:crypto';
 import { readFileSync, rmSync, statfsSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
@@ -140,7 +141,8 @@ export const CASES: readonly AlertCase[] = [
     says: /authority.*kvorum-ca/u,
     cause: async (watched) => {
       await ageAuthority(watched);
-      await renewCertificates(watched);
+      const authority = new X509Certificate(readFileSync(path.join(watched.site.home, 'ca.crt')));
+      await renewCertificates(watched, authority.validToDate);
       return () => renewAuthority(watched);
     },
   },
@@ -222,10 +224,12 @@ async function distribute({ site }: WatchedSite): Promise<void> {
   await site.runOn('prometheus', copies.join('\n'), site.home);
 }
 
-async function renewCertificates(watched: WatchedSite): Promise<void> {
+/** New certificates last a year, unless their authority ends before, at `cappedAt`. */
+async function renewCertificates(watched: WatchedSite, cappedAt?: Date): Promise<void> {
   const sinceSeconds = Math.floor(Date.now() / 1000);
   await watched.site.install(await follow(watched, 'Renewing certificates'));
-  const renewed = `kvorum_tls_not_after_seconds >= ${sinceSeconds + (365 * DAY_MS) / 1000}`;
+  const end = cappedAt ? `== ${cappedAt.getTime() / 1000}` : `>= ${sinceSeconds + (365 * DAY_MS) / 1000}`;
+  const renewed = `kvorum_tls_not_after_seconds ${end}`;
   await until(async () => (await watched.prometheus.query(renewed)).length === NAMES.length, {
     what: 'all members serve their new certificates',
     pollMs: 1000,
