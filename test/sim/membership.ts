@@ -196,7 +196,9 @@ export class Membership {
         gone: this.gone,
         mayVote: (other) =>
           configuration.voters.includes(other) ||
-          progress.some(({ id: follower, match }) => follower === other && match >= configurationIndex),
+          // The leader also tracks a removed member for a while.
+          (configuration.learners.includes(other) &&
+            progress.some(({ id: follower, match }) => follower === other && match >= configurationIndex)),
         newcomer: () => (role === 'leader' && !isJoint(configuration) ? this.#newcomer() : null),
       });
       if (change === null) return;
