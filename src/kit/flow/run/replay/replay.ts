@@ -422,7 +422,9 @@ export class Replay implements ReplayFacts {
    * The function stands still at an added call, and positions are left: the run is past the call.
    */
   #skipAdded(now: number): boolean {
-    const call = [...this.#deferred.values()].find(({ added }) => added !== undefined);
+    const staysOpen = ({ name, isDecided }: DeferredCall): boolean =>
+      this.order.isAhead && this.#begun.has(name) && !isDecided;
+    const call = [...this.#deferred.values()].find((each) => each.added !== undefined && !staysOpen(each));
     if (call === undefined) return false;
     if (!call.isDecided && this.#areAllPassable(now)) this.#assume(this.#unasked);
     this.#moved();

@@ -32,6 +32,8 @@ export class ResultOrder {
   #begun = 0;
   /** Highest order of the stored results that the function has got, without optional results. */
   #reached = 0;
+  /** Highest order of the results that `giveOptional` has overtaken. */
+  #overtaken = 0;
   /** `begun` when the function got its last result. */
   #begunBefore = -1;
   /** True if the event loop has run all microtasks since the last result. */
@@ -68,6 +70,15 @@ export class ResultOrder {
   /** The function has got all results of the journal that are not optional. */
   get isComplete(): boolean {
     return this.#stored.every(({ isOptional }) => isOptional);
+  }
+
+  /**
+   * The function has got a result from `giveOptional`, but not yet those that it has overtaken.
+   * The cause may be a slow branch instead of changed code, so the journal decides meanwhile: its
+   * results keep their order, and its open waits stay open.
+   */
+  get isAhead(): boolean {
+    return this.#reached < this.#overtaken;
   }
 
   /** A result waits for its turn. */
@@ -136,7 +147,9 @@ export class ResultOrder {
   giveOptional(): boolean {
     const available = this.#stored.filter(({ name }) => this.#available.has(name));
     const optional = available.find(({ isOptional }) => isOptional);
-    if (optional?.givenAfter === undefined || optional.givenAfter >= available[0]!.order) return false;
+    const next = this.#stored.find(({ isOptional }) => !isOptional);
+    if (optional?.givenAfter === undefined || next === undefined || optional.givenAfter >= next.order) return false;
+    this.#overtaken = Math.max(this.#overtaken, available[available.indexOf(optional) - 1]?.order ?? 0);
     this.#stored.splice(this.#stored.indexOf(optional), 1);
     this.#give(optional.name);
     return true;
@@ -167,7 +180,7 @@ export class ResultOrder {
     const isNext = stored === undefined ? first === -1 : stored.isOptional || index === first;
     const isExpected = isNext && (stored === undefined || stored.begun <= this.#begun);
     if (!this.#isQuiet && (this.isStrict || !(hasReacted && isExpected))) return null;
-    if (!isNext && !this.isChanged) return null;
+    if (this.isAhead ? index > first : !isNext && !this.isChanged) return null;
     if (stored === undefined) return this.#available.keys().next().value ?? null;
     if (!stored.isOptional && stored.order > this.limit) return null;
     this.#stored.splice(index, 1);
