@@ -261,7 +261,8 @@ export class InspectApi implements Inspection {
   }
 
   /** Replaces the ids of members by their names. */
-  #named({ leader, unhealthy, ...status }: ReportedStatus): MemberStatus {
+  #named(reported: ReportedStatus): MemberStatus {
+    const { leader, unhealthy, stillLinked: _, ...status } = reported;
     const names = new Map(this.#options.replica.machine.members.map(({ id, name }) => [id, name]));
     const others = [...unhealthy].map(([id, health]) => [names.get(id) ?? id, health] as const);
     return {

@@ -72,7 +72,8 @@ export class Inspector implements MemberPart {
       leasesOf: (space) => shards().get(space)?.instances.keys() ?? [],
       hasInstance: (lease) => shards().spaceOf(lease) !== undefined,
     });
-    const reporter = new StatusReporter({ env, replica, store, unhealthy, requests });
+    const isLinked = (id: string): boolean => messenger.isLinked(id);
+    const reporter = new StatusReporter({ env, replica, store, unhealthy, isLinked, requests });
     const status = () => reporter.status();
     this.exchange = new StatsExchange({
       env,

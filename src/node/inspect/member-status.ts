@@ -18,6 +18,16 @@ export interface ReportedStatus {
   readonly unhealthy: UnhealthyMembers;
   /** Absent from a member of an earlier release. */
   readonly requests?: readonly RequestRate[];
+  /** Unhealthy members to which this one has a link. Absent from a member of an earlier release. */
+  readonly stillLinked?: readonly NodeId[];
+}
+
+/**
+ * Returns whether the reporting member can reach `id`. A suspicion alone does not rule that out,
+ * because gossip also spreads the suspicions of a node that lacks its own link to `id`.
+ */
+export function isReachable({ unhealthy, stillLinked = [] }: ReportedStatus, id: NodeId): boolean {
+  return !unhealthy.has(id) || (unhealthy.get(id) === 'suspect' && stillLinked.includes(id));
 }
 
 export interface StatusReporterOptions {
@@ -25,6 +35,7 @@ export interface StatusReporterOptions {
   readonly replica: Replica;
   readonly store: Pick<Store, 'diskSpace'>;
   readonly unhealthy: () => UnhealthyMembers;
+  readonly isLinked: (id: NodeId) => boolean;
   readonly requests: () => readonly RequestRate[];
 }
 
@@ -44,7 +55,8 @@ export class StatusReporter {
 
   status(): ReportedStatus {
     this.#readDisk();
-    const { replica, unhealthy, requests } = this.#options;
+    const { replica, isLinked, requests } = this.#options;
+    const unhealthy = this.#options.unhealthy();
     return {
       leader: replica.softState.leader,
       term: replica.term,
@@ -54,8 +66,9 @@ export class StatusReporter {
         reads: replica.pendingReads,
         entries: Math.max(0, replica.core.status().commit - replica.machine.appliedIndex),
       },
-      unhealthy: unhealthy(),
+      unhealthy,
       requests: requests(),
+      stillLinked: [...unhealthy.keys()].filter(isLinked),
     };
   }
 

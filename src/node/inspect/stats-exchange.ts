@@ -7,7 +7,7 @@ import type { NodeId } from '../../raft/types.ts';
 import type { Messenger, Question } from '../peers/messenger.ts';
 import type { Environment } from '../platform/env.ts';
 import { FRAME } from '../peers/frame-kinds.ts';
-import type { ReportedStatus } from './member-status.ts';
+import { isReachable, type ReportedStatus } from './member-status.ts';
 import { createSeries, type NodeStats } from './node-stats.ts';
 import { decodeStats, encodeStats, type StatsMessage } from './stats-frames.ts';
 
@@ -129,12 +129,12 @@ export class StatsExchange {
   }
 
   /**
-   * Returns whether another member sees `id` alive and has a link to it; null until that member
-   * reports. False if it is of an earlier release that does not tell.
+   * Returns whether another member can reach `id`; null until that member reports. False if it is
+   * of an earlier release that does not tell.
    */
   reaches(member: NodeId, id: NodeId): boolean | null {
     const report = this.of(member);
-    if (report?.isFresh === true) return report.status?.unhealthy.has(id) === false;
+    if (report?.isFresh === true) return report.status !== null && isReachable(report.status, id);
     return this.#options.messenger.isLinked(member) && !this.#speaks(member) ? false : null;
   }
 

@@ -84,15 +84,25 @@ export function decodeStats(bytes: Uint8Array): StatsMessage {
 
 const HEALTH = ['suspect', 'unreachable'] as const;
 
-function encodeStatus({ leader, term, disk, queues, unhealthy, requests }: ReportedStatus): unknown[] {
+function encodeStatus({
+  leader,
+  term,
+  disk,
+  queues,
+  unhealthy,
+  requests,
+  stillLinked = [],
+}: ReportedStatus): unknown[] {
   const space = disk === null ? null : [disk.freeBytes, disk.sizeBytes];
   const others = [...unhealthy].map(([id, health]) => [id, HEALTH.indexOf(health)]);
   const fields = [leader, term, space, [queues.writes, queues.reads, queues.entries], others];
-  return requests === undefined ? fields : [...fields, requests.map(({ principal, rate }) => [principal, rate])];
+  return requests === undefined
+    ? fields
+    : [...fields, requests.map(({ principal, rate }) => [principal, rate]), stillLinked];
 }
 
 function statusOf(value: unknown): ReportedStatus {
-  const [leader, term, disk, queues, others, requests] = listOf(value);
+  const [leader, term, disk, queues, others, requests, stillLinked] = listOf(value);
   if (leader !== null && typeof leader !== 'string') throw malformedFrame('stats');
   const [writes, reads, entries] = listOf(queues);
   const unhealthy = new Map<string, (typeof HEALTH)[number]>();
@@ -109,7 +119,13 @@ function statusOf(value: unknown): ReportedStatus {
     queues: { writes: numberOf(writes), reads: numberOf(reads), entries: numberOf(entries) },
     unhealthy,
     ...(requests !== undefined && { requests: listOf(requests).map(rateOf) }),
+    ...(stillLinked !== undefined && { stillLinked: listOf(stillLinked).map(idOf) }),
   };
+}
+
+function idOf(value: unknown): string {
+  if (typeof value !== 'string') throw malformedFrame('stats');
+  return value;
 }
 
 function rateOf(value: unknown): RequestRate {

@@ -121,6 +121,7 @@ test('a disk that does not answer is asked once', async () => {
   };
   const env = { now: () => now };
   const reporter = new StatusReporter({
+    isLinked: () => true,
     env,
     replica,
     store: { diskSpace },
@@ -153,7 +154,8 @@ test('a frame keeps every field, and a malformed one is refused', async () => {
     },
   };
   const joined = (parts: readonly Uint8Array[]): Uint8Array => Buffer.concat(parts);
-  for (const message of [report, { type: 'ask', all: true }, { type: 'ping', sentMs: 1.5 }] as const) {
+  const withLinks = { ...report, status: { ...report.status!, requests: [], stillLinked: ['7'] } };
+  for (const message of [report, withLinks, { type: 'ask', all: true }, { type: 'ping', sentMs: 1.5 }] as const) {
     expect(decodeStats(joined(encodeStats(message)))).toEqual(message);
   }
   // A member of an older version has no status.

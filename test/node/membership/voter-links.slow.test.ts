@@ -7,6 +7,8 @@ import type { SimNode } from '../../../src/testing/sim-node.ts';
 import { IS_THOROUGH, TEST_SEED } from '../../support/seed.ts';
 
 const SEEDS = Array.from({ length: IS_THOROUGH ? 16 : 4 }, (_, i) => 1000 * TEST_SEED + i);
+/** With these seeds, gossip makes the leader briefly suspect a voter that it can reach. */
+const SUSPICION_SEEDS = [270_102_012, 270_102_014];
 const DNS_CACHE_MS = 30_000;
 /** Time within which a member that waits for nothing is ready. */
 const USUAL_START_MS = 2000;
@@ -104,7 +106,7 @@ async function rollOut(replace: (node: SimNode) => Promise<number>) {
   return result;
 }
 
-describe.each(SEEDS)('seed %i', (seed) => {
+describe.each([...SEEDS, ...SUSPICION_SEEDS])('seed %i', (seed) => {
   const nodes = seed % 2 === 0 ? 3 : 5;
   const voters = seed % 4 < 2 ? undefined : nodes;
 
@@ -178,6 +180,15 @@ describe.each(SEEDS)('seed %i', (seed) => {
     await cluster.advance(8000);
     other.crash();
     await cluster.until(() => isReady(node), 'the member is ready', USUAL_START_MS);
+    expect(warnings).toEqual([]);
+  });
+
+  test('the wait also ends if that voter falls silent without closing its links', async () => {
+    const { node, other, warnings } = await separate();
+    void node.start();
+    await cluster.advance(8000);
+    for (const { address } of cluster.nodes) cluster.network.cut(other.address, address);
+    await cluster.until(() => isReady(node), 'the member is ready');
     expect(warnings).toEqual([]);
   });
 
