@@ -55,7 +55,7 @@ async function send(
     },
     ...(body !== undefined && { body: typeof body === 'string' ? body : JSON.stringify(body) }),
   });
-  const isJson = /json/u.test(response.headers.get('content-type') ?? '');
+  const isJson = /[/+]json/u.test(response.headers.get('content-type') ?? '');
   const json = isJson && method !== 'HEAD' ? ((await response.json()) as Record<string, unknown>) : {};
   controller.abort();
   // A busy machine delays the event loop, and then the node refuses requests before all checks.
