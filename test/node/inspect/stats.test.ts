@@ -1,7 +1,7 @@
 /** Load of the members of whole clusters on virtual time. */
 import { afterEach, expect, test } from 'vitest';
 import type { ClusterStats, KvorumNode } from '../../../src/index.ts';
-import { StatusReporter } from '../../../src/node/inspect/member-status.ts';
+import { isReachable, StatusReporter } from '../../../src/node/inspect/member-status.ts';
 import { decodeStats, encodeStats, type StatsMessage } from '../../../src/node/inspect/stats-frames.ts';
 import { packFrame, FRAME } from '../../../src/node/peers/frame-kinds.ts';
 import type { Replica } from '../../../src/node/replica/replica.ts';
@@ -130,6 +130,29 @@ test('a disk that does not answer is asked once', async () => {
   });
   for (; now < 60_000; now += 1000) expect(reporter.status().disk).toBeNull();
   expect(reads).toBe(1);
+});
+
+test('a suspected member is reachable while the reporter has a link to it', async () => {
+  cluster = await simCluster({ seed: 1 });
+  const core = { status: () => ({ commit: 0 }) };
+  const replica = { softState: { leader: null }, term: 1, core, machine: { appliedIndex: 0 } } as unknown as Replica;
+  const unhealthy = new Map([
+    ['suspected', 'suspect'],
+    ['unlinked', 'suspect'],
+    ['given-up', 'unreachable'],
+  ] as const);
+  const status = new StatusReporter({
+    isLinked: (id) => id !== 'unlinked',
+    env: { now: () => 0 },
+    replica,
+    store: {},
+    unhealthy: () => unhealthy,
+    requests: () => [],
+  }).status();
+  const ids = ['healthy', ...unhealthy.keys()];
+  expect(ids.filter((id) => isReachable(status, id))).toEqual(['healthy', 'suspected']);
+  const { stillLinked: _, ...ofEarlierRelease } = status;
+  expect(ids.filter((id) => isReachable(ofEarlierRelease, id))).toEqual(['healthy']);
 });
 
 test('a frame keeps every field, and a malformed one is refused', async () => {
