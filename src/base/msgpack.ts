@@ -9,13 +9,27 @@
  * Strings are decoded by the WHATWG standard, and a byte order mark is a character like any other.
  * A lone surrogate has no UTF-8 form and is read as U+FFFD.
  */
-import { Packr, RESERVE_START_SPACE } from 'msgpackr';
+import { Packr, RESERVE_START_SPACE, RESET_BUFFER_MODE } from 'msgpackr';
 
 /**
  * Writes plain maps instead of msgpackr's record structures, so any MessagePack library can read
  * them.
  */
 const packr = new Packr({ useRecords: false });
+
+/**
+ * Size of msgpackr's buffer above which `pack` reuses it and returns copies instead of views.
+ * msgpackr grows its buffer to several times the size of a value, and replaces a full buffer with
+ * one of the same size. Such buffers fragment the memory, and a small view keeps its whole buffer
+ * alive. Binary values below 1 MiB stay within this size, so they need no copy.
+ */
+const LARGE_BUFFER_BYTES = 4 * 1024 * 1024;
+/** Number of calls after which a large buffer is dropped. Small copies cost a few ms in total. */
+const LARGE_BUFFER_REUSES = 10_000;
+/** Size of the buffer with which msgpackr starts. */
+const SMALL_BUFFER_BYTES = 8192;
+
+let reusesLeft = 0;
 
 /**
  * Maximum nesting, above that of any message. Without a limit, the size of the stack would decide
@@ -49,7 +63,25 @@ const decoder = new TextDecoder('utf-8', { ignoreBOM: true });
  * `headBytes` of them, at most 255, are left for the caller to fill.
  */
 export function pack(value: unknown, headBytes = 0): Uint8Array {
-  return packr.pack(value, headBytes === 0 ? undefined : RESERVE_START_SPACE + headBytes);
+  const mode = headBytes === 0 ? 0 : RESERVE_START_SPACE + headBytes;
+  const isReusing = reusesLeft > 0;
+  const view = packr.pack(value, isReusing ? mode | RESET_BUFFER_MODE : mode);
+  const isLarge = view.buffer.byteLength > LARGE_BUFFER_BYTES;
+  if (!isReusing) {
+    if (isLarge) reusesLeft = LARGE_BUFFER_REUSES;
+    return view;
+  }
+  const copy = copyOf(view);
+  if (--reusesLeft === 0 && isLarge) {
+    // msgpackr can write strings only to a buffer of the class that it returns.
+    packr.useBuffer(copyOf(packr.pack(new Uint8Array(SMALL_BUFFER_BYTES))));
+  }
+  return copy;
+}
+
+/** Returns a copy of the same class, with its own memory. `slice` of a Buffer would be a view. */
+function copyOf(bytes: Uint8Array): Uint8Array {
+  return Uint8Array.prototype.slice.call(bytes);
 }
 
 /** Returns the bytes in front of the encoded items of a list. */

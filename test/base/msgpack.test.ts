@@ -1,5 +1,5 @@
-import { Unpackr } from 'msgpackr';
-import { describe, expect, it } from 'vitest';
+import { Packr, Unpackr } from 'msgpackr';
+import { beforeEach, describe, expect, it } from 'vitest';
 import { pack, unpack } from '../../src/base/msgpack.ts';
 import * as fc from '../support/property.ts';
 
@@ -101,6 +101,50 @@ describe('a value', () => {
   it('cannot change inherited properties', () => {
     const value = unpack(Uint8Array.of(0x81, 0xa9, ...new TextEncoder().encode('__proto__'), 0x80)) as object;
     expect(Object.getPrototypeOf(value)).toBe(Object.prototype);
+  });
+});
+
+describe('a large buffer', () => {
+  const large = Array.from({ length: 10 }, (_, i) => new Uint8Array(500_000).fill(i));
+  /** All encoders of a process write to the same buffer. */
+  const currentBuffer = (): ArrayBufferLike => new Packr().pack(0).buffer;
+  const packSmallValues = (): Uint8Array[] => Array.from({ length: 10_001 }, (_, i) => pack(i));
+
+  beforeEach(() => void packSmallValues());
+
+  it.each([
+    ['bytes', () => pack(large)],
+    ['a string', () => pack('x'.repeat(2_000_000))],
+    ['a value that cannot be encoded', () => expect(() => pack([large, Symbol('no data')])).toThrow(/symbol/u)],
+    ['another encoder', () => new Packr().pack(large)],
+  ])('that grew for %s is reused, kept alive by no later result, and dropped in the end', (_, grow) => {
+    grow();
+    for (const value of [0, large]) pack(value);
+    const buffer = currentBuffer();
+    for (const value of [1, large, 'text', large[0], large, large, large, large]) {
+      const bytes = pack(value);
+      expect(bytes.buffer.byteLength).toBe(bytes.length);
+    }
+    expect(currentBuffer() === buffer).toBe(true);
+    packSmallValues();
+    expect(currentBuffer().byteLength).toBeLessThan(10_000);
+    expect(unpack(pack('é'.repeat(100)))).toBe('é'.repeat(100));
+  });
+
+  it('changes no result when it grows, is reused or is dropped', () => {
+    const call = fc.tuple(plainData, fc.integer({ min: 0, max: 255 }), fc.constantFrom('grow', 'drop', 'stay'));
+    fc.assert(
+      fc.property(fc.array(call), (calls) => {
+        const results = calls.map(([value, headBytes, change]) => {
+          if (change === 'drop') expect(packSmallValues().every((bytes, i) => unpack(bytes) === i)).toBe(true);
+          return pack([value, change === 'grow' && large], headBytes).fill(0xff, 0, headBytes);
+        });
+        for (const [at, [value, headBytes]] of calls.entries()) {
+          expect((unpack(new Uint8Array(results[at]!), headBytes) as unknown[])[0]).toEqual(value);
+        }
+      }),
+      { numRuns: 10 },
+    );
   });
 });
 
