@@ -24,7 +24,7 @@ const packr = new Packr({ useRecords: false });
  * alive. Binary values below 1 MiB stay within this size, so they need no copy.
  */
 const LARGE_BUFFER_BYTES = 4 * 1024 * 1024;
-/** Number of calls after which a large buffer is dropped. Small copies cost a few ms in total. */
+/** Number of calls after which a large buffer is dropped. It bounds the number of copies. */
 const LARGE_BUFFER_REUSES = 10_000;
 /** Size of the buffer with which msgpackr starts. */
 const SMALL_BUFFER_BYTES = 8192;
