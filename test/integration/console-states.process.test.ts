@@ -388,34 +388,41 @@ test('a line of hex fits its card, and the API docs break no word on a phone', a
   expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(390);
 });
 
+/** The heading at each address. The addresses of an area share a tab, since a new one is slow. */
 const ADDRESSES = {
-  activity: 'Activity',
-  'activity?kind=leader': 'Activity',
-  'keys/': 'Keys',
-  'keys/shop/': 'shop/',
-  'key/shop/name?as=hex': 'name',
-  locks: 'Locks',
-  'locks?sort=waiting': 'Locks',
-  'locks/a%20lock': 'a lock',
-  elections: 'Elections',
-  'elections/relay': 'relay',
-  leases: 'Leases',
-  'leases/41': 'Lease 41',
-  services: 'Services',
-  'services/pay/a': 'pay',
-  shards: 'Shards',
-  flows: 'Flows',
-  'flows/orders/checkout/7': 'checkout 7',
-  'flows/orders/checkout/old': 'checkout old',
-  'flows/orders/checkout/held': 'checkout held',
-  usage: 'Usage',
-  members: 'Members',
-  'members/n1': 'n1',
-  dht: 'DHT',
-  'dht?find=x': 'DHT',
+  'keys, locks and elections': {
+    'keys/': 'Keys',
+    'keys/shop/': 'shop/',
+    'key/shop/name?as=hex': 'name',
+    locks: 'Locks',
+    'locks?sort=waiting': 'Locks',
+    'locks/a%20lock': 'a lock',
+    elections: 'Elections',
+    'elections/relay': 'relay',
+  },
+  'leases, services and flows': {
+    leases: 'Leases',
+    'leases/41': 'Lease 41',
+    services: 'Services',
+    'services/pay/a': 'pay',
+    shards: 'Shards',
+    flows: 'Flows',
+    'flows/orders/checkout/7': 'checkout 7',
+    'flows/orders/checkout/old': 'checkout old',
+    'flows/orders/checkout/held': 'checkout held',
+  },
+  'the cluster': {
+    activity: 'Activity',
+    'activity?kind=leader': 'Activity',
+    usage: 'Usage',
+    members: 'Members',
+    'members/n1': 'n1',
+    dht: 'DHT',
+    'dht?find=x': 'DHT',
+  },
 };
 
-test('each address opens directly, without an error', async () => {
+test.each(Object.entries(ADDRESSES))('each address of %s opens directly, without an error', async (_, headings) => {
   const { open } = browser;
   const served = await serveMember();
   const { put, server, post } = served;
@@ -445,7 +452,7 @@ test('each address opens directly, without an error', async () => {
   await post(`/v1/locks/${LONG}/acquire`, { owner: LONG });
   await post('/v1/elections/relay/campaign', { owner: LONG, value: LONG });
   const { page, errors } = await open(server.url);
-  for (const [address, heading] of Object.entries(ADDRESSES)) {
+  for (const [address, heading] of Object.entries(headings)) {
     // An address that differs only behind # does not load the page again.
     await page.goto('about:blank');
     await page.goto(`${server.url}/#/${address}`);
@@ -454,12 +461,12 @@ test('each address opens directly, without an error', async () => {
     await page.locator('.loading').waitFor({ state: 'detached' });
     expect(await page.locator('.problem').allInnerTexts(), address).toEqual([]);
     expect(await violations(page), address).toEqual([]);
-    expect(errors, address).toEqual([]);
     for (const width of [390, 1280]) {
       await page.setViewportSize({ width, height: 1000 });
       expect(await page.evaluate('document.documentElement.scrollWidth'), address).toBe(width);
       expect(await layoutFaults(page), `${address} at ${width} px`).toEqual([]);
     }
+    expect(errors, address).toEqual([]);
   }
 });
 
