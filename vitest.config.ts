@@ -24,7 +24,7 @@ const sourceOf = (file: string): string => readFileSync(join(import.meta.dirname
 
 function projectOf(file: string): string {
   if (/^test\/(?:sim|suites\/fuzz)\//.test(file)) return 'sim';
-  if (file.startsWith('test/integration/shop')) return 'shop';
+  if (/^test\/integration\/(?:shop|docs\.)/.test(file)) return 'alone';
   if (file.startsWith('test/integration/')) return 'integration';
   const source = sourceOf(file);
   if (REPLACES_MODULES.test(source)) return 'mocked';
@@ -48,8 +48,9 @@ function isSelected(file: string, mode: string): boolean {
  * - mocked: unit tests that replace modules. They also need the slower loader of Vite.
  * - sim: whole clusters on simulated time, disk and network; seeded. Workers are shared as in unit.
  * - integration: real node processes on loopback. Workers are shared too.
- * - shop: the example shop, last and alone. Each of its processes has its own session, and Linux
- *   divides the CPU between sessions. All other tests together would get a tenth.
+ * - alone: files that run last, one at a time. Each process of the example shop has its own
+ *   session, and Linux divides the CPU between sessions, so all other tests together would get a
+ *   tenth. A program of the tutorial simulates dozens of crashes, and needs a core for that.
  */
 export default defineConfig(({ mode }) => {
   const found = globSync('test/**/*.test.ts', { cwd: import.meta.dirname, exclude: ['test/suites/orm'] });
@@ -85,7 +86,7 @@ export default defineConfig(({ mode }) => {
         project('mocked', { experimental: { viteModuleRunner: true } }),
         project('sim', { isolate: false, testTimeout: 600_000 }),
         project('integration', { isolate: false, testTimeout: 120_000, hookTimeout: 60_000 }),
-        project('shop', { testTimeout: 120_000, hookTimeout: 60_000, maxWorkers: 1, sequence: { groupOrder: 1 } }),
+        project('alone', { testTimeout: 120_000, hookTimeout: 60_000, maxWorkers: 1, sequence: { groupOrder: 1 } }),
       ],
     },
   };

@@ -44,8 +44,8 @@ export class DurationSequencer extends BaseSequencer {
   override shard(files: TestSpecification[]): Promise<TestSpecification[]> {
     const { shard } = this.ctx.config;
     const parts = Array.from({ length: shard!.count }, () => ({ seconds: 0, files: [] as TestSpecification[] }));
-    // A file of the shop runs alone, and so takes the time of three workers.
-    const costOf = (file: TestSpecification): number => secondsOf(file) * (file.project.name === 'shop' ? 3 : 1);
+    // A file that runs alone takes the time of three workers.
+    const costOf = (file: TestSpecification): number => secondsOf(file) * (file.project.name === 'alone' ? 3 : 1);
     for (const file of files.toSorted((a, b) => costOf(b) - costOf(a) || (a.moduleId < b.moduleId ? -1 : 1))) {
       const shortest = parts.reduce((best, part) => (part.seconds < best.seconds ? part : best));
       shortest.files.push(file);
