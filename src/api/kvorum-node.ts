@@ -359,7 +359,10 @@ export interface ListOptions extends ReadOptions {
   readonly end?: Key | undefined;
   /** Default 100, at most 1000. */
   readonly limit?: number | undefined;
-  /** `nextCursor` of the previous page. The new page is read at the same revision. */
+  /**
+   * `nextCursor` of the previous page. The new page is read at the same revision. A cursor that
+   * reaches outside of `prefix`, `start` or `end` is refused.
+   */
   readonly cursor?: string | undefined;
   readonly keysOnly?: boolean | undefined;
   readonly countOnly?: boolean | undefined;

@@ -195,6 +195,10 @@ export interface SpanOptions {
 export interface ListOptions extends ReadOptions, SpanOptions {
   /** Maximum number of entries on a page: 1 to 1000, default 100. */
   readonly limit?: number | undefined;
-  /** `nextCursor` of the previous page. The next page has the same revision. */
+  /**
+   * `nextCursor` of the previous page. The next page has the same revision. A cursor that reaches
+   * outside of `prefix`, `start` or `end` is refused. Without them, it continues its own range, so
+   * name the range if the cursor comes from a caller whom you do not trust.
+   */
   readonly cursor?: string | undefined;
 }

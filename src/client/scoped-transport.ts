@@ -1,5 +1,6 @@
 /** Translates the requests and answers of a scoped client. `scope.ts` loads it on first use. */
 import { regularSpec } from '../api/regular-calls.ts';
+import { readCursor } from '../base/list-cursor.ts';
 import { utf8 } from '../base/utf8.ts';
 import { invalidOption, KvorumError } from '../errors.ts';
 import type {
@@ -128,9 +129,17 @@ class Scope {
     return answer.prev ? { ...answer, prev: this.entry(answer.prev) } : answer;
   }
 
-  cursor(inner: string): string {
-    if (inner.startsWith(this.#cursorPrefix)) return inner.slice(this.#cursorPrefix.length);
-    throw new KvorumError('ERR_INVALID_ARGUMENT', 'the cursor was not returned by a list of this scope');
+  /** Translates the range and the cursor of a list. The range keeps the cursor in the scope. */
+  page(bounds: Bounds, inner: string | undefined): Bounds & Pick<ListRequest, 'cursor'> {
+    if (inner === undefined) return { ...this.bounds(bounds), cursor: inner };
+    if (!inner.startsWith(this.#cursorPrefix)) {
+      throw new KvorumError('ERR_INVALID_ARGUMENT', 'the cursor was not returned by a list of this scope');
+    }
+    const cursor = inner.slice(this.#cursorPrefix.length);
+    // A cursor alone may continue a list of services, whose keys are a second part of the scope.
+    const isAlone = Object.values(bounds).every((bound) => bound === undefined);
+    const ofServices = isAlone && readCursor(cursor)?.start.startsWith(this.#byteServices) === true;
+    return { ...this.bounds(ofServices ? { prefix: SERVICES_PREFIX } : bounds), cursor };
   }
 
   innerCursor(cursor: string | null): string | null {
@@ -243,9 +252,7 @@ export function scopedTransport(to: ClientTransport, scopePrefix: string): Clien
       scope.conditional(to.delete({ ...request, key: scope.key(request.key) }, attempt)),
     deleteRange: async (span, attempt) => to.deleteRange(scope.span(span), attempt),
     list: async ({ prefix, start, end, cursor, ...request }, attempt) => {
-      const bounds = scope.bounds({ prefix, start, end });
-      const page: ListRequest = { ...request, ...bounds, cursor: cursor === undefined ? cursor : scope.cursor(cursor) };
-      const answer = await to.list(page, attempt);
+      const answer = await to.list({ ...request, ...scope.page({ prefix, start, end }, cursor) }, attempt);
       return {
         ...answer,
         entries: answer.entries.map(scope.entry),

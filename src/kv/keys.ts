@@ -5,6 +5,8 @@
 import { KvorumError } from '../errors.ts';
 import type { ByteKey, KeyRange } from './types.ts';
 
+export { prefixEnd } from '../base/prefix-end.ts';
+
 /** Prefix of the keys of service instances. */
 export const REGISTRY_PREFIX: ByteKey = '_kvorum/services/';
 
@@ -73,18 +75,6 @@ export function textToKey(text: string): ByteKey {
 export function isAscii(text: string): boolean {
   for (let i = 0; i < text.length; i++) if (text.charCodeAt(i) > 0x7f) return false;
   return true;
-}
-
-/**
- * Returns the least key above all keys with this prefix; null if there is none (the prefix is empty
- * or only 0xff).
- */
-export function prefixEnd(prefix: ByteKey): ByteKey | null {
-  for (let i = prefix.length - 1; i >= 0; i--) {
-    const code = prefix.charCodeAt(i);
-    if (code < 0xff) return prefix.slice(0, i) + String.fromCharCode(code + 1);
-  }
-  return null;
 }
 
 export const RESERVED_START = '_kvorum/';

@@ -24,6 +24,7 @@ import type {
   PutRequest,
 } from './api.ts';
 import { base64url, checkedKey, tidyKey } from '../bytes.ts';
+import { checkCursor, commonRange } from './list-range.ts';
 import { HttpLink } from './http-link.ts';
 import type { HttpLinkOptions, HttpRequest } from './http-link.ts';
 import type { OccasionalRequests } from './occasional-requests.ts';
@@ -130,8 +131,10 @@ export class FetchTransport implements ClientTransport {
   }
 
   async list(request: ListRequest, attempt: Attempt): Promise<ListAnswer> {
+    checkCursor(request);
     const { prefix, start, end, ...options } = request;
-    const span = prefix === undefined ? boundsJson(start, end) : spanJson({ prefix });
+    const isCut = Boolean(start?.length) || Boolean(end?.length);
+    const span = prefix === undefined ? boundsJson(start, end) : spanJson(isCut ? commonRange(request) : { prefix });
     const answer = await this.#get(`/v1/kv${queryOf({ ...span, ...options })}`, attempt);
     return {
       revision: number(answer, 'revision'),

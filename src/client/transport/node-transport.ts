@@ -42,6 +42,7 @@ import type {
   UpgradeAnswer,
   WatchRequest,
 } from './api.ts';
+import { checkCursor } from './list-range.ts';
 import { checkType } from '../calls/run-options.ts';
 import { base64url, byteKeyOf, byteKeyOfText, bytesOfBase64, bytesOfByteKey } from '../bytes.ts';
 import type {
@@ -148,7 +149,10 @@ export abstract class NodeTransport<N extends NodeCalls = NodeCalls> implements 
     // With the signal, a node does not send a large page that nobody waits for.
     const { timeoutMs, signal } = attempt;
     const given = Object.fromEntries(Object.entries(request).filter(([, value]) => isGiven(value)));
-    return this.on(attempt, (node) => node.list({ ...given, timeoutMs, signal }));
+    return this.on(attempt, async (node) => {
+      checkCursor(request);
+      return await node.list({ ...given, timeoutMs, signal });
+    });
   }
 
   txn(request: TxnRequest, attempt: Attempt): Promise<TxnAnswer> {

@@ -87,7 +87,8 @@ const LIST_QUERY = {
     default: DEFAULT_PAGE,
   }),
   cursor: text(
-    'nextCursor of the previous page; the list stays at the revision of its first page. Not together with revision',
+    'nextCursor of the previous page; the list stays at the revision of its first page. Refused if it ' +
+      'reaches outside of prefix, start or end. Not together with revision',
   ),
   keysOnly: flag('Leave out values and content types, and give the size of each value'),
   countOnly: flag('Leave out all entries'),

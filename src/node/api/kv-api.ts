@@ -3,6 +3,7 @@
  * or confirms a read, and maps the result to an answer or a KvorumError.
  */
 import { DEFAULT_PAGE, MAX_PAGE } from '../../api/limits.ts';
+import { checkCursorRange, type NamedBounds } from '../../base/list-cursor.ts';
 import { invalid } from '../../errors.ts';
 import { atOnce } from '../../kv/slices.ts';
 import type { KeyRange } from '../../kv/types.ts';
@@ -112,6 +113,7 @@ export class KvApi {
       throw invalid(`limit must be a whole number from 1 to ${MAX_PAGE}, not ${String(limit)}`);
     }
     const cursor = options.cursor === undefined ? null : decodeCursor(options.cursor);
+    if (cursor !== null) checkCursorRange(cursor, this.#named(options));
     const bounds = cursor === null ? this.#bounds(options) : { start: cursor.start, end: cursor.end };
     if (cursor !== null && options.revision !== undefined && options.revision !== cursor.revision) {
       throw invalid(`revision ${options.revision} does not fit a cursor of revision ${cursor.revision}`);
@@ -147,8 +149,11 @@ export class KvApi {
     if (past !== undefined || start !== undefined || end !== undefined || countOnly) {
       throw invalid('delimiter cannot be combined with revision, start, end or countOnly');
     }
-    const prefix = cursor?.start ?? this.#calls.bound(options.prefix ?? '');
-    if (cursor !== null && !(cursor.after.startsWith(prefix) && cursor.end === prefixBounds(prefix).end)) {
+    const named = this.#calls.bound(options.prefix ?? '');
+    const prefix = cursor?.start ?? named;
+    // The count and the folders cover the whole prefix, and not only the keys after the cursor.
+    const fits = prefix.startsWith(named) && cursor?.after.startsWith(prefix) === true;
+    if (cursor !== null && !(fits && cursor.end === prefixBounds(prefix).end)) {
       throw invalid('the cursor does not fit a list with a delimiter; pass nextCursor of the previous page');
     }
     const query = { prefix, delimiter, limit, after: cursor?.after ?? null, keysOnly, sizes, maxBytes: MAX_LIST_BYTES };
@@ -161,6 +166,11 @@ export class KvApi {
     const nextCursor =
       more && last !== null ? encodeCursor({ ...prefixBounds(prefix), revision, after: last, count }) : null;
     return { revision, entries, count, nextCursor, folders };
+  }
+
+  #named({ prefix, start, end }: ListOptions): NamedBounds {
+    const bound = (given: Key | undefined): string => this.#calls.bound(given ?? '');
+    return { prefix: bound(prefix), start: bound(start), end: bound(end) };
   }
 
   #bounds(options: ListOptions): KeyRange {
