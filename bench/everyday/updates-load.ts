@@ -20,6 +20,8 @@ interface KvorumOptions {
   readonly instances: number;
   /** URL of PostgreSQL, for `rows`. */
   readonly database?: string;
+  /** The option of entities, which older checkouts refuse. */
+  readonly soleWriter?: true;
 }
 
 export type UpdaterOptions =
@@ -65,7 +67,7 @@ async function open(options: UpdaterOptions): Promise<Updater> {
   };
 }
 
-async function openRows({ checkout, endpoints, database }: KvorumOptions): Promise<Updater> {
+async function openRows({ checkout, endpoints, database, soleWriter }: KvorumOptions): Promise<Updater> {
   const { connect, FENCE_SQL } = requireFrom(checkout, './src/client/index.ts') as typeof Kvorum;
   const db = new (await import('pg')).Pool({ connectionString: database });
   await db.query(`${FENCE_SQL.table}; create table if not exists counts (id text primary key, n int)`);
@@ -75,12 +77,12 @@ async function openRows({ checkout, endpoints, database }: KvorumOptions): Promi
     (await connection.query<{ n: number }>('select n from counts where id = $1', [id])).rows[0]?.n;
   const save = (connection: PoolClient, id: string, n: number | null): Promise<unknown> =>
     connection.query('insert into counts values ($1, $2) on conflict (id) do update set n = $2', [id, n]);
-  const counts = (await space.join()).entities<number>({ db, load, save });
+  const counts = (await space.join()).entities<number>({ db, load, save, soleWriter });
   await balanced(space, 1);
   return { add: (key) => counts.update(key, plusOne), read: (key) => load(db, key) };
 }
 
-async function openKvorum({ kind, checkout, endpoints, instances }: KvorumOptions): Promise<Updater> {
+async function openKvorum({ kind, checkout, endpoints, instances, soleWriter }: KvorumOptions): Promise<Updater> {
   const { connect, json, put, token } = requireFrom(checkout, './src/client/index.ts') as typeof Kvorum;
   const client = connect(endpoints).with(json<number>());
   const read = async (key: string): Promise<unknown> => (await client.get(key))?.value;
@@ -90,7 +92,7 @@ async function openKvorum({ kind, checkout, endpoints, instances }: KvorumOption
       client.txn({ if: [token(name).is(own)], then: [put(name, plusOne(await read(name)))] });
     return { read, add: (key) => client.withLock(key, { wait: '30s' }, write) };
   }
-  const space = client.shards(kind === 'entities' ? 'alone' : 'shared');
+  const space = client.shards(kind === 'entities' ? `alone-${process.pid}` : 'shared');
   if (kind === 'forwarded') {
     const addresses = await balanced(space, instances);
     let turn = 0;
@@ -99,7 +101,7 @@ async function openKvorum({ kind, checkout, endpoints, instances }: KvorumOption
   const server = http.createServer().listen(0, '127.0.0.1');
   await once(server, 'listening');
   const instance = await space.join({ address: `127.0.0.1:${(server.address() as AddressInfo).port}` });
-  const counts = instance.entities<number>({ prefix: '' });
+  const counts = instance.entities<number>({ prefix: '', soleWriter });
   const serve = async (request: http.IncomingMessage, response: http.ServerResponse): Promise<void> => {
     const key = request.url!.slice(1);
     if (!(await instance.forward(key, request, response))) response.end(String(await counts.update(key, plusOne)));

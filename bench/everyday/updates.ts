@@ -47,10 +47,11 @@ export const ENTITIES: EverydayCase = {
   ...UPDATES,
   description: 'Measure updates of entities in Kvorum and in the rows of PostgreSQL.',
   help: `
-The shapes are those of "updates". One process owns all entities. PostgreSQL must be installed. It
-gets a new server that syncs its commits, and a pool of 10 connections.`,
+The shapes are those of "updates". One process owns all entities, with and without the option
+soleWriter. PostgreSQL must be installed. It gets a new server that syncs its commits, and a pool of
+10 connections.`,
   otherSystems: [],
-  own: ['entities', 'rows'],
+  own: ['entities', 'rows', 'entities, soleWriter', 'rows, soleWriter'],
   async *measure(run) {
     yield* takeTurns(run, SHAPES, await startOwners(run));
   },
@@ -59,14 +60,18 @@ gets a new server that syncs its commits, and a pool of 10 connections.`,
 async function startOwners({ sandbox, checkouts }: EverydayRun): Promise<Map<string, Program>> {
   const database = await startDatabase(sandbox);
   const services = new Map<string, Program>();
+  const start = async (name: string, options: UpdaterOptions): Promise<void> => {
+    const service = sandbox.converse(process.execPath, [LOAD, JSON.stringify(options)]);
+    await service.readLine();
+    services.set(name, service);
+  };
   for (const [at, checkout] of [CHECKOUT, ...checkouts].entries()) {
     const cluster = await KvorumCluster.createOf(checkout, sandbox, `kvorum-${at}`);
     await cluster.start();
     for (const kind of ['entities', 'rows'] as const) {
       const options: UpdaterOptions = { kind, checkout, endpoints: cluster.endpoints('http'), instances: 1, database };
-      const service = sandbox.converse(process.execPath, [LOAD, JSON.stringify(options)]);
-      await service.readLine();
-      services.set(at === 0 ? kind : `${kind} of ${checkout}`, service);
+      if (at === 0) await start(`${kind}, soleWriter`, { ...options, soleWriter: true });
+      await start(at === 0 ? kind : `${kind} of ${checkout}`, options);
     }
   }
   return services;

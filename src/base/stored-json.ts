@@ -33,6 +33,13 @@ export function jsonText(what: string, value: unknown): string {
   return text;
 }
 
+/** Throws like `jsonText`, but accepts a method: JSON leaves out a field that is a function. */
+export function refuseLostData(what: string, value: unknown): void {
+  const isMethod = ({ path, kind }: LostPart): boolean => kind === 'a function' && /\D/u.test(path.at(-1) ?? '');
+  const lost = stringify(what, value, (part) => part).lost.find((part) => !isMethod(part));
+  if (lost !== undefined) throw lossError(what, lost);
+}
+
 /**
  * Returns the data of a value as JSON, and the parts that JSON drops. Unlike `jsonText`, it accepts
  * what the objects of libraries contain: methods are left out, and an error becomes its name,

@@ -59,7 +59,7 @@ import type { Operation, Transaction, TransactionResult } from './txn.ts';
 import { ACQUIRE, CALL, checkCalls, OBSERVE, refuseOthers } from './calls/unknown-options.ts';
 import { enclosingTransaction } from './transactions/enclosing-transaction.ts';
 import type { KeyTransaction, KitWork, TransactOptions } from './transactions/transaction-types.ts';
-import type { Change, Updated } from './updates/change.ts';
+import type { Change, Updated, UpdateOptions } from './updates/change.ts';
 import { openWatch } from './watch.ts';
 import type { ResyncBatch, Watch, WatchBatch, WatchOptions } from './watch.ts';
 
@@ -239,7 +239,7 @@ export class Client<V = string, I = V> implements AsyncDisposable {
   async update<Next extends I | null>(
     key: Key,
     change: Change<V, Next>,
-    options: Omit<CallOptions, 'once'> = {},
+    options: UpdateOptions = {},
   ): Promise<Updated<V, Next>> {
     const checked = checkedKey(key);
     return withLockRuntime(
@@ -649,7 +649,7 @@ const WRITE = { ...CALL, condition: 1, prev: 1 } as const;
 checkCalls(Client.prototype, {
   get: [1, READ],
   put: [2, { ...WRITE, lease: 1, ttl: 1, contentType: 1 }],
-  update: [2, CALL],
+  update: [2, { ...CALL, replace: 1 }],
   transact: [1, CALL],
   delete: [1, WRITE],
   deleteRange: [1, CALL],

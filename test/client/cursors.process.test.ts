@@ -95,7 +95,9 @@ function waysOfNode(node: current.EmbeddedNode, tokens: Readonly<Record<string, 
       permitted,
       async list(call) {
         const query = new URLSearchParams({ ...call, ...more, limit: String(call.limit) });
-        const response = await fetch(`${node.url}/v1/kv?${query}`, { headers: { authorization: `Bearer ${token}` } });
+        const response = await fetch(`${node.url}/v1/kv?${query.toString()}`, {
+          headers: { authorization: `Bearer ${token}` },
+        });
         const body = (await response.json()) as Record<string, never>;
         if (!response.ok) throw new KvorumError(body['code']!, body['detail']!);
         const parts: readonly { key?: string; prefix?: string }[] = [body['entries']!, body['folders'] ?? []].flat();

@@ -17,9 +17,19 @@ interface Pool {
 /** End of the last task that has asked for its turn, by connection. */
 const lastTurns = new WeakMap<object, Promise<unknown>>();
 
-/** `detectsWriters`: a write fails with SQLSTATE 40001 if its row has changed since the begin. */
-export async function runFenced(db: object, holder: unknown, work: Work, detectsWriters = false): Promise<unknown> {
+/**
+ * `detectsWriters`: a write fails with SQLSTATE 40001 if its row has changed since the begin.
+ * `onResult` is called for each statement that succeeds, before `work` gets its result.
+ */
+export async function runFenced(
+  db: object,
+  holder: unknown,
+  work: Work,
+  detectsWriters = false,
+  onResult?: (hasRows: boolean) => void,
+): Promise<unknown> {
   const fenced = new FencedWork(db, holder, detectsWriters);
+  fenced.onResult = onResult;
   if (typeof work !== 'function') throw invalidOption('work', 'must be a function');
   fenced.guard();
   const has = (method: string): boolean => hasMethod(db, method);

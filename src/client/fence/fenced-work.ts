@@ -32,6 +32,7 @@ const serializable = new WeakMap<object, boolean>();
 
 export class FencedWork implements HandleOwner {
   readonly holder: object;
+  onResult: ((hasRows: boolean) => void) | undefined;
   readonly #db: object;
   readonly #holders: readonly TokenHolder[];
   readonly #detectsWriters: boolean;

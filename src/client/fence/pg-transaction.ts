@@ -119,6 +119,11 @@ function query(gate: StatementGate | null, send: Call, [first, ...rest]: unknown
     else send(...args, (error: Error | null, rows: unknown) => (error ? reject(error) : resolve(rows)));
   });
   // The caller must see the refusal of a late statement, even as an unhandled rejection.
-  if (gate?.hasEnded === false) gate.track(result);
+  if (gate?.hasEnded === false) gate.track(result, (done) => gate.noteRows(rowsOf(done)));
   return callback === undefined ? result : void result.then((rows) => callback(null, rows), callback);
+}
+
+/** A text with several statements has a list of results. */
+function rowsOf(result: unknown): unknown {
+  return (result as { readonly rows?: unknown } | null)?.rows ?? result;
 }

@@ -46,7 +46,11 @@ class SocketGate extends StatementGate {
 
   /** Learns of a failure before the function does, and without sending the query. */
   watch(query: Promise<unknown>): void {
-    void Promise.prototype.then.call(query, undefined, (error: Error) => this.failed(error));
+    void Promise.prototype.then.call(
+      query,
+      (rows) => this.noteRows(rows),
+      (error: Error) => this.failed(error),
+    );
   }
 
   /** A statement on this connection has failed. */

@@ -75,7 +75,11 @@ function sqliteHandle(db: Sqlite, gateOf: GateOf): never {
       const gate = gateOf();
       // A late branch may still read.
       const admitted = gate === null || (gate.hasEnded && onlyReads(text)) ? text : gate.admit(text);
-      const result = admitted === text ? method(...args) : (db.prepare(admitted) as Record<PropertyKey, Call>)[name]!();
+      const result =
+        admitted === text
+          ? method(...args.map(bindable))
+          : (db.prepare(admitted) as Record<PropertyKey, Call>)[name]!();
+      gate?.noteRows(result);
       return name === 'iterate' ? rowsHandle(result as Iterator<unknown>, text, handle) : result;
     };
     const parent = { name: prepared === null ? 'db' : 'database', handle: connection };
@@ -93,6 +97,14 @@ function sqliteHandle(db: Sqlite, gateOf: GateOf): never {
     return method(...args);
   });
   return connection as never;
+}
+
+/**
+ * No driver binds a Date. As the first value, `node:sqlite` even takes it for an object of named
+ * values, and silently shifts the others.
+ */
+function bindable(value: unknown): unknown {
+  return value instanceof Date ? value.toISOString() : value;
 }
 
 function onlyReads(text: string): boolean {

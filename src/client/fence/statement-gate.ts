@@ -29,6 +29,7 @@ const REACTION_TURNS = 100;
 export interface Committer {
   /** Throws if the holder knows that it has lost its lock or shard. */
   guard(): void;
+  onResult?: ((hasRows: boolean) => void) | undefined;
   commitFailed(error: unknown): void;
 }
 
@@ -94,11 +95,16 @@ export class StatementGate {
     this.admit(text);
   }
 
+  /** Reports the rows of a statement. A result that is no list may be a row, or stand for rows. */
+  noteRows(rows: unknown): void {
+    this.#committer.onResult?.(Array.isArray(rows) ? rows.length > 0 : rows !== undefined && rows !== null);
+  }
+
   /** Makes `settle` wait for an admitted statement. */
-  track(result: PromiseLike<unknown>): void {
+  track(result: PromiseLike<unknown>, onDone?: (done: unknown) => void): void {
     const forget = (): boolean => this.#running.delete(ended);
     const judged = this.#isCommitting ? this.#judgeCommit(result) : Promise.resolve(result);
-    const ended: Promise<unknown> = judged.then(forget, forget);
+    const ended: Promise<unknown> = judged.then((done) => (onDone?.(done), forget()), forget);
     this.#running.add(ended);
   }
 

@@ -34,6 +34,8 @@ export interface ChangeRequest {
   readonly codec: Codec<unknown, never>;
   /** Null only reads. */
   readonly change: ((value: never) => unknown) | null;
+  /** The option `replace`. */
+  readonly isReplacing?: boolean;
   readonly timeoutMs: number;
   readonly signal?: AbortSignal | undefined;
 }
@@ -202,7 +204,7 @@ async function applyAll(
     if (!queue.has(call)) continue;
     if (bytes !== undefined) {
       if (next !== null && size >= LARGE_BYTES && (bytes?.length ?? 0) < size) break;
-      isChanged ||= !isEqual(bytes, before.bytes);
+      isChanged ||= call.isReplacing === true || !isEqual(bytes, before.bytes);
       next = { bytes, contentType: call.codec.contentType, lease: bytes && before.lease, isChanged };
     }
     call.isTaken = true;
@@ -213,7 +215,7 @@ async function applyAll(
 }
 
 async function apply(
-  { change, codec, key }: Call,
+  { change, codec, key, isReplacing }: Call,
   before: Uint8Array | null,
 ): Promise<{ readonly answer: Answer; readonly bytes?: Uint8Array | null }> {
   try {
@@ -221,7 +223,7 @@ async function apply(
     if (change === null) return { answer: { value } };
     const checked = (given: unknown): unknown => checkResult(change(given as never));
     const bytes = await (isJsonCodec(codec)
-      ? changeJson({ key, codec, change: checked }, before, value)
+      ? changeJson({ key, codec, change: checked, isReplacing }, before, value)
       : bytesOf(codec, checked(value)));
     return { answer: { value: await copyOf(codec, bytes, key) }, bytes };
   } catch (error) {

@@ -1,4 +1,5 @@
 /** The function that `update` takes, and the place in which its value is stored. */
+import type { CallOptions } from '../options.ts';
 
 /**
  * Gets the stored value, or null, and returns the next value, or null to delete it. It is
@@ -12,17 +13,31 @@ type Synchronous<Next> = Next extends PromiseLike<unknown> | void ? never : unkn
 /** Result of `update`. It can be null only if the change can return null. */
 export type Updated<V, Next> = V | (Next & null);
 
+/** Options of `update`, on a client and on entities. */
+export interface UpdateOptions extends Omit<CallOptions, 'once'> {
+  /**
+   * Stores exactly the result of the function, with the defaults of the schema that are in it. This
+   * erases the stored fields that the schema does not know. An entity in a database is saved even
+   * if nothing has changed. Default: false.
+   */
+  readonly replace?: boolean | undefined;
+}
+
 export interface StoredValue {
   /** Null if there is no value. */
   readonly bytes: Uint8Array | null;
   /** Only keys of the cluster have a revision and a lease. */
   readonly revision?: number;
   readonly lease?: string | null | undefined;
+  /** The row as `load` gave it, if that is needed again and `bytes` do not have all of it. */
+  readonly row?: unknown;
+  /** `load` has returned a value, although it has found no row. */
+  readonly isFallback?: boolean;
 }
 
-export interface NextValue extends Omit<StoredValue, 'revision'> {
+export interface NextValue extends Pick<StoredValue, 'bytes' | 'lease'> {
   readonly contentType: string;
-  /** False if each change has returned the stored value. */
+  /** False if each change has returned the stored value, and none has the option `replace`. */
   readonly isChanged: boolean;
 }
 

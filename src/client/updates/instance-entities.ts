@@ -6,7 +6,7 @@
  * Nothing tells which table a `load` reads, so all rows with the same id share their name.
  */
 import { invalidOption, KvorumError } from '../../errors.ts';
-import { runOptions } from '../calls/run-options.ts';
+import { checkType, runOptions } from '../calls/run-options.ts';
 import { refuseOthers } from '../calls/unknown-options.ts';
 import type { ClientContext } from '../client-context.ts';
 import { json, schemaCodec, type Codec } from '../codec.ts';
@@ -15,12 +15,12 @@ import { checkFunction } from '../shards/runtime-options.ts';
 import type { ValuePlace } from './change.ts';
 import { ChangeQueues, copyOf, type ChangeRequest } from './change-queues.ts';
 import type { Entities, EntityOptions } from './entity-types.ts';
-import { KeyPlace, updateLimits } from './key-place.ts';
+import { KeyPlace, updateSettings } from './key-place.ts';
 import { OwnWrites } from './own-writes.ts';
 import { RowPlace } from './row-place.ts';
-import { ValueCache } from './value-cache.ts';
+import { ValueCache, type Freshness } from './value-cache.ts';
 
-type Limits = Pick<ChangeRequest, 'timeoutMs' | 'signal'>;
+type Limits = Pick<ChangeRequest, 'timeoutMs' | 'signal' | 'isReplacing'>;
 
 /** Runs `call` at the owner of `id`, as `ShardInstance.run` does. */
 type RunAtOwner = (id: string, call: (shard: Ownership) => Promise<unknown>, limits: Limits) => Promise<unknown>;
@@ -43,7 +43,8 @@ export class InstanceEntities {
     checkOptions(options);
     const context = this.#context;
     const codec: Codec<unknown, never> = options.schema === undefined ? json() : schemaCodec(options.schema);
-    const ownWrites = 'prefix' in options ? OwnWrites.of(context) : undefined;
+    const isSoleWriter = options.soleWriter === true;
+    const ownWrites = 'prefix' in options && !isSoleWriter ? OwnWrites.of(context) : undefined;
     const call = (id: string, change: ChangeRequest['change'], limits: Limits): Promise<unknown> =>
       this.#run(
         checkId(id),
@@ -54,11 +55,12 @@ export class InstanceEntities {
           const stored: ValuePlace = isKey
             ? new KeyPlace(context, key, shard)
             : new RowPlace(context.caller.environment, options, codec, id, shard);
-          return this.#serve(name, shard, {
+          const freshness = { isSoleWriter, countOwnWrites: ownWrites && (() => ownWrites.count(context.scope + key)) };
+          return this.#serve(name, shard, freshness, {
             key,
             codec,
             change,
-            place: this.#cache.before(stored, name, shard, ownWrites && (() => ownWrites.count(context.scope + key))),
+            place: this.#cache.before(stored, name, shard, freshness),
             ...limits,
           });
         },
@@ -69,12 +71,13 @@ export class InstanceEntities {
         const { timeoutMs = context.caller.options.timeoutMs, signal } = runOptions(given);
         return (await call(id, null, { timeoutMs, signal })) as never;
       },
-      update: async (id, change, given = {}) => (await call(id, change, updateLimits(context, change, given))) as never,
+      update: async (id, change, given = {}) =>
+        (await call(id, change, updateSettings(context, change, given))) as never,
     };
   }
 
-  async #serve(name: string, shard: Ownership, request: ChangeRequest): Promise<unknown> {
-    const cached = request.change === null ? this.#cache.get(name, request.place) : undefined;
+  async #serve(name: string, shard: Ownership, freshness: Freshness, request: ChangeRequest): Promise<unknown> {
+    const cached = request.change === null ? this.#cache.get(name, request.place, freshness) : undefined;
     try {
       const value = await (cached ? copyOf(request.codec, cached.bytes, request.key) : this.#queues.run(name, request));
       // A read may have waited while the next owner has written.
@@ -98,11 +101,12 @@ export function checkId(id: unknown): string {
 
 function checkOptions(options: unknown): void {
   const given = Object(options) as Readonly<Record<string, unknown>>;
-  const { prefix, db, load, save, schema } = given;
+  const { prefix, db, load, save, schema, soleWriter } = given;
   if ('prefix' in given ? typeof prefix !== 'string' || db !== undefined : !db) {
     throw invalidOption('options', "must be { prefix: 'orders/' } or { db, load, save }");
   }
-  refuseOthers(given, db === undefined ? ['prefix', 'schema'] : ['db', 'load', 'save', 'schema']);
+  refuseOthers(given, ['schema', 'soleWriter', ...(db === undefined ? ['prefix'] : ['db', 'load', 'save'])]);
+  checkType('soleWriter', soleWriter ?? false, 'boolean');
   if (db !== undefined) for (const [name, value] of Object.entries({ load, save })) checkFunction(name, value);
   if (schema !== undefined && !('~standard' in Object(schema))) {
     throw invalidOption('schema', 'must be a Standard Schema, such as z.object({ … })');

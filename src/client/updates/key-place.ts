@@ -2,14 +2,14 @@
 import { txnUploadMs } from '../../api/call-timing.ts';
 import { invalidOption, KvorumError } from '../../errors.ts';
 import { byteKeyOf, byteKeyOfText, bytesOfByteKey, textOfByteKey } from '../bytes.ts';
-import { runOptions } from '../calls/run-options.ts';
+import { checkType, runOptions } from '../calls/run-options.ts';
 import type { ClientContext } from '../client-context.ts';
 import type { CallOptions } from '../options.ts';
 import type { Shard } from '../shards/shard.ts';
 import { enclosingTransaction } from '../transactions/enclosing-transaction.ts';
 import type { Key, RawEntry, TxnRequest, TxnRequestStep } from '../transport/api.ts';
 import { modRevision, owned } from '../txn.ts';
-import type { Changes, NextValue, StoredValue, ValuePlace, WriteResult } from './change.ts';
+import type { Changes, NextValue, StoredValue, UpdateOptions, ValuePlace, WriteResult } from './change.ts';
 import { ChangeQueues, type ChangeRequest } from './change-queues.ts';
 
 /** Queues of each client. Its scopes and codecs share them. */
@@ -20,29 +20,31 @@ export function updateKey(
   { root, scope }: ClientContext,
   given: Key,
   { codec, change }: Pick<ChangeRequest, 'codec' | 'change'>,
-  options: CallOptions,
+  options: CallOptions & UpdateOptions,
 ): Promise<unknown> {
-  const limits = updateLimits(root, change, options);
+  const settings = updateSettings(root, change, options);
   const queues = clientQueues.get(root) ?? new ChangeQueues(root.caller.environment);
   clientQueues.set(root, queues);
   const name = byteKeyOfText(scope) + (typeof given === 'string' ? byteKeyOfText(given) : byteKeyOf(given));
   const key = textOfByteKey(name);
   const place = new KeyPlace(root, key ?? bytesOfByteKey(name), null);
-  return queues.run(name, { key: key ?? name, place, codec, change, ...limits });
+  return queues.run(name, { key: key ?? name, place, codec, change, ...settings });
 }
 
 /** Checks the arguments of an update. Throws ERR_INVALID_ARGUMENT. */
-export function updateLimits(
+export function updateSettings(
   context: ClientContext,
   change: unknown,
-  options: CallOptions,
-): Pick<ChangeRequest, 'timeoutMs' | 'signal'> {
+  options: CallOptions & UpdateOptions,
+): Pick<ChangeRequest, 'timeoutMs' | 'signal' | 'isReplacing'> {
   enclosingTransaction.refuseWrite?.();
   if (typeof change !== 'function') throw invalidOption('change', 'must be a function');
   const { timeoutMs = context.caller.options.timeoutMs, signal, once } = runOptions(options);
   // Ignoring the key would let a repeated request take effect twice.
   if (once) throw invalidOption('once', 'cannot be given to update(): keep the idempotency key in the value');
-  return { timeoutMs, signal };
+  const isReplacing = options.replace ?? false;
+  checkType('replace', isReplacing, 'boolean');
+  return { timeoutMs, signal, isReplacing };
 }
 
 export class KeyPlace implements ValuePlace {

@@ -6,8 +6,11 @@
  *
  * On SQLite, all code shares one connection, and would join a transaction that awaits anything. So
  * the changes run before it, and the transaction saves only if a second `load` gives the same row.
+ *
+ * With `soleWriter`, the changes get the value in memory, and the transaction only saves.
  */
 import type { ClientEnvironment } from '../../base/environment.ts';
+import { warn } from '../../base/warning.ts';
 import { KvorumError, messageOf } from '../../errors.ts';
 import { encoded, json, type Codec } from '../codec.ts';
 import { isSqlite } from '../fence/sql-drivers.ts';
@@ -15,7 +18,7 @@ import { withLockRuntime } from '../locks/lock-loader.ts';
 import type { Ownership } from '../shards/ownership.ts';
 import type { Changes, StoredValue, ValuePlace, WriteResult } from './change.ts';
 import type { EntitiesInDatabase } from './entity-types.ts';
-import { isSame } from './json-values.ts';
+import { fieldOf, isPlainData, isSame } from './json-values.ts';
 import { rowToSave } from './saved-row.ts';
 
 const JSON_CODEC = json();
@@ -23,8 +26,25 @@ const JSON_CODEC = json();
 const SILENCE_MS = 30_000;
 /** SQLSTATEs of a serialization failure and of a deadlock. */
 const CONFLICT = /^40(?:001|P01)$/u;
+const SERIALIZATION_FAILURE = /^40001$/u;
 /** SQLSTATE of a unique violation. A plain `insert` gets it if another writer has made the row. */
 const DUPLICATE = /^23505$/u;
+/** Conflicts of one commit that cause the warning. An occasional other writer causes fewer. */
+const MANY_CONFLICTS = 5;
+
+let hasWarned = false;
+
+interface Loaded {
+  readonly row: unknown;
+  /** `load` has sent statements, and none of them has returned a row. */
+  readonly hasNoRow: boolean;
+}
+
+/** Calls `save`. */
+type Save = (connection: unknown) => unknown;
+
+/** Makes the call of `save`. `mayBeOutput` is false if SQLite cannot bind the schema's output. */
+type SaveOf = (mayBeOutput: boolean) => Promise<Save>;
 
 export class RowPlace implements ValuePlace {
   readonly store: EntitiesInDatabase<unknown, unknown>;
@@ -32,6 +52,9 @@ export class RowPlace implements ValuePlace {
   readonly #codec: Codec<unknown, never>;
   readonly #id: string;
   readonly #shard: Ownership;
+  /** Whether a statement since the start of `load` has returned a row. Null before the first. */
+  #hasRows: boolean | null = null;
+  #conflicts = 0;
 
   constructor(
     environment: ClientEnvironment,
@@ -48,46 +71,52 @@ export class RowPlace implements ValuePlace {
   }
 
   async read(): Promise<StoredValue> {
-    return await storedOf(await this.#load());
+    return await this.#storedOf(await this.#loadAlone());
   }
 
-  async write(changes: Changes): Promise<WriteResult> {
+  async write(changes: Changes, guess: StoredValue | null): Promise<WriteResult> {
     const [{ store }, id] = [this, this.#id];
     const state = { isSaving: false, isNew: false };
-    /** Calls the changes. Gives the function that saves, or the result if nothing has changed. */
-    const prepare = async (loaded: unknown): Promise<WriteResult | ((connection: unknown) => unknown)> => {
-      const read = await storedOf(loaded);
+    /** Calls the changes. Gives null if nothing has to be saved. */
+    const prepare = async (before: StoredValue, loaded: unknown): Promise<SaveOf | null> => {
       // The callers have got their errors if the database was silent for too long.
       this.#checkTrust();
-      const next = await changes.apply(read);
-      if (next?.isChanged !== true) return { read };
-      Object.assign(state, { isSaving: true, isNew: read.bytes === null });
-      const row = next.bytes && (await rowToSave(this.#codec, id, loaded, next.bytes));
-      const written = await storedOf(row);
-      return (connection) => andThen(store.save(connection, id, row), () => ({ written }));
+      const next = await changes.apply(before);
+      if (!next || !(next.isChanged || before.isFallback === true)) return null;
+      Object.assign(state, { isSaving: true, isNew: !exists(before) });
+      return async (mayBeOutput) => {
+        const row = next.bytes && (await rowToSave(this.#codec, id, loaded, next.bytes, mayBeOutput));
+        const written = await this.#storedOf({ row, hasNoRow: false });
+        return (connection) => andThen(store.save(connection, id, row), () => ({ written }));
+      };
     };
     try {
+      if (store.soleWriter === true) {
+        const before = guess ?? (await this.read());
+        const saveOf = await prepare(before, before.row ?? (before.bytes && JSON_CODEC.decode(before.bytes)));
+        // Only the fence shows that no next owner has written.
+        return await (saveOf === null ? this.#fenced(() => ({ confirmed: before })) : this.#save(saveOf));
+      }
       if (!isSqlite(store.db)) {
         return await this.#fenced(async (connection) => {
-          const save = await prepare(await store.load(connection, id));
-          return typeof save === 'function' ? save(connection) : save;
+          const loaded = (await this.#load(connection, (each) => each)) as Loaded;
+          const read = await this.#storedOf(loaded);
+          const saveOf = await prepare(read, loaded.row);
+          return saveOf === null ? { read } : (await saveOf(true))(connection);
         }, true);
       }
-      const loaded = await this.#load();
-      const save = await prepare(loaded);
-      if (typeof save !== 'function') return save;
-      return await this.#fenced((connection) =>
-        andThen(store.load(connection, id), (again) =>
-          isSame(again ?? null, loaded ?? null) ? save(connection) : { conflict: null },
-        ),
-      );
+      const loaded = await this.#loadAlone();
+      const read = await this.#storedOf(loaded);
+      const saveOf = await prepare(read, loaded.row);
+      if (saveOf === null) return { read };
+      return await this.#save(async (mayBeOutput) => this.#ifUnchanged(loaded, await saveOf(mayBeOutput)));
     } catch (error) {
       // The fence distrusts the shard after each commit whose outcome it does not know.
       const isCertain = !this.#shard.isDistrusted;
-      if (isCertain && hasCode(error, CONFLICT)) return { conflict: null };
+      if (isCertain && hasCode(error, CONFLICT)) return this.#conflict(error);
       if (!state.isSaving || KvorumError.is(error, 'ERR_SHARD_LOST')) throw error;
       if (isCertain) {
-        const isInserted = state.isNew && hasCode(error, DUPLICATE) && (await this.read()).bytes !== null;
+        const isInserted = state.isNew && hasCode(error, DUPLICATE) && exists(await this.read());
         return isInserted ? { conflict: null } : { refusal: error };
       }
       const message = `the database may have stored ${JSON.stringify(this.#id)}: ${messageOf(error)}`;
@@ -95,8 +124,64 @@ export class RowPlace implements ValuePlace {
     }
   }
 
-  #load(): Promise<unknown> {
-    return this.#fenced((connection) => this.store.load(connection, this.#id));
+  /** Saves in a transaction of its own. SQLite cannot bind each output of a schema. */
+  async #save(saveOf: SaveOf): Promise<WriteResult> {
+    try {
+      return await this.#fenced(await saveOf(true));
+    } catch (error) {
+      if (!isSqlite(this.store.db) || !isBindError(error)) throw error;
+      try {
+        return await this.#fenced(await saveOf(false));
+      } catch (again) {
+        // This `save` needs the output of the schema, so the first error names its mistake.
+        throw causesOf(again).some((cause) => cause?.name === 'TypeError') ? error : again;
+      }
+    }
+  }
+
+  /**
+   * Returns `save` behind a second `load`. If that differs from the first, a third `load` in the
+   * same transaction shows which parts are not stored, such as the random token of a new cart.
+   */
+  #ifUnchanged(first: Loaded, save: Save): Save {
+    return (connection) =>
+      this.#load(connection, (second) => {
+        if ((first.hasNoRow && second.hasNoRow) || isSame(first.row, second.row)) return save(connection);
+        return this.#load(connection, (third) =>
+          hasSameStableParts(first.row, second.row, third.row) ? save(connection) : { conflict: null },
+        );
+      });
+  }
+
+  #conflict(error: unknown): WriteResult {
+    const isOfLevel = this.store.soleWriter !== true && hasCode(error, SERIALIZATION_FAILURE);
+    if (isOfLevel && ++this.#conflicts === MANY_CONFLICTS && !hasWarned) {
+      hasWarned = true;
+      warn(
+        `the update of the entity ${JSON.stringify(this.#id)} has had ${MANY_CONFLICTS} conflicts. At its isolation ` +
+          'level, all calls of save() that write a common row, such as a total, run again and may time out. ' +
+          'If no other code writes the values of these entities, pass soleWriter: true to entities()',
+      );
+    }
+    return { conflict: null };
+  }
+
+  #loadAlone(): Promise<Loaded> {
+    return this.#fenced((connection) => this.#load(connection, (loaded) => loaded));
+  }
+
+  /** Calls `load`, and then `next`: at once if `load` is synchronous. */
+  #load(connection: unknown, next: (loaded: Loaded) => unknown): unknown {
+    this.#hasRows = null;
+    return andThen(this.store.load(connection, this.#id), (row = null) =>
+      next({ row, hasNoRow: this.#hasRows === false }),
+    );
+  }
+
+  async #storedOf({ row, hasNoRow }: Loaded): Promise<StoredValue> {
+    if (row === null) return { bytes: null };
+    const bytes = (await encoded(JSON_CODEC, row)) as Uint8Array;
+    return { bytes, isFallback: hasNoRow, row: this.store.soleWriter === true && !isPlainData(row) ? row : undefined };
   }
 
   /** A commit without an answer may still be under way. Only a new claim waits for it. */
@@ -117,7 +202,10 @@ export class RowPlace implements ValuePlace {
       const message = `the database has not answered for ${JSON.stringify(this.#id)} within ${SILENCE_MS} ms`;
       silence.reject(new KvorumError('ERR_TIMEOUT', message, { outcome: 'unknown' }));
     });
-    const result = withLockRuntime(({ runFenced }) => runFenced(this.store.db, this.#shard, work, detectsWriters));
+    const onResult = (hasRows: boolean): void => void (this.#hasRows ||= hasRows);
+    const result = withLockRuntime(({ runFenced }) =>
+      runFenced(this.store.db, this.#shard, work, detectsWriters, onResult),
+    );
     return (await Promise.race([result, silence.promise]).finally(cancel)) as T;
   }
 }
@@ -128,12 +216,30 @@ function andThen(value: unknown, next: (value: unknown) => unknown): unknown {
   return isPromise ? Promise.resolve(value).then(next) : next(value);
 }
 
-async function storedOf(row: unknown): Promise<StoredValue> {
-  return { bytes: row === null || row === undefined ? null : ((await encoded(JSON_CODEC, row)) as Uint8Array) };
+function exists({ bytes, isFallback }: StoredValue): boolean {
+  return bytes !== null && isFallback !== true;
+}
+
+/** Whether `first` equals `second` in all parts in which `second` equals `third`. */
+function hasSameStableParts(first: unknown, second: unknown, third: unknown): boolean {
+  if (isSame(second, third)) return isSame(first, second);
+  const hasFields = (part: unknown): boolean => typeof part === 'object' && part !== null && !('toJSON' in part);
+  if (!hasFields(second) || ArrayBuffer.isView(second)) return true;
+  const isStable = (name: string): boolean =>
+    hasSameStableParts(fieldOf(first, name), fieldOf(second, name), fieldOf(third, name));
+  return hasFields(first) && Object.keys({ ...(first as object), ...(second as object) }).every(isStable);
 }
 
 /** An ORM may wrap the error of the driver. */
+function causesOf(error: unknown): readonly (Partial<Error & { readonly code: unknown }> | undefined)[] {
+  return [error as Error, (error as Error | null)?.cause as Error];
+}
+
 function hasCode(error: unknown, codes: RegExp): boolean {
-  const causes = [error, (error as Error | null)?.cause] as readonly ({ readonly code?: unknown } | undefined)[];
-  return causes.some((cause) => codes.test(String(cause?.code)));
+  return causesOf(error).some((cause) => codes.test(String(cause?.code)));
+}
+
+/** No driver of SQLite has a code for a value that it cannot bind. */
+function isBindError(error: unknown): boolean {
+  return causesOf(error).some((cause) => cause?.name === 'TypeError' && /\b(?:bind|bound\b)/iu.test(cause.message!));
 }

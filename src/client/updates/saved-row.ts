@@ -18,20 +18,24 @@ type LoadedParts = Map<string, Map<string, unknown>>;
 
 const ELEMENT = '[]';
 
-/** Rejects with ERR_INVALID_ARGUMENT if the next `load` would give another value than `bytes`. */
+/**
+ * Rejects with ERR_INVALID_ARGUMENT if the next `load` would give another value than `bytes`.
+ * `mayBeOutput` is false if the database cannot store the output of the schema.
+ */
 export async function rowToSave(
   codec: Codec<unknown, never>,
   id: string,
   loaded: unknown,
   bytes: Uint8Array,
+  mayBeOutput = true,
 ): Promise<unknown> {
   const next: unknown = JSON.parse(textOf(bytes)!);
   if (!hasSchema(codec) && isPlainData(loaded)) return next;
-  const parts = collect(new Map(), loaded, '');
   const output = await decoded(codec, bytes, id);
+  const parts = collect(new Map(), loaded, '');
   const meant: unknown = JSON.parse(comparableText(output));
   // A schema that turns euros into cents would do so again with a saved output.
-  for (const isOutput of [true, false]) {
+  for (const isOutput of mayBeOutput ? [true, false] : [false]) {
     const row = restore({ parts, isOutput }, next, output, '');
     if (isSame(await readingOf(codec, row), meant)) return row;
   }

@@ -2,7 +2,8 @@
  * ValueCache keeps the entities of an instance in memory until their shard ends.
  *
  * Other programs may write the same values, so a read uses only a young value. An update may begin
- * with a value of any age, because the store checks its write.
+ * with a value of any age, because the store checks its write. With `soleWriter`, nobody else
+ * writes, so a value never grows old.
  */
 import { leaseNow, type ClientEnvironment } from '../../base/environment.ts';
 import type { Shard } from '../shards/shard.ts';
@@ -15,14 +16,20 @@ export const MAX_CACHED_BYTES = 64 * 2 ** 20;
 /** Part of both limits that an eviction leaves. Finding the oldest entry of a Map is slow. */
 const KEPT_PART = 0.9;
 
+/** The rules by which a cached value may answer a read. */
+export interface Freshness {
+  readonly isSoleWriter: boolean;
+  /** `OwnWrites.count` for a key of the cluster. Absent for a row, and for a sole writer. */
+  readonly countOwnWrites?: (() => number) | undefined;
+}
+
 interface Cached {
   readonly value: StoredValue;
   readonly store: object;
   /** Start of the request that has given the value. Its response may have been slow. */
   readonly askedAt: number;
   /** Result of `countOwnWrites` for as long as this client has not written the value again. */
-  readonly ownWrites: number;
-  readonly countOwnWrites: () => number;
+  readonly ownWrites: number | undefined;
   /** Names of all cached values of the same shard. */
   readonly siblings: Set<string>;
 }
@@ -39,10 +46,11 @@ export class ValueCache {
   }
 
   /** Returns a value only if a read may be answered with it. */
-  get(name: string, place: ValuePlace): StoredValue | undefined {
+  get(name: string, place: ValuePlace, { isSoleWriter, countOwnWrites }: Freshness): StoredValue | undefined {
     const cached = this.#use(name, place);
-    if (cached === undefined || leaseNow(this.#environment) - cached.askedAt >= MAX_AGE_MS) return undefined;
-    return cached.ownWrites === cached.countOwnWrites() ? cached.value : undefined;
+    if (cached === undefined || isSoleWriter) return cached?.value;
+    if (leaseNow(this.#environment) - cached.askedAt >= MAX_AGE_MS) return undefined;
+    return cached.ownWrites === countOwnWrites?.() ? cached.value : undefined;
   }
 
   delete(name: string): void {
@@ -53,27 +61,23 @@ export class ValueCache {
     this.#bytes -= sizeOf(name, cached.value);
   }
 
-  /**
-   * Returns `place` with this cache before it. Only one request for a name may run at a time.
-   * `countOwnWrites` is `OwnWrites.count` for a key of the cluster, and absent for a row.
-   */
-  before(place: ValuePlace, name: string, shard: Pick<Shard, 'signal'>, countOwnWrites?: () => number): ValuePlace {
+  /** Returns `place` with this cache before it. Only one request for a name may run at a time. */
+  before(place: ValuePlace, name: string, shard: Pick<Shard, 'signal'>, freshness: Freshness): ValuePlace {
     const { store } = place;
     /** Called before a request. Returns the function that caches its result. */
     const begin = (): ((value: StoredValue, isWritten?: boolean) => StoredValue) => {
-      const count = countOwnWrites ?? noWrites;
-      const [askedAt, before] = [leaseNow(this.#environment), count()];
+      const [askedAt, before] = [leaseNow(this.#environment), freshness.countOwnWrites?.()];
       return (value, isWritten = false) => {
         this.delete(name);
         if (shard.signal.aborted) return value;
-        const ownWrites = before + Number(isWritten && countOwnWrites !== undefined);
-        this.#add(name, { value, store, askedAt, ownWrites, countOwnWrites: count, siblings: this.#namesOf(shard) });
+        const ownWrites = before === undefined ? before : before + Number(isWritten);
+        this.#add(name, { value, store, askedAt, ownWrites, siblings: this.#namesOf(shard) });
         return value;
       };
     };
     return {
       store,
-      read: async (timeoutMs) => this.get(name, place) ?? begin()(await place.read(timeoutMs)),
+      read: async (timeoutMs) => this.get(name, place, freshness) ?? begin()(await place.read(timeoutMs)),
       write: async (changes, guess) => {
         const keep = begin();
         const writing = place.write(changes, guess ?? this.#use(name, place)?.value ?? null);
@@ -122,10 +126,6 @@ export class ValueCache {
   }
 }
 
-function sizeOf(name: string, { bytes }: StoredValue): number {
-  return 2 * name.length + (bytes?.length ?? 0);
-}
-
-function noWrites(): number {
-  return 0;
+function sizeOf(name: string, { bytes, row }: StoredValue): number {
+  return 2 * name.length + (row === undefined ? 1 : 2) * (bytes?.length ?? 0);
 }

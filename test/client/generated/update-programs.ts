@@ -1,6 +1,7 @@
 /**
  * Generates calls of `update` and of entities, under crashes, pauses, handoffs, lost answers, late
- * requests, aborts and changes that throw. Other writers change the same keys and rows meanwhile.
+ * requests, aborts and changes that throw. Other writers change the same keys and rows meanwhile,
+ * unless the entities have `soleWriter`.
  */
 import { json, type Client, type Entities, type ShardInstance } from '../../../src/client/index.ts';
 import { simCluster, type SimCluster } from '../../../src/testing/index.ts';
@@ -34,6 +35,7 @@ class UpdateWorld {
   readonly #cluster: SimCluster;
   readonly #random: Random;
   readonly #kind: (typeof KINDS)[number];
+  readonly #isSoleWriter: boolean;
   readonly #log: (line: string) => void;
   readonly #database: ModelDatabase;
   readonly #programs: Program[] = [];
@@ -45,6 +47,7 @@ class UpdateWorld {
     this.#cluster = cluster;
     this.#random = new Random(seed).fork();
     this.#kind = KINDS[seed % KINDS.length]!;
+    this.#isSoleWriter = this.#kind !== 'update' && seed % 15 >= 10;
     this.#log = (line) => log?.(`${cluster.now.toFixed(1).padStart(9)} ${this.#kind}: ${line}`);
     this.#history = new ListHistory(() => cluster.now, this.#log);
     this.#database = new ModelDatabase(cluster, this.#random.fork());
@@ -60,7 +63,7 @@ class UpdateWorld {
       for (let left = 40; left > 0; left--) {
         cluster.time.schedule(random.pick([10, 100, 4000]) * random.float(), () => {
           const key = random.pick(KEYS);
-          if (random.chance(0.25)) void this.#writeBeside(random.pick(this.#programs), key);
+          if (!this.#isSoleWriter && random.chance(0.25)) void this.#writeBeside(random.pick(this.#programs), key);
           else for (const program of this.#programs) void this.#call(program, key);
         });
       }
@@ -90,7 +93,7 @@ class UpdateWorld {
     const typed = client.with(json<number[]>());
     const table = this.#database.table(link);
     const open = (): Entities<number[]> =>
-      instance?.entities(this.#kind === 'rows' ? { ...table } : { prefix: '' }) ?? {
+      instance?.entities({ ...(this.#kind === 'rows' ? table : { prefix: '' }), soleWriter: this.#isSoleWriter }) ?? {
         get: async (key) => (await typed.get(key))?.value ?? null,
         update: (key, change, given) => typed.update(key, change, given),
       };

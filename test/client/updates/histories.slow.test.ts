@@ -4,5 +4,5 @@ import { expect, test } from 'vitest';
 import { playUpdates } from '../generated/update-programs.ts';
 
 test('histories of update and of entities are linearizable under faults', async () => {
-  for (let seed = 1; seed <= 9; seed++) expect(await playUpdates(seed), `seed ${seed}`).toEqual([]);
+  for (let seed = 1; seed <= 14; seed++) expect(await playUpdates(seed), `seed ${seed}`).toEqual([]);
 });

@@ -1,5 +1,6 @@
 /** An update changes only what its function has changed, with generated schemas and values. */
-import { describe, expect, test } from 'vitest';
+import { isDeepStrictEqual } from 'node:util';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { z } from 'zod';
 
 import { textOf, utf8 } from '../../../src/base/utf8.ts';
@@ -68,9 +69,12 @@ async function update(
   codec: Codec<unknown, never>,
   text: string | null,
   change: (old: Any) => unknown,
+  isReplacing = false,
 ): Promise<string> {
   const before = text === null ? null : utf8(text);
-  return textOf((await changeJson({ key: 'k', codec, change }, before, await copyOf(codec, before, 'k')))!)!;
+  return textOf(
+    (await changeJson({ key: 'k', codec, change, isReplacing }, before, await copyOf(codec, before, 'k')))!,
+  )!;
 }
 
 /** Returns the paths of the objects and lists that the schema shows. */
@@ -140,6 +144,34 @@ describe('with generated schemas and values', () => {
         // A list that looks the same afterwards is untouched.
         fc.pre(JSON.stringify(schema.parse(expected)) !== JSON.stringify(schema.parse(list)));
         expect(JSON.parse(await update(schemaCodec(schema), text, change))).toEqual(expected);
+      }),
+      RUNS,
+    );
+  });
+
+  test('with replace, the result is stored as it is, or refused if it would read differently', async () => {
+    await fc.assert(
+      fc.asyncProperty(CASES, async ({ schema, text }) => {
+        const result = JSON.stringify(setNumber(schema.parse(JSON.parse(text))));
+        const isStable = JSON.stringify(schema.parse(JSON.parse(result))) === result;
+        const replaced = await update(schemaCodec(schema), text, setNumber, true).catch(({ code }) => code);
+        expect(replaced).toBe(isStable ? result : 'ERR_INVALID_ARGUMENT');
+      }),
+      RUNS,
+    );
+  });
+
+  test('a function gets what `get` gives, unless a list has an object with hidden stored data', async () => {
+    await fc.assert(
+      fc.asyncProperty(CASES, fc.boolean(), async ({ schema, text }, isReplacing) => {
+        // The stored value has only what the schema gives, but lacks its defaults.
+        const stored = JSON.stringify(schema.parse(JSON.parse(text)), (_, part) =>
+          part === 'free' ? undefined : part,
+        );
+        const read = schema.parse(JSON.parse(stored));
+        fc.pre(JSON.stringify(read) === JSON.stringify(schema.parse(JSON.parse(text))));
+        const check = (old: Any): unknown => (expect(isDeepStrictEqual(old, read)).toBe(true), old);
+        await update(schemaCodec(schema), stored, check, isReplacing);
       }),
       RUNS,
     );
@@ -240,6 +272,22 @@ describe('schemas that move or invent data', () => {
     expect(await changed(z.array(item), [{ n: 1, id: 'a', kind: 'k' }], marks)).toEqual([{ ...a, n: 0 }]);
   });
 
+  test('an untouched default in a list stays unstored, and that of a new element is stored', async () => {
+    const schema = z.array(z.object({ street: z.string(), country: z.string().default('DE') }));
+    const stored = [{ street: 'a' }, { street: 'b', country: 'FR' }];
+    const rename = (old: Any): unknown => old.map((each: Any) => ({ ...each, street: `${each.street}2` })).toReversed();
+    expect(await changed(schema, stored, rename)).toEqual([{ street: 'b2', country: 'FR' }, { street: 'a2' }]);
+    const added = { street: 'c', country: 'DE' };
+    const exchange = (old: Any): unknown => [...old.filter(({ street }: Any) => street !== 'a'), added];
+    expect(await changed(schema, stored, exchange)).toEqual([stored[1], added]);
+  });
+
+  test('an element does not get the unknown fields of an equal one that was dropped', async () => {
+    const twins = [{ ...a, refunded: true }, a];
+    expect(await changed(z.array(item), twins, (old) => old.slice(1))).toEqual([a]);
+    expect(await changed(z.array(item), twins, (old) => [{ ...old[1] }])).toEqual([a]);
+  });
+
   test('a rebuilt element keeps its unknown fields, and a replacement does not get them', async () => {
     const schema = z.array(z.object({ id: z.number(), n: z.number() }));
     const stored = [1, 2].map((id) => ({ id, n: 1, x: id }));
@@ -255,12 +303,13 @@ test('a number with more digits than JavaScript has stays as it is', async () =>
   const text = '{"id":12345678901234567891,"n":1}';
   for (const codec of [json(), schemaCodec(z.object({ id: z.number(), n: z.number() }))]) {
     expect(await update(codec, text, (old) => ({ ...old, n: 2 }))).toBe(text.replace(':1}', ':2}'));
+    expect(await update(codec, text, (old) => ({ ...old, n: 2 }), true)).toBe(text.replace(':1}', ':2}'));
   }
 });
 
 test('a value that JSON would destroy is refused at any depth, and a Date is not', async () => {
   for (const codec of [json(), schemaCodec(z.any())]) {
-    for (const part of [new Map([[1, 2]]), new Set([1]), Number.NaN, Infinity, new Date(Number.NaN), () => 1]) {
+    for (const part of [new Map([[1, 2]]), new Set([1]), Number.NaN, Infinity, new Date(Number.NaN)]) {
       await expect(update(codec, null, () => ({ list: [{ part }] }))).rejects.toMatchObject({
         code: 'ERR_INVALID_ARGUMENT',
         message: expect.stringContaining('"list.0.part" is'),
@@ -268,4 +317,63 @@ test('a value that JSON would destroy is refused at any depth, and a Date is not
     }
     expect(await update(codec, null, () => [new Date(0)])).toBe('["1970-01-01T00:00:00.000Z"]');
   }
+});
+
+test('a method is left out as by put, and a function in a list is refused', async () => {
+  class Cart {
+    items = ['cup'];
+    count = (): number => this.items.length;
+  }
+  for (const codec of [json(), schemaCodec(z.any())]) {
+    expect(await update(codec, '{}', () => ({ cart: new Cart() }))).toBe('{"cart":{"items":["cup"]}}');
+    await expect(update(codec, null, () => [() => 1])).rejects.toMatchObject({ code: 'ERR_INVALID_ARGUMENT' });
+  }
+});
+
+describe('the warning of kept fields', () => {
+  const codec = schemaCodec(
+    z.object({ id: z.number(), isErased: z.boolean(), lines: z.array(z.object({ id: z.number() })) }),
+  );
+
+  /** Resolves with the warnings of two updates in a process that has not warned yet. */
+  async function warningsOf(stored: object, change: (old: Any) => unknown, isReplacing = false): Promise<unknown[]> {
+    vi.resetModules();
+    const fresh = await import('../../../src/client/updates/json-change.ts');
+    const warn = vi.spyOn(process, 'emitWarning').mockReturnValue();
+    onTestFinished(() => warn.mockRestore());
+    warn.mockClear();
+    const before = utf8(JSON.stringify({ id: 7, isErased: false, lines: [], ...stored }));
+    for (const key of ['a', 'b'])
+      await fresh.changeJson({ key, codec, change, isReplacing }, before, await copyOf(codec, before, key));
+    return warn.mock.calls.map(([text]) => text);
+  }
+
+  const erase = ({ id }: Any): unknown => ({ id, isErased: true, lines: [] });
+  const WARNING = [expect.stringMatching(/"a".*"email".*replace: true/u)];
+
+  test('a new object that keeps unknown fields causes one warning', async () => {
+    expect(await warningsOf({ email: 'e' }, erase)).toEqual(WARNING);
+    expect(await warningsOf({ email: 'e', isErased: true }, erase)).toEqual(WARNING);
+    expect(
+      await warningsOf({ email: 'e' }, (old) =>
+        old.isErased ? old : { id: old.id, isErased: true, lines: old.lines },
+      ),
+    ).toEqual(WARNING);
+    const rebuild = (old: Any): unknown => ({ ...old, isErased: true, lines: [{ id: 1 }] });
+    expect(await warningsOf({ lines: [{ id: 1, email: 'e' }] }, rebuild)).toEqual(WARNING);
+  });
+
+  test('a copy, a change in place, replace, and a value without unknown fields cause none', async () => {
+    const stored = { email: 'e', lines: [{ id: 1, email: 'e' }] };
+    const changes: ((old: Any) => unknown)[] = [
+      (old) => old,
+      (old) => ({ ...old, isErased: true, lines: old.lines.map((line: Any) => ({ ...line, id: 2 })) }),
+      (old) => Object.assign(old, { isErased: true }),
+      (old) => ({ ...Object.assign(old, { isErased: true }) }),
+      (old) => Object.assign(structuredClone(old), { isErased: true }),
+    ];
+    for (const change of changes) expect(await warningsOf(stored, change)).toEqual([]);
+    expect(await warningsOf(stored, erase, true)).toEqual([]);
+    expect(await warningsOf({}, erase)).toEqual([]);
+  });
 });

@@ -13,6 +13,7 @@ setFlagsFromString('--expose-gc');
 const collect = runInNewContext('gc') as () => void;
 /** No value becomes too old for a read. */
 const STOPPED = { ...REAL_ENVIRONMENT, leaseNow: () => 0 };
+const SHARED = { isSoleWriter: false };
 const place: ValuePlace = {
   store: {},
   read: async () => ({ bytes: null }),
@@ -34,12 +35,12 @@ test.for([
         const key = String(count++);
         await queues.run(key, {
           key,
-          place: cache.before(place, key, shard),
+          place: cache.before(place, key, shard, SHARED),
           codec: bytes,
           change: () => value,
           timeoutMs: 60_000,
         });
-        if (count % 50 === 0) cache.get('0', place);
+        if (count % 50 === 0) cache.get('0', place, SHARED);
       }
       // Buffers are freed by the collection after their last reference.
       for (const _ of [1, 2]) collect();
@@ -48,8 +49,8 @@ test.for([
     };
     const [empty, full, later] = [await fillTo(0), await fillTo(2 * held), await fillTo(10 * held)];
     expect(later - empty).toBeLessThan(1.3 * (full - empty));
-    expect(['0', '1'].map((key) => cache.get(key, place) !== undefined)).toEqual([true, false]);
+    expect(['0', '1'].map((key) => cache.get(key, place, SHARED) !== undefined)).toEqual([true, false]);
     shard.abort();
-    expect(cache.get('0', place)).toBeUndefined();
+    expect(cache.get('0', place, SHARED)).toBeUndefined();
   },
 );

@@ -198,6 +198,63 @@ describe('entities in PostgreSQL', needs('postgres'), () => {
     expect(await levels.update('1', (level) => level as object)).toEqual({ transaction_isolation: used });
   });
 
+  test.for(['pg', 'postgres'])('on %s, an update to the fallback of load creates the row once', async (driver) => {
+    const table = (driver === 'pg' ? tableIn(pool) : tableOfPostgresJs()) as Extract<Lists, { db: object }>;
+    const save = vi.spyOn(table, 'save');
+    const load = async (connection: unknown, id: string): Promise<number[]> => (await table.load(connection, id)) ?? [];
+    const lists = (await join()).entities({ ...table, load });
+    for (let left = 2; left > 0; left--) await lists.update('1', () => []);
+    expect([await stored('1'), save.mock.calls.length]).toEqual([[], 1]);
+  });
+
+  test('with soleWriter, a save that locks a row and counts does not overbook', async () => {
+    await pool.query('create table courses (seats int); insert into courses values (3)');
+    const bookings = (await join()).entities<number[]>({
+      ...tableIn(pool),
+      soleWriter: true,
+      async save(connection: pg.PoolClient, id, items) {
+        const { rows } = await connection.query<{ seats: number }>('select seats from courses for update');
+        if ((await connection.query('select from lists')).rowCount! >= rows[0]!.seats) throw new Error('full');
+        await connection.query(SAVE, [id, items]);
+      },
+    });
+    await Promise.allSettled(Array.from({ length: 20 }, (_, id) => bookings.update(`${id}`, () => [])));
+    expect((await pool.query('select from lists')).rowCount).toBe(3);
+  });
+
+  test('a row that all saves change causes conflicts and one warning, unless with soleWriter', async () => {
+    const warn = vi.spyOn(process, 'emitWarning').mockReturnValue();
+    onTestFinished(() => warn.mockRestore());
+    const warnings = (): unknown[] => warn.mock.calls.filter(([text]) => String(text).includes('conflicts'));
+    await pool.query('create table totals (n int); insert into totals values (0)');
+    const instance = await join();
+    const savesOf = async (soleWriter: boolean): Promise<number> => {
+      let saves = 0;
+      const add = 'update totals set n = n + 1';
+      const save = async (connection: pg.PoolClient): Promise<unknown> => {
+        if (++saves <= 6) await pool.query(add);
+        return await connection.query(add);
+      };
+      await instance.entities<number[]>({ ...tableIn(pool), soleWriter, save }).update('1', () => []);
+      return saves;
+    };
+    expect([await savesOf(true), warnings()]).toEqual([1, []]);
+    expect([await savesOf(false), await savesOf(false)]).toEqual([7, 7]);
+    expect(warnings()).toEqual([[expect.stringContaining('soleWriter: true'), 'KvorumWarning']]);
+  });
+
+  test('a sole writer answers a read from memory while its database is away', async () => {
+    await pool.query(SAVE, [1, [7]]);
+    const db = new pg.Pool({ connectionString: server.url });
+    const lists = (await join()).entities({ ...tableIn(db), soleWriter: true });
+    await lists.get('1');
+    await db.end();
+    const readAt = performance.now();
+    await expect
+      .poll(async () => [await lists.get('1'), performance.now() - readAt > 1100], { timeout: 5000 })
+      .toEqual([[7], true]);
+  });
+
   test('a change of one column leaves dates, times and bytes as they are, in any time zone', async () => {
     vi.stubEnv('TZ', 'Europe/Berlin');
     onTestFinished(() => void vi.unstubAllEnvs());

@@ -94,6 +94,17 @@ describe('update', () => {
     expect(await all(client.with(bytes).update('k', spoil), client.update('k', append('c')))).toEqual(['mine', 'abc']);
   });
 
+  test('replace erases unknown fields, and stores a choice that equals the default', async () => {
+    const users = client.typed(z.object({ id: z.number(), newsletter: z.boolean().default(false) }));
+    await all(client.put('u', '{"id":7,"email":"e"}'));
+    const change = (user: { id: number } | null) => ({ ...user!, newsletter: false });
+    expect(await all(users.update('u', change, { replace: 'yes' as never }))).toEqual([INVALID]);
+    await all(users.update('u', change));
+    expect(await all(client.get('u'))).toMatchObject([{ value: '{"id":7,"email":"e"}' }]);
+    await all(users.update('u', change, { replace: true }));
+    expect(await all(client.get('u'))).toMatchObject([{ value: '{"id":7,"newsletter":false}' }]);
+  });
+
   test('clients that change one key at once lose no update', async () => {
     const clients = Array.from({ length: 8 }, () => cluster.client().with(json<number>()));
     expect(new Set(await all(...clients.map((each) => each.update('k', plusOne))))).toEqual(
@@ -249,6 +260,120 @@ describe('entities', () => {
     const users = instance.entities({ db, schema, load: () => null, save: (_, _id, user) => saved.push(user) });
     const answers = await all(users.update('a', () => ({ mail: ' a ', since: 0, isAdmin: true }) as never));
     expect([...answers, ...saved]).toEqual([1, 2].map(() => ({ mail: 'a', plan: 'free', since: new Date(0) })));
+  });
+
+  function cartsDatabase(): DatabaseSync {
+    const db = new DatabaseSync(':memory:');
+    onTestFinished(() => db.close());
+    db.exec(`${FENCE_SQL.table}; create table carts (id text primary key, opened text, n int)`);
+    return db;
+  }
+
+  interface Cart {
+    readonly opened: string;
+    readonly n: number;
+  }
+  const LOAD_CART = 'select opened, n from carts where id = ?';
+  const SAVE_CART = 'replace into carts values (?, ?, ?)';
+  const addItem = <T extends { readonly n: number }>(cart: T | null): T => ({ ...cart!, n: cart!.n + 1 });
+
+  test.for([
+    { through: 'the connection', soleWriter: false },
+    { through: 'the database', soleWriter: false },
+    { through: 'the connection', soleWriter: true },
+  ])('a random fallback of load is saved, and no other write is lost: %j', async ({ through, soleWriter }) => {
+    const db = cartsDatabase();
+    let serial = 0;
+    const carts = instance.entities<Cart>({
+      db,
+      soleWriter,
+      load: (own: DatabaseSync, id) =>
+        ((through === 'the database' ? db : own).prepare(LOAD_CART).get(id) as never) ?? {
+          opened: `t${++serial}`,
+          n: 0,
+        },
+      save: (own: DatabaseSync, id, cart) => own.prepare(SAVE_CART).run(id, cart!.opened, cart!.n),
+    });
+    expect(await all(carts.update('a', addItem))).toEqual([{ opened: 't1', n: 1 }]);
+    expect(db.prepare(LOAD_CART).get('a')).toEqual({ opened: 't1', n: 1 });
+    if (soleWriter) return;
+    const insertFirst = (cart: Cart | null): Cart => (
+      db.exec("insert or ignore into carts values ('b', 'other', 5)"),
+      addItem(cart)
+    );
+    expect(await all(carts.update('b', insertFirst))).toEqual([{ opened: 'other', n: 6 }]);
+  });
+
+  test.for([false, true])(
+    'an update to the fallback of load creates the row once; soleWriter: %s',
+    async (soleWriter) => {
+      const db = cartsDatabase();
+      const save = vi.fn<(own: DatabaseSync, id: string, cart: Cart | null) => unknown>((own, id, cart) =>
+        own.prepare(SAVE_CART).run(id, cart!.opened, cart!.n),
+      );
+      const empty = { opened: 'now', n: 0 };
+      const load = (own: DatabaseSync, id: string): Cart => (own.prepare(LOAD_CART).get(id) as never) ?? empty;
+      const carts = instance.entities<Cart>({ db, soleWriter, load, save });
+      await all(carts.get('a'));
+      for (const change of [() => empty, () => empty, (old: Cart | null) => old]) await all(carts.update('a', change));
+      expect([db.prepare(LOAD_CART).get('a'), save.mock.calls.length]).toEqual([empty, 1]);
+      await all(carts.update('a', () => empty, { replace: true }));
+      expect(save).toHaveBeenCalledTimes(2);
+    },
+  );
+
+  test.for([false, true])(
+    'SQLite stores a Date of the schema, however save binds it; soleWriter: %s',
+    async (soleWriter) => {
+      const db = cartsDatabase();
+      const opened = '2027-01-02T10:00:00.000Z';
+      const schema = z.object({ opened: z.coerce.date(), n: z.number() });
+      // oxlint-disable-next-line typescript/no-explicit-any -- SQLite's types refuse a Date
+      const saves: ((own: DatabaseSync, id: string, cart: any) => unknown)[] = [
+        (own, id, cart) => own.prepare('update carts set opened = ?, n = ? where id = ?').run(cart.opened, cart.n, id),
+        (own, id, cart) => own.prepare('replace into carts values (:id, :opened, :n)').run({ id, ...cart }),
+        (_, id, cart) => db.prepare(SAVE_CART).run(id, cart.opened, cart.n),
+        (own, id, cart) => own.prepare(SAVE_CART).run(id, cart.opened.toISOString(), cart.n),
+      ];
+      db.prepare(SAVE_CART).run('a', opened, 0);
+      const load = (own: DatabaseSync, id: string): never => own.prepare(LOAD_CART).get(id) as never;
+      for (const [at, save] of saves.entries()) {
+        await all(instance.entities({ db, schema, soleWriter, load, save }).update('a', addItem));
+        expect(db.prepare(LOAD_CART).get('a')).toEqual({ opened, n: at + 1 });
+      }
+      const refuse = vi.fn<() => never>(() => {
+        throw new TypeError('too late');
+      });
+      const refusing = instance.entities({ db, schema, soleWriter, load, save: refuse });
+      expect([await all(refusing.update('a', addItem)), refuse.mock.calls.length]).toEqual([['too late'], 1]);
+    },
+  );
+
+  test('a sole writer loads a row once, and save still gets its untouched bytes', async () => {
+    const db = cartsDatabase();
+    const seal = Buffer.from('ok');
+    const load = vi.fn<() => { seal: Buffer; n: number }>(() => ({ seal, n: 0 }));
+    const saved: unknown[] = [];
+    const carts = instance.entities({ db, soleWriter: true, load, save: (_, _id, cart) => saved.push(cart) });
+    for (let left = 2; left > 0; left--) {
+      await all(carts.update('a', addItem));
+      await cluster.advance('1m');
+      await all(carts.get('a'));
+    }
+    expect([saved, load.mock.calls.length]).toEqual([[1, 2].map((n) => ({ seal, n })), 1]);
+  });
+
+  test('a sole writer of keys trusts its memory, but not beyond its lease, and others do not', async () => {
+    expect(() => instance.entities({ prefix: 'n/', soleWriter: 'no' as never })).toThrow('soleWriter');
+    const [sole, shared] = [true, false].map((soleWriter) => instance.entities<number>({ prefix: 'n/', soleWriter }));
+    await all(sole!.update('a', plusOne));
+    await all(client.put('n/a', '7'));
+    expect([await all(sole!.get('a')), await all(shared!.get('a'))]).toEqual([[1], [7]]);
+    await cluster.advance('1m');
+    link.isCut = true;
+    expect(await sole!.get('a')).toBe(7);
+    await cluster.advance('5s');
+    expect(await all(sole!.get('a'))).toEqual(['ERR_NOT_OWNER']);
   });
 
   test('an owner that is paused in its calls neither writes nor reads after its lease', async () => {
