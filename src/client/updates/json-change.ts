@@ -28,22 +28,14 @@ import {
   isSameInAnyOrder,
   LONG_NUMBER,
   LONG_NUMBER_DIGITS,
+  namesOf,
   parseExactly,
   readingOf,
-  type JsonObject,
 } from './json-values.ts';
+import { elementsOf, hiddenFields, hidesData, matchElements, originAt, type Origin } from './value-origins.ts';
 import { WatchedObject } from './watched-object.ts';
 
-/** Number of objects among which a copy is sought. It keeps the work for a long list linear. */
-const MAX_CANDIDATES = 32;
-
 let hasWarned = false;
-
-/** A part of the value as it is stored, and as the function has seen it. Both may be absent. */
-interface Origin {
-  readonly stored?: unknown;
-  readonly seen?: unknown;
-}
 
 /** Parts of a result that the function has not touched: all of it, or some of its fields. */
 type Untouched = true | Readonly<Record<string, unknown>> | readonly unknown[] | undefined;
@@ -184,12 +176,6 @@ function partsAt({ result, value, untouched, alone, merged }: Parts, name: strin
   };
 }
 
-/** Returns the fields of two objects, or the indexes of two equally long lists. Otherwise null. */
-function namesOf(one: unknown, other: unknown): string[] | null {
-  if (isObject(one) && isObject(other)) return [...new Set([...Object.keys(one), ...Object.keys(other)])];
-  return Array.isArray(one) && Array.isArray(other) && one.length === other.length ? Object.keys(one) : null;
-}
-
 /** Merges the result of one call of a function into the stored value. */
 class Merge {
   /** Names of the stored fields that the function has not seen. `minimal` collects them. */
@@ -223,15 +209,17 @@ class Merge {
 
   /**
    * Returns the value for the function. The function may filter, sort and copy the elements of a
-   * list, so they are traced. A mark makes an element unequal to the same element from `get`, so an
-   * element gets one only if it would otherwise lose stored data.
+   * list, so they are traced. A mark makes an element unequal to the same element from `get`, so only
+   * a list with hidden data has marks. All its elements get one, or the copy of a plain element
+   * could be taken for a dropped element, and get the hidden data of that.
    */
-  #traced(value: unknown, origin: Origin, isElement = false): unknown {
+  #traced(value: unknown, origin: Origin, list?: { readonly hasMarks: boolean }): unknown {
     if (typeof value !== 'object' || value === null) return value;
-    if (!isElement && isSameInAnyOrder(origin.stored, origin.seen)) return value;
+    if (list === undefined && isSameInAnyOrder(origin.stored, origin.seen)) return value;
     if (Array.isArray(value)) {
       const origins = elementsOf(origin);
-      return value.map((element, at) => this.#traced(element, origins[at] ?? {}, true));
+      const hasMarks = origins.some((each) => hidesData(each, !this.isReplacing));
+      return value.map((element, at) => this.#traced(element, origins[at] ?? {}, { hasMarks }));
     }
     if (!isObject(value)) {
       this.#given.set(origin.seen, { value, wasCopied: false, wasRead: false });
@@ -240,11 +228,11 @@ class Merge {
     const fields = Object.entries(value).map(
       ([name, field]) => [name, this.#traced(field, originAt(origin, name))] as const,
     );
-    if (!isElement && hiddenFields(origin).length === 0) return Object.fromEntries(fields);
+    if (list === undefined && hiddenFields(origin).length === 0) return Object.fromEntries(fields);
     const watched = new WatchedObject(fields, this.#call);
     this.#given.set(origin.seen, watched);
-    if (isElement) this.#origins.set(watched.value, origin);
-    if (isElement && hidesData(origin, !this.isReplacing)) watched.value[this.#mark] = origin;
+    if (list !== undefined) this.#origins.set(watched.value, origin);
+    if (list?.hasMarks === true) watched.value[this.#mark] = origin;
     return watched.value;
   }
 
@@ -292,120 +280,11 @@ class Merge {
     };
   }
 
-  /**
-   * Finds the origin of each element of a list: by its identity or mark, by its value, by its id,
-   * or as the copy of an element without a mark.
-   */
   #match(returned: unknown, result: readonly unknown[], origin: Origin): Origin[] {
-    const marks = result.map((_, at) => {
+    const traced = result.map((_, at) => {
       const element = fieldOf(returned, at) as Record<symbol, Origin> | undefined;
       return this.#origins.get(element) ?? element?.[this.#mark];
     });
-    const elements = elementsOf(origin);
-    const taken = new Set(marks.map((mark) => mark?.seen));
-    const free = new Set(elements.filter(({ seen }) => typeof seen !== 'object' || !seen || !taken.has(seen)));
-    const byValue = new Map<string, Origin[]>();
-    const wasRead = ({ seen }: Origin): boolean => this.#given.get(seen)?.wasRead === true;
-    for (const element of [...[...free].filter(wasRead), ...[...free].filter((each) => !wasRead(each))].toReversed()) {
-      const text = JSON.stringify(element.seen);
-      (byValue.get(text) ?? byValue.set(text, []).get(text)!).push(element);
-    }
-    const origins = result.map((element, at) => marks[at] ?? byValue.get(JSON.stringify(element))?.pop());
-    for (const each of origins) if (each !== undefined) free.delete(each);
-    // An object that was rebuilt has lost its mark. Only an id shows which one it was.
-    const idName = idNameOf(elements);
-    const idsOf = (list: readonly unknown[]): (string | undefined)[] =>
-      list.map((each) => JSON.stringify(isObject(each) ? fieldOf(each, idName) : undefined));
-    const before = uniquePositions(idsOf(elements.map(({ seen }) => seen)));
-    const ids = idsOf(result);
-    const after = uniquePositions(ids);
-    const unmatched = new Set<number>();
-    for (const [at, found] of origins.entries()) {
-      if (found !== undefined) continue;
-      const position = isObject(result[at]) ? (after.has(ids[at]) ? before.get(ids[at]) : undefined) : at;
-      const there = position === undefined ? undefined : elements[position];
-      if (there !== undefined && free.delete(there)) origins[at] = there;
-      else if (isObject(result[at])) unmatched.add(at);
-    }
-    // Such an origin only decides whether an untouched default is stored.
-    for (const element of free) {
-      const at = wasRead(element) && !hidesData(element, true) ? mostAlike(element.seen, result, unmatched) : undefined;
-      if (at !== undefined && unmatched.delete(at)) origins[at] = element;
-    }
-    return origins.map((found) => found ?? {});
+    return matchElements(elementsOf(origin), result, traced, ({ seen }) => this.#given.get(seen)?.wasRead === true);
   }
-}
-
-/** Returns the stored fields of an object that the function has not seen. */
-function hiddenFields({ stored, seen }: Origin): [string, unknown][] {
-  return isObject(stored) && isObject(seen)
-    ? Object.entries(stored).filter(([name]) => !Object.hasOwn(seen, name))
-    : [];
-}
-
-/** Whether a part has a transformed field, or an unknown one. A default is not stored data. */
-function hidesData({ stored, seen }: Origin, countsUnknown: boolean): boolean {
-  if (stored === undefined) return false;
-  if (seen === undefined) return countsUnknown;
-  const hides = (name: string): boolean =>
-    hidesData({ stored: fieldOf(stored, name), seen: fieldOf(seen, name) }, countsUnknown);
-  return namesOf(stored, seen)?.some(hides) ?? !isSame(stored, seen);
-}
-
-/** Returns the position whose object has the most fields in common with `seen`. */
-function mostAlike(seen: unknown, list: readonly unknown[], positions: Iterable<number>): number | undefined {
-  const fields = Object.entries(seen as JsonObject);
-  let best: { readonly at?: number; readonly common: number } = { common: -1 };
-  let tried = 0;
-  for (const at of positions) {
-    const common = fields.filter(([name, field]) => isSame(fieldOf(list[at], name), field)).length;
-    if (common > best.common) best = { at, common };
-    if (++tried === MAX_CANDIDATES) break;
-  }
-  return best.at;
-}
-
-/** Returns the field that identifies the objects of a list: `id`, or else their first one. */
-function idNameOf(elements: readonly Origin[]): string {
-  const names = Object.keys(elements.map(({ seen }) => seen).find(isObject) ?? {});
-  return names.includes('id') ? 'id' : (names[0] ?? '');
-}
-
-/** Returns the position of each text that occurs once. */
-function uniquePositions(texts: readonly (string | undefined)[]): ReadonlyMap<string | undefined, number> {
-  const positions = new Map<string | undefined, number>();
-  const repeated = new Set<string | undefined>([undefined]);
-  for (const [at, text] of texts.entries()) {
-    if (positions.delete(text)) repeated.add(text);
-    else if (!repeated.has(text)) positions.set(text, at);
-  }
-  return positions;
-}
-
-function originAt({ stored, seen }: Origin, name: string): Origin {
-  return {
-    stored: isObject(stored) ? fieldOf(stored, name) : undefined,
-    seen: isObject(seen) ? fieldOf(seen, name) : undefined,
-  };
-}
-
-/**
- * Pairs the elements that the function has seen with the stored ones. A schema may sort or filter a
- * list, so they are compared by the fields whose values it has not changed.
- */
-function elementsOf({ stored, seen }: Origin): Origin[] {
-  if (!Array.isArray(seen)) return [];
-  const all: readonly unknown[] = Array.isArray(stored) ? stored : [];
-  const textsOf = (list: readonly unknown[], names: readonly string[]): string[] =>
-    list.map((element) => JSON.stringify(names.map((name) => fieldOf(element, name))));
-  const pair = (names: readonly string[]): unknown[] => {
-    const byText = new Map<string, unknown[]>();
-    for (const [at, text] of [...textsOf(all, names).entries()].toReversed()) {
-      (byText.get(text) ?? byText.set(text, []).get(text)!).push(all[at]);
-    }
-    return textsOf(seen, names).map((text) => byText.get(text)?.pop());
-  };
-  const kept = Object.keys(seen.find(isObject) ?? {}).filter((name) => !pair([name]).includes(undefined));
-  const paired = kept.length > 0 || all.length === seen.length ? pair(kept) : [];
-  return seen.map((element: unknown, at) => ({ stored: paired[at], seen: element }));
 }

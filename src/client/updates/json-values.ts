@@ -92,3 +92,9 @@ export async function readingOf(codec: Codec<unknown, never>, value: unknown): P
     throw error;
   }
 }
+
+/** Returns the fields of two objects, or the indexes of two equally long lists. Otherwise null. */
+export function namesOf(one: unknown, other: unknown): string[] | null {
+  if (isObject(one) && isObject(other)) return [...new Set([...Object.keys(one), ...Object.keys(other)])];
+  return Array.isArray(one) && Array.isArray(other) && one.length === other.length ? Object.keys(one) : null;
+}

@@ -286,6 +286,11 @@ describe('schemas that move or invent data', () => {
     const twins = [{ ...a, refunded: true }, a];
     expect(await changed(z.array(item), twins, (old) => old.slice(1))).toEqual([a]);
     expect(await changed(z.array(item), twins, (old) => [{ ...old[1] }])).toEqual([a]);
+    const takeOne = (old: Any): unknown =>
+      old.map(({ n, ...rest }: Any) => ({ ...rest, n: n - 1 })).filter(({ n }: Any) => n > 0);
+    expect(await changed(z.array(z.object({ n: z.number() })), [{ n: 1, x: 1 }, { n: 2 }], takeOne)).toEqual([
+      { n: 1 },
+    ]);
   });
 
   test('a rebuilt element keeps its unknown fields, and a replacement does not get them', async () => {
