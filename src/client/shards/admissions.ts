@@ -2,13 +2,18 @@
  * Admissions has the requests that `forward` has let in for one ownership of a shard.
  *
  * A drain waits for their handlers, and not for their sockets. A customer may close the page while
- * the handler awaits the bank, and the handler must still mark the bill as paid. A browser may keep
- * an event stream open for hours, and must reconnect to hear the next owner.
+ * the handler awaits the bank, and the handler must still mark the bill as paid. It also waits for
+ * a stream, which may be an answer of two seconds. But a browser may keep a stream open for hours,
+ * so the drain gives up on streams before its deadline, and closes them with the handoff.
+ *
+ * A long wait must not stall the shard. So while a drain waits for a long request, it admits each
+ * further request that can be expected to end in time. Other requests wait for the next owner.
  *
  * Node.js has no event for the start of a stream, nor for the end of a response whose caller has
  * hung up. So the requests are polled, but only from the start of the drain on.
  */
 import type { ClientEnvironment } from '../../base/environment.ts';
+import type { RecentDurations } from './recent-durations.ts';
 
 const POLL_MS = 20;
 /**
@@ -16,11 +21,18 @@ const POLL_MS = 20;
  * Some handlers never end such a response, and must not hold up each later drain.
  */
 const ABANDONED_PART = 0.75;
+/** Longest time of a short request, unless that is more than a quarter of the drain timeout. */
+const SHORT_MS = 1000;
+/** Part of the client's timeout for which a drain may keep requests waiting as a precaution. */
+const WAITING_PART = 0.75;
 
 export interface AdmittedRequest {
+  readonly method: string;
   /** Aborts when the response has been sent, or the caller has hung up. */
   readonly ended: AbortSignal;
-  /** `streaming`: the response is an event stream or a WebSocket, which has no natural end. */
+  /** Whether the handler has ended the response. */
+  isAnswered(): boolean;
+  /** `streaming`: the response is an event stream or a WebSocket, which may have no end. */
   state(): 'running' | 'streaming' | 'done';
   /** Closes the connection. */
   close(): void;
@@ -29,18 +41,25 @@ export interface AdmittedRequest {
 export interface AdmissionOptions {
   readonly environment: ClientEnvironment;
   readonly drainTimeoutMs: number;
+  /** Timeout of the client: how long a request waits for an owner. */
+  readonly timeoutMs: number;
+  /** Durations of answered requests, by their method. Shared by all ownerships of the instance. */
+  readonly requestDurations: RecentDurations;
 }
 
 export class Admissions {
   readonly #options: AdmissionOptions;
+  readonly #leftMs: () => number;
   readonly #requests = new Set<AdmittedRequest>();
   /** Requests that a drain waits for, each with the function that ends this wait. */
-  readonly #awaited = new Map<AdmittedRequest, () => void>();
+  readonly #awaited = new Map<AdmittedRequest, { readonly since: number; readonly onHandled: () => void }>();
   #isLost = false;
   #isPolling = false;
 
-  constructor(options: AdmissionOptions) {
+  /** `leftMs` returns the time that the drain has left for streams and new requests. */
+  constructor(options: AdmissionOptions, leftMs: () => number) {
     this.#options = options;
+    this.#leftMs = leftMs;
   }
 
   /** Whether a handler or a stream may be using the shard. */
@@ -52,13 +71,40 @@ export class Admissions {
     return this.#awaited.size > 0;
   }
 
+  /** Whether a drain waits for a request until its deadline, which it does not for a stream. */
+  get hasHandlers(): boolean {
+    for (const request of this.#awaited.keys()) if (request.state() === 'running') return true;
+    return false;
+  }
+
+  /**
+   * Whether the drain admits a request with this method, or with any method. True only while
+   * `isAwaited`, so the work on the shard has not begun to end.
+   */
+  admitsInDrain(method?: string): boolean {
+    const { environment, drainTimeoutMs, timeoutMs, requestDurations } = this.#options;
+    const maxWaitMs = WAITING_PART * timeoutMs;
+    const shortMs = Math.min(SHORT_MS, drainTimeoutMs / 4, maxWaitMs);
+    if (this.#leftMs() <= Math.min(shortMs + requestDurations.longest(method), maxWaitMs)) return false;
+    const longSince = environment.now() - shortMs;
+    for (const [request, { since }] of this.#awaited) {
+      const state = request.state();
+      if (state === 'streaming' || (state === 'running' && (since <= longSince || request.ended.aborted))) return true;
+    }
+    return false;
+  }
+
   /** `onHandled` is called once, when a drain need not wait for the request any more. */
   add(request: AdmittedRequest, onHandled: () => void): void {
-    const { environment, drainTimeoutMs } = this.#options;
+    const { environment, drainTimeoutMs, requestDurations } = this.#options;
+    const since = environment.now();
     this.#requests.add(request);
-    this.#awaited.set(request, onHandled);
+    this.#awaited.set(request, { since, onHandled });
     request.ended.addEventListener('abort', () => {
-      if (request.state() !== 'running') this.#remove(request);
+      const ms = environment.now() - since;
+      // No drain could make room for a longer request.
+      if (request.isAnswered() && ms < drainTimeoutMs) requestDurations.add(request.method, ms);
+      if (request.state() === 'done') this.#remove(request);
       else environment.after(ABANDONED_PART * drainTimeoutMs, () => this.#remove(request), true);
     });
   }
@@ -82,11 +128,12 @@ export class Admissions {
   }
 
   #look(): void {
+    const isLate = this.#leftMs() <= 0;
     for (const request of this.#requests) {
       const state = request.state();
       if (state === 'streaming' && this.#isLost) request.close();
       if (state === 'done' || (state === 'streaming' && this.#isLost)) this.#remove(request);
-      else if (state === 'streaming' || this.#isLost) this.#endWait(request);
+      else if ((state === 'streaming' && isLate) || this.#isLost) this.#endWait(request);
     }
   }
 
@@ -96,8 +143,8 @@ export class Admissions {
   }
 
   #endWait(request: AdmittedRequest): void {
-    const onHandled = this.#awaited.get(request);
+    const awaited = this.#awaited.get(request);
     this.#awaited.delete(request);
-    onHandled?.();
+    awaited?.onHandled();
   }
 }

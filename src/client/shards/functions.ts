@@ -35,7 +35,8 @@ export function functionsOf(
       try {
         const end = await within(shard, () => onAcquire(shard));
         health.worked(shard);
-        return typeof end === 'function' ? () => within(shard, end) : () => undefined;
+        if (typeof end !== 'function') return () => undefined;
+        return Object.assign(() => within(shard, end), { isUsers: true as const });
       } catch (error) {
         health.failed(shard, error);
         throw error;

@@ -28,6 +28,7 @@ import { NotOwnerError } from './not-owner.ts';
 import type { ShardCheck } from './options.ts';
 import { OwnedShards } from './owned-shards.ts';
 import type { Ownership, OwnershipOptions } from './ownership.ts';
+import { RecentDurations } from './recent-durations.ts';
 import { checkFunction, checkKey } from './runtime-options.ts';
 import type { Shard, ShardFunctions } from './shard.ts';
 import { SpaceClash } from './space-clash.ts';
@@ -94,13 +95,18 @@ export interface ShardInstance extends AsyncDisposable {
    * lease, the drain timeout or a commit without an answer ends the ownership earlier.
    *
    * If the caller hangs up, the handler has three quarters of the drain timeout to end the
-   * response. A handoff does not wait for an event stream (`text/event-stream`) or a WebSocket. It
-   * closes their connections, so that the browser reconnects.
+   * response. A handoff waits for an event stream (`text/event-stream`) or a WebSocket until
+   * shortly before the drain timeout, or for three quarters of it if `onAcquire` has returned a
+   * function. It then closes their connections, so that the browser reconnects. While a handoff
+   * waits for a long request, the owner admits other requests that can be expected to end in time,
+   * although `shard.draining` has aborted.
    *
    * A request makes one hop, and is repeated only if it had no effect. The owner authenticates it
    * again, and finds the caller's address in `X-Forwarded-For`. If a peer with a private address,
-   * such as your load balancer, has sent that header, it stays unchanged. Trailers are dropped. An
-   * upgrade or cleartext HTTP/2 cannot be forwarded, and causes a process warning at each instance.
+   * such as your load balancer, has sent that header, it stays unchanged. With the option
+   * `forwardSecret`, the owner sees the caller exactly as the first instance did. Trailers are
+   * dropped. An upgrade or cleartext HTTP/2 cannot be forwarded, and causes a process warning at
+   * each instance.
    *
    * Its own errors are JSON with `code` and `outcome`. These had no effect: 400 for a missing key,
    * 413 for a body of more than 8 MiB, and 503 if no owner is reached within the `timeout` of the
@@ -126,7 +132,8 @@ export interface ShardInstance extends AsyncDisposable {
    * `Lease.close`.
    *
    * Close your server afterwards. An instance that uses `forward` waits a further second, in which
-   * the others learn that it has left. It then closes the event streams that it passes on.
+   * the others learn that it has left. Event streams that it passes on to other owners are closed
+   * when the drain timeout has passed since this call.
    */
   close(): Promise<void>;
   /**
@@ -141,6 +148,7 @@ export interface InstanceOptions extends ShardFunctions {
   readonly health: InstanceHealth;
   readonly check?: ShardCheck | undefined;
   readonly isOneAtATime?: boolean;
+  readonly forwardSecret?: string | undefined;
   readonly onClock?: ((reading: ClockReading) => void) | undefined;
 }
 
@@ -272,10 +280,12 @@ export class InstanceHandle implements ShardInstance {
   forward(key: unknown, request: object, response: object): Promise<boolean> {
     this.#forwarder ??= new Forwarder(this.#context, {
       space: this.#feed.space,
+      secret: this.#options.forwardSecret,
       lease: () => this.lease,
       admit: (own, admitted) => this.#admit(own, admitted),
       refusalOf: (other) => this.#notOwner(shardOfKey(other, this.#shardCount)),
     });
+    this.#feed.usesForward = true;
     return this.#forwarder.forward(key, request, response);
   }
 
@@ -304,6 +314,7 @@ export class InstanceHandle implements ShardInstance {
       // No shard drains: the lease ends with all ownerships, and the next owners wait for that.
       await this.#lease?.revoke('the instance was abandoned');
     } finally {
+      this.#forwarder?.closeStreams();
       this.#forget();
     }
   }
@@ -323,6 +334,9 @@ export class InstanceHandle implements ShardInstance {
       space: request.space,
       scope: this.#context.scope,
       drainTimeoutMs: answer.drainTimeoutMs,
+      timeoutMs: this.#context.caller.options.timeoutMs,
+      requestDurations: new RecentDurations(environment),
+      callDurations: new RecentDurations(environment),
       meter: this.#meter,
       gate: this.#gate,
       isLeaseAlive: () => lease.isAlive,
@@ -426,7 +440,7 @@ export class InstanceHandle implements ShardInstance {
     const shard = shardOfKey(key, this.#shardCount);
     if (this.#isAcquiring(shard)) await this.#awaitShard(shard, {});
     const ownership = this.#shards.get(shard);
-    if (ownership?.isOpen !== true) return false;
+    if (ownership?.admits(request.method) !== true) return false;
     ownership.admit(request, admittingShards(this.#context.root));
     return true;
   }
@@ -478,6 +492,8 @@ export class InstanceHandle implements ShardInstance {
     await this.#joining;
     const lease = this.#lease!;
     const isLeaving = this.#beginLeaving();
+    // An instance that cannot work must not go on serving requests.
+    for (const shard of this.#shards.held) shard.release();
     this.#shards.drain();
     await this.#awaitLeaving(lease, isLeaving);
     await this.#revoke(lease);
@@ -539,6 +555,7 @@ export class InstanceHandle implements ShardInstance {
     const { environment } = this.#context.caller;
     const lease = this.#lease;
     const isLeaving = this.#beginLeaving();
+    const streamsEnd = environment.now() + (lease?.drainTimeoutMs ?? 0);
     this.#stop('the instance was closed');
     try {
       if (this.#joining !== null) await within(environment, JOIN_GRACE_MS, this.#joining);
@@ -550,6 +567,10 @@ export class InstanceHandle implements ShardInstance {
       const hasOthers = this.#feed.map?.instances.some((other) => other.lease !== this.lease) === true;
       if (this.#forwarder !== null && hasOthers) await sleep(environment, LINGER_MS);
     } finally {
+      const forwarder = this.#forwarder;
+      if (forwarder?.isRouting === true) {
+        environment.after(Math.max(0, streamsEnd - environment.now()), () => forwarder.closeStreams(), true);
+      }
       this.#forget();
     }
   }
@@ -572,7 +593,6 @@ export class InstanceHandle implements ShardInstance {
   }
 
   #forget(): void {
-    this.#forwarder?.closeStreams();
     this.#trials.stop();
     this.#unsubscribe();
     this.#context.untrack(this);

@@ -35,6 +35,8 @@ const FEEDS = new WeakMap<ClientContext, Map<string, MapFeed>>();
 
 export class MapFeed implements Closable {
   readonly space: string;
+  /** True once this client has seen that the instances use `forward`, so a drain may serve. */
+  usesForward = false;
   readonly #context: ClientContext;
   readonly #copy = new LocalMap();
   readonly #ended = new AbortController();

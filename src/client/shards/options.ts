@@ -82,6 +82,13 @@ interface JoinSettings extends Omit<CallOptions, 'once'> {
    * do not nest them. Entities need no such turns, and take none. Default false.
    */
   readonly oneAtATime?: boolean | undefined;
+  /**
+   * Secret of at least 16 characters that all instances share. With it, the owner of a request sees
+   * the same `request.socket.remoteAddress` and `X-Forwarded-For` after `forward` as the first
+   * instance did, so any setting for trusted proxies finds the same caller. It applies to a hop
+   * between two instances that have it. Default: the owner sees the first instance as a proxy.
+   */
+  readonly forwardSecret?: string | undefined;
   /** @internal Gets the times of the cluster: before the first shard, and at each renewal. */
   readonly onClock?: ((reading: ClockReading) => void) | undefined;
 }

@@ -3,7 +3,8 @@
  *
  * 1. acquiring: an earlier ownership ends here, then `onAcquire` runs until it succeeds.
  * 2. open: calls are accepted.
- * 3. draining: running calls finish, then the function returned by `onAcquire` runs.
+ * 3. draining: running calls and requests finish (see admissions.ts), then the function returned by
+ *    `onAcquire` runs.
  * 4. ended: the shard is released.
  *
  * The loss of the lease leads from each step to the last one. Functions that run by then still
@@ -17,14 +18,15 @@ import { KvorumError } from '../../errors.ts';
 import type { RateMeter } from '../calls/rate-meter.ts';
 import { safePart } from '../locks/keep-alive.ts';
 import type { AcquireGate } from './acquire-gate.ts';
-import { Admissions, type AdmittedRequest } from './admissions.ts';
+import { Admissions, type AdmissionOptions, type AdmittedRequest } from './admissions.ts';
 import type { ShardOwnership } from './messages.ts';
 import { afterEffect } from './not-owner.ts';
 import { invalid } from './options.ts';
+import type { RecentDurations } from './recent-durations.ts';
 import { isStop, MAX_FAILING_MS } from './shard.ts';
-import type { EndOfShard, Shard, ShardFunctions, ShardStep } from './shard.ts';
+import type { EndOfWork, Shard, ShardFunctions, ShardStep } from './shard.ts';
 
-export interface OwnershipOptions extends ShardFunctions {
+export interface OwnershipOptions extends ShardFunctions, AdmissionOptions {
   readonly environment: ClientEnvironment;
   readonly space: string;
   /** Prefix of the client. */
@@ -37,6 +39,8 @@ export interface OwnershipOptions extends ShardFunctions {
   readonly gate: AcquireGate;
   /** Measures the load of the shards. */
   readonly meter: RateMeter;
+  /** Durations of the calls that ran alongside an admitted request. */
+  readonly callDurations: RecentDurations;
   /** Reports to the cluster that the work on the shard has stopped. Called at most once. */
   release(ownership: ShardOwnership): void;
   /** Called after each error of `onAcquire` once it has failed for long. May release the shard. */
@@ -44,6 +48,10 @@ export interface OwnershipOptions extends ShardFunctions {
 }
 
 const BACKOFF = { baseMs: 100, maxMs: 10_000 };
+/** Part of the drain timeout that streams leave to the function returned by `onAcquire`. */
+const END_PART = 0.25;
+/** Time that streams leave to the last calls, unless that is more than 5 % of the drain timeout. */
+const LAST_CALLS_MS = 250;
 
 export class Ownership implements Shard {
   readonly space: string;
@@ -63,6 +71,9 @@ export class Ownership implements Shard {
   #deadline = Infinity;
   #cancelDeadline: () => void = () => undefined;
   #isDistrusted = false;
+  /** True after `release`: the owner itself wants to stop. */
+  #isUnwanted = false;
+  #hasUsersEnd = false;
   readonly #admissions: Admissions;
   #calls = 0;
   #onIdle: (() => void) | null = null;
@@ -70,7 +81,7 @@ export class Ownership implements Shard {
   /** `earlier`: end of the previous ownership of the shard in this instance, null for none. */
   constructor(options: OwnershipOptions, { shard, token }: ShardOwnership, earlier: Promise<void> | null) {
     this.#options = options;
-    this.#admissions = new Admissions(options);
+    this.#admissions = new Admissions(options, () => this.#timeForRequests());
     this.space = options.space;
     this.scope = options.scope;
     this.number = shard;
@@ -93,6 +104,7 @@ export class Ownership implements Shard {
   }
 
   release(): void {
+    this.#isUnwanted = true;
     this.drain();
   }
 
@@ -132,7 +144,17 @@ export class Ownership implements Shard {
     return !this.#admissions.isEmpty;
   }
 
-  /** Makes a drain wait for the handler of a request. Only while `isOpen`. */
+  /** Whether a drain may wait for the handler of a request until its deadline. */
+  get hasHandlers(): boolean {
+    return this.#admissions.hasHandlers;
+  }
+
+  /** Whether a request with this method, or with any method, is admitted now. */
+  admits(method?: string): boolean {
+    return this.isOpen || this.#admissions.admitsInDrain(method);
+  }
+
+  /** Makes a drain wait for the handler of a request. Only while `admits` is true. */
   admit(request: AdmittedRequest, admitting: Set<object>): void {
     request.ended.throwIfAborted();
     this.#calls++;
@@ -156,12 +178,15 @@ export class Ownership implements Shard {
   /** Runs `call`, which a drain waits for. Only while `isServing`. */
   async run<T>(call: (shard: Ownership) => T | Promise<T>): Promise<T> {
     this.#calls++;
-    this.#options.meter.count(this.number, 1);
+    const { environment, meter, callDurations } = this.#options;
+    meter.count(this.number, 1);
+    const since = this.hasRequests ? environment.now() : null;
     try {
       return await call(this);
     } catch (error) {
       throw afterEffect(error);
     } finally {
+      if (since !== null) callDurations.add('call', environment.now() - since);
       if (--this.#calls === 0) this.#onIdle?.();
     }
   }
@@ -185,6 +210,18 @@ export class Ownership implements Shard {
     // First, so that a listener of `draining` can tell a handoff from a loss.
     this.#lost.abort(this.#error);
     this.#stopWork();
+  }
+
+  /**
+   * Returns the time that the drain has left for streams and new requests. Calls are accepted for
+   * as long as it waits for a stream, so the last calls need their time afterwards.
+   */
+  #timeForRequests(): number {
+    if (this.#isUnwanted || this.#isDistrusted) return 0;
+    const { environment, drainTimeoutMs, callDurations } = this.#options;
+    const callsMs = Math.min(LAST_CALLS_MS, drainTimeoutMs / 20) + 2 * callDurations.longest();
+    const endMs = END_PART * drainTimeoutMs;
+    return this.#deadline - leaseNow(environment) - (this.#hasUsersEnd ? endMs : Math.min(callsMs, endMs));
   }
 
   #stopWork(): void {
@@ -215,6 +252,7 @@ export class Ownership implements Shard {
     if (earlier !== null) await this.#waitFor(earlier);
     const end = await this.#acquire();
     if (end !== null) {
+      this.#hasUsersEnd = end.isUsers === true;
       this.#open();
       await this.#drainBegan.promise;
       if (this.#calls > 0) {
@@ -248,11 +286,11 @@ export class Ownership implements Shard {
   }
 
   /** Returns the function that ends the work, or null if the drain began before. */
-  async #acquire(): Promise<EndOfShard | null> {
+  async #acquire(): Promise<EndOfWork | null> {
     const { environment, gate, onAcquire } = this.#options;
     const backoff = new Backoff(environment, BACKOFF);
     let failingSince: number | null = null;
-    const call = async (): Promise<EndOfShard | null> => {
+    const call = async (): Promise<EndOfWork | null> => {
       // The wait may have been longer than the lease.
       this.#checkDeadline();
       return this.#draining.signal.aborted ? null : await onAcquire(this);

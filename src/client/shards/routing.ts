@@ -6,11 +6,11 @@ import { KvorumError } from '../../errors.ts';
 import type { ClientContext } from '../client-context.ts';
 import { runOptions } from '../calls/run-options.ts';
 import type { CallOptions } from '../options.ts';
-import { blocksDrain } from './enclosing-call.ts';
+import { blocksDrain, isInClosedDrain } from './enclosing-call.ts';
 import { MapFeed } from './map-feed.ts';
 import type { ShardMap } from './messages.ts';
 import { isNotConnected, refusalInError, refusalInResult } from './no-effect.ts';
-import { afterEffect } from './not-owner.ts';
+import { afterEffect, isAdmitted } from './not-owner.ts';
 import { checkFunction, checkKey } from './runtime-options.ts';
 
 export type LookupOptions = Omit<CallOptions, 'once'>;
@@ -40,8 +40,11 @@ export const ROUTE_BACKOFF = { baseMs: 50, maxMs: 1000 };
 /** Time in which the map stream should deliver a known version. Otherwise its node lags. */
 const LAG_MS = 500;
 
-/** Interval at which a waiting call looks whether it blocks the drain of its caller. */
-const DRAIN_LOOK_MS = 250;
+/**
+ * Time for which a call waits for a handoff before it considers the drain: the draining owner may
+ * serve the call, or the call may block the drain of its caller. Most handoffs end sooner.
+ */
+export const DRAIN_LOOK_MS = 100;
 
 /** Remaining time below which the owner is not called again. */
 const MIN_CALL_MS = 10;
@@ -81,7 +84,22 @@ export class Lookup {
     throw this.noOwner(cause);
   }
 
-  /** Like `owner(true)`, but gives up if the wait may be a deadlock: see enclosing-call.ts. */
+  /**
+   * Like `owner(true)`, but after `patienceMs` also finds a draining owner that can be called. It
+   * may admit the request: see admissions.ts.
+   */
+  async ownerForRequest(patienceMs: number, cause: unknown): Promise<ShardOwner> {
+    const owner =
+      (await this.until((map) => this.#ownerIn(map, true), patienceMs)) ??
+      (await this.until((map) => this.#ownerIn(map, true) ?? this.#callableIn(map)));
+    if (owner !== null) return owner;
+    throw this.noOwner(cause);
+  }
+
+  /**
+   * Like `ownerForRequest` if the instances use `forward`, and otherwise like `owner(true)`. Gives
+   * up if the wait may be a deadlock: see enclosing-call.ts.
+   */
   async ownerForCall(cause: unknown): Promise<ShardOwner> {
     while (this.leftMs > DRAIN_LOOK_MS) {
       const { map, space } = this.feed;
@@ -97,6 +115,9 @@ export class Lookup {
       }
       const owner = await this.until((each) => this.#ownerIn(each, true), DRAIN_LOOK_MS);
       if (owner !== null) return owner;
+      if (!this.feed.usesForward || this.feed.map === null || isInClosedDrain(this.#context.root)) continue;
+      const draining = this.#callableIn(this.feed.map);
+      if (draining !== null) return draining;
     }
     return this.owner(true, cause);
   }
@@ -114,6 +135,11 @@ export class Lookup {
     const instance = lease === null ? undefined : this.feed.instance(lease);
     if (lease === null || token === null || instance === undefined || (isReady && draining)) return null;
     return { shard, instance: instance.name, lease, address: instance.address, token };
+  }
+
+  #callableIn(map: ShardMap): ShardOwner | null {
+    const owner = this.#ownerIn(map, false);
+    return owner?.address === null ? null : owner;
   }
 
   noOwner(cause?: unknown): KvorumError {
@@ -184,6 +210,7 @@ export async function routeCall<T>(
       try {
         const result = await Promise.race([attempt({ ...owner, address, signal: controller.signal }), aborted.promise]);
         const refusal = refusalInResult(result, to);
+        lookup.feed.usesForward ||= isAdmitted(result);
         if (refusal === null) return result;
         discard(result);
         ({ version } = refusal);

@@ -15,6 +15,14 @@ export function checkFunction(option: string, value: unknown): void {
   if (typeof value !== 'function') throw invalid(option, 'a function');
 }
 
+/** A caller that guesses the secret can choose its address. */
+const MIN_SECRET_LENGTH = 16;
+
+export function checkForwardSecret(secret: unknown): string | undefined {
+  if (secret === undefined || (typeof secret === 'string' && secret.length >= MIN_SECRET_LENGTH)) return secret;
+  throw invalid('forwardSecret', `a string of at least ${MIN_SECRET_LENGTH} characters`);
+}
+
 export function joinRequest(
   space: string,
   options: ShardJoinOptions,

@@ -11,7 +11,7 @@ import type { ShardInstance } from './instance.ts';
 import { MapFeed } from './map-feed.ts';
 import type { ShardMap, ShardsMoveRequest } from './messages.ts';
 import { checkText, type ShardJoinOptions, type ShardSpaceOptions } from './options.ts';
-import { checkShard, joinRequest, settingsOf } from './runtime-options.ts';
+import { checkForwardSecret, checkShard, joinRequest, settingsOf } from './runtime-options.ts';
 
 export { findOwner, findShard, routeCall } from './routing.ts';
 export { settingsOf } from './runtime-options.ts';
@@ -36,6 +36,7 @@ export async function joinSpace(
     health,
     check: options.check,
     isOneAtATime: Boolean(options.oneAtATime),
+    forwardSecret: checkForwardSecret(options.forwardSecret),
     onClock: options.onClock,
   });
   await instance.join(run);

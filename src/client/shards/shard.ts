@@ -23,7 +23,11 @@ export interface Shard {
    * stalled event loop delays timers and `signal`.
    */
   guard(): void;
-  /** Starts a handoff. When running calls have ended, the shard is granted with a new token. */
+  /**
+   * Starts a handoff. When running calls have ended, the shard is granted with a new token. The
+   * owner's memory may be stale, so this handoff admits no further request of `forward`, and does
+   * not wait for event streams and WebSockets.
+   */
   release(): void;
   /**
    * Adds to the load of the shard, which the web console shows in units per second. Each call of
@@ -35,6 +39,9 @@ export interface Shard {
 
 /** Ends the work on a shard. Runs before the handoff, after all running calls have ended. */
 export type EndOfShard = () => unknown;
+
+/** `isUsers`: the user's `onAcquire` has returned it, so a drain must leave time for it. */
+export type EndOfWork = EndOfShard & { readonly isUsers?: true };
 
 /** Step in which a function of the user failed. */
 export type ShardStep = 'onAcquire' | 'end' | 'worker' | 'join';
@@ -51,7 +58,7 @@ export type ReportError = (error: unknown, context: ShardErrorContext) => void;
 
 /** The user's functions, as an instance calls them. */
 export interface ShardFunctions {
-  readonly onAcquire: (shard: Shard) => Promise<EndOfShard>;
+  readonly onAcquire: (shard: Shard) => Promise<EndOfWork>;
   readonly onError: ReportError;
 }
 

@@ -1,6 +1,7 @@
 /** Gets modules of Node.js, Bun or Deno without an import, which a bundler would follow. */
 import type * as AsyncHooks from 'node:async_hooks';
 import type * as Buffers from 'node:buffer';
+import type * as Crypto from 'node:crypto';
 import type * as Channels from 'node:diagnostics_channel';
 import type * as Dns from 'node:dns';
 import type * as Fs from 'node:fs';
@@ -12,6 +13,7 @@ import type * as Zlib from 'node:zlib';
 interface Builtins {
   readonly 'node:async_hooks': typeof AsyncHooks;
   readonly 'node:buffer': typeof Buffers;
+  readonly 'node:crypto': typeof Crypto;
   readonly 'node:diagnostics_channel': typeof Channels;
   readonly 'node:dns': typeof Dns;
   readonly 'node:fs': typeof Fs;

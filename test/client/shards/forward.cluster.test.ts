@@ -1,6 +1,6 @@
 /** `instance.forward` between two real servers. */
 import { once } from 'node:events';
-import http, { type IncomingMessage, type ServerResponse } from 'node:http';
+import http, { ServerResponse, type IncomingMessage } from 'node:http';
 import http2 from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import { PassThrough } from 'node:stream';
@@ -240,11 +240,40 @@ test.for([
 
 const STREAM = { 'content-type': 'text/event-stream; charset=utf-8' };
 
-test('an event stream does not hold up a handoff, and is closed only when its own shard moves', async () => {
+test.for(['owner', 'other'] as const)(
+  'a streamed answer is complete if the %s closes, and its shard serves requests meanwhile',
+  async (closing) => {
+    const goOn = Promise.withResolvers<void>();
+    const started = await start(async ({ url }, response) => {
+      if (url === '/stream') {
+        response.writeHead(200, STREAM).write('first ');
+        await goOn.promise;
+      }
+      response.end(await started.owner.instance.entities<string>({ prefix: 'chats/' }).update('42', () => 'stored'));
+    });
+    const { owner, other, space } = started;
+    const stream = text(await headOf(other.open({}, '/stream').end()));
+    const closed = started[closing].instance.close();
+    if (closing === 'other') await closed;
+    else await expect.poll(() => other.instance.owned).toHaveLength(15);
+    const routed = space.route('42', ({ address }) => fetch(`http://${address}`, { headers: { key: '42' } }));
+    const answers = [owner, other].map(({ open }) => answerOf(open().end('body')));
+    expect([await (await routed).text(), ...(await Promise.all(answers))]).toEqual([
+      'stored',
+      '200 stored',
+      '200 stored',
+    ]);
+    goOn.resolve();
+    expect(await stream).toBe('first stored');
+    await closed;
+  },
+);
+
+test('an endless event stream is closed, and only when its own shard moves', async () => {
   const { owner, other, space } = await start(
     (_, response) => response.writeHead(200, STREAM).write(':\n\n'),
     '',
-    600_000,
+    2000,
   );
   const moving = await headOf(other.open().end());
   const staying = await headOf(other.open({ key: '43' }).end());
@@ -255,6 +284,20 @@ test('an event stream does not hold up a handoff, and is closed only when its ow
   expect([staying.destroyed, owner.instance.owned.length]).toEqual([false, 15]);
   // The stream passes through the other instance, whose server could not close otherwise.
   await Promise.all([other.instance.close(), expect(text(staying)).rejects.toThrow('aborted')]);
+});
+
+test('an endless WebSocket is closed with its handoff, even if its response has no socket', async () => {
+  const warn = vi.spyOn(process, 'emitWarning').mockReturnValue();
+  onTestFinished(() => warn.mockRestore());
+  const { owner } = await start(() => undefined, '', 1000);
+  const upgrade = { connection: 'upgrade', upgrade: 'websocket' };
+  owner.server.on('upgrade', (request, socket) => {
+    void owner.instance
+      .forward('42', request, new ServerResponse(request))
+      .then(() => socket.write('HTTP/1.1 101 OK\r\nconnection: upgrade\r\nupgrade: websocket\r\n\r\n'));
+  });
+  const [, socket] = (await once(owner.open(upgrade, '/', 'GET').end(), 'upgrade')) as [unknown, PassThrough];
+  await Promise.all([owner.instance.close(), once(socket.resume(), 'close')]);
 });
 
 test('an event stream that begins after the loss of its shard is closed', async () => {

@@ -13,14 +13,25 @@ export function admittedRequest({ request, response, ended }: Exchange): Admitte
     if (!response.writableEnded) response.destroy = () => ((hasGivenUp = true), response);
   });
   const awaitsBody = (): boolean => request.destroyed && request.readableFlowing !== null && !request.readableEnded;
+  const { method = '' } = request;
+  let isStream = isWebSocket(request);
   return {
+    method,
     ended,
+    isAnswered: () => response.writableEnded,
     state() {
       if (response.writableEnded || (ended.aborted && (hasGivenUp || awaitsBody()))) return 'done';
-      return isEventStream(response) || isWebSocket(request) ? 'streaming' : 'running';
+      isStream ||= isEventStream(response);
+      if (!isStream) return 'running';
+      // A subscription ends with its connection. The stream of a POST may still store its result.
+      return ended.aborted && method === 'GET' ? 'done' : 'streaming';
     },
-    // After `end`, the handler's next write would raise an error that nothing catches.
-    close: () => void response.destroy(),
+    close() {
+      // After `end`, the handler's next write would raise an error that nothing catches.
+      response.destroy();
+      // The response to an upgrade may have no socket.
+      if (isWebSocket(request)) request.socket.destroy();
+    },
   };
 }
 

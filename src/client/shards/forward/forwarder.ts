@@ -5,7 +5,7 @@
  * met a handoff, its refusal would pass the program's error handler, which may turn it into any
  * answer. The sender could then not tell that the request had no effect.
  */
-import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http';
 
 import { Backoff } from '../../../base/backoff.ts';
 import { warn } from '../../../base/warning.ts';
@@ -14,17 +14,24 @@ import type { ClientContext } from '../../client-context.ts';
 import { checkId } from '../../updates/instance-entities.ts';
 import type { AdmittedRequest } from '../admissions.ts';
 import { ADMITTED_HEADER, hintIn, OWNER_HEADER, ownerHeader, type NotOwnerError } from '../not-owner.ts';
-import { Lookup, nextOwner, ROUTE_BACKOFF, withoutAddress } from '../routing.ts';
+import { DRAIN_LOOK_MS, Lookup, nextOwner, ROUTE_BACKOFF, withoutAddress } from '../routing.ts';
 import { admittedRequest, isEventStream, obstacleOf } from './admitted-request.ts';
+import { CALLER_HEADER, restoreCaller, signCaller } from './signed-caller.ts';
 import { sendToOwner, type Exchange, type Refusal } from './owner-hop.ts';
-import { hasMadeHop, removeMarker } from './proxy-headers.ts';
+import { hasMadeHop, headersForOwner, removeMarker } from './proxy-headers.ts';
 import { checkBodySize, refuseReadBody, RequestBodies } from './request-bodies.ts';
 
 /** Reason of the signal of an exchange. One for all, since an error costs a stack trace. */
 const ENDED = new KvorumError('ERR_CLOSED', 'the response has ended');
 
+const WRONG_SIGNATURE =
+  'got a request whose caller has a wrong signature, so the handler sees the sender as the caller. Give all instances ' +
+  'the same forwardSecret';
+
 export interface ForwardingInstance {
   readonly space: string;
+  /** The option `forwardSecret`. */
+  readonly secret: string | undefined;
   lease(): string;
   /** Keeps the key's shard for the handler. Resolves with false if it is not owned. */
   admit(key: string, request: AdmittedRequest): Promise<boolean>;
@@ -51,7 +58,12 @@ export class Forwarder {
     }
     refuseReadBody(request);
     if (response.destroyed || response.writableEnded) return true;
-    this.#warnOfObstacle(request);
+    // The owner warns too, so that a test with one instance shows the mistake.
+    const obstacle = obstacleOf(request);
+    if (obstacle !== null) this.#warnOnce(obstacle);
+    const { secret } = this.#instance;
+    if (secret !== undefined && !restoreCaller(request, secret, this.#instance.lease()))
+      this.#warnOnce(WRONG_SIGNATURE);
     const exchange = { request, response, ended: endOf(request, response) };
     try {
       const key = checkId(given);
@@ -59,14 +71,21 @@ export class Forwarder {
       const isForwarded = hasMadeHop(request, this.#instance.space);
       // Each hop uses HTTP/1.1.
       if (isForwarded && request.httpVersionMajor === 1) await this.#bodies.awaitArrival(request, exchange.ended);
-      if (await this.#admit(key, exchange)) return false;
+      const admitted = admittedRequest(exchange);
+      const admit = (): Promise<boolean> => this.#admit(key, exchange, admitted);
+      if (await admit()) return false;
       if (isForwarded) throw this.#instance.refusalOf(key);
       this.#routed.add(response);
-      return await this.#route(key, exchange).finally(() => this.#routed.delete(response));
+      return await this.#route(key, exchange, admit).finally(() => this.#routed.delete(response));
     } catch (error) {
       if (!exchange.ended.aborted) answerWith(error, exchange);
       return true;
     }
+  }
+
+  /** Whether requests are passing through this instance. */
+  get isRouting(): boolean {
+    return this.#routed.size > 0;
   }
 
   /** Closes the event streams that pass through this instance, which would keep its server open. */
@@ -74,34 +93,35 @@ export class Forwarder {
     for (const response of this.#routed) if (isEventStream(response)) response.destroy();
   }
 
-  /** The owner warns too, so that a test with one instance shows the mistake. */
-  #warnOfObstacle(request: IncomingMessage): void {
-    const obstacle = obstacleOf(request);
-    if (obstacle === null || this.#warnings.has(obstacle)) return;
-    this.#warnings.add(obstacle);
-    warn(`shard space ${JSON.stringify(this.#instance.space)}: forward() ${obstacle}`);
+  #warnOnce(problem: string): void {
+    if (this.#warnings.has(problem)) return;
+    this.#warnings.add(problem);
+    warn(`shard space ${JSON.stringify(this.#instance.space)}: forward() ${problem}`);
   }
 
-  async #admit(key: string, exchange: Exchange): Promise<boolean> {
-    if (!(await this.#instance.admit(key, admittedRequest(exchange)))) return false;
+  async #admit(key: string, exchange: Exchange, admitted: AdmittedRequest): Promise<boolean> {
+    if (!(await this.#instance.admit(key, admitted))) return false;
     exchange.response.setHeader(ADMITTED_HEADER, '1');
     removeMarker(exchange.request);
     return true;
   }
 
   /** Resolves with false if the shard has come to this instance meanwhile. */
-  async #route(key: string, exchange: Exchange): Promise<boolean> {
+  async #route(key: string, exchange: Exchange, admit: () => Promise<boolean>): Promise<boolean> {
     const { space } = this.#instance;
     const backoff = new Backoff(this.#context.caller.environment, ROUTE_BACKOFF);
     const newLookup = (): Lookup => new Lookup(this.#context, space, key, { signal: exchange.ended });
     let lookup = newLookup();
     let body: Uint8Array | null = null;
     let refusal: Refusal | null = null;
-    for (;;) {
-      const owner = await lookup.owner(true, refusal?.cause);
+    // A request that cannot make a hop works only if the shard comes to this instance.
+    const canHop = obstacleOf(exchange.request) === null;
+    for (let patienceMs = DRAIN_LOOK_MS; ; patienceMs = 0) {
+      const cause: unknown = refusal?.cause;
+      const owner = await (canHop ? lookup.ownerForRequest(patienceMs, cause) : lookup.owner(true, cause));
       const { address } = owner;
       if (body === null && owner.lease === this.#instance.lease()) {
-        if (await this.#admit(key, exchange)) return false;
+        if (await admit()) return false;
       } else if (address === null) throw withoutAddress(space, owner.instance);
       else if (body === null) {
         // From now on, even this instance gets the request by HTTP.
@@ -110,12 +130,22 @@ export class Forwarder {
         lookup = newLookup();
         continue;
       } else {
-        refusal = await sendToOwner(exchange, body, { ...owner, address }, lookup.feed);
+        const headers = this.#headersFor(owner.lease, exchange, body);
+        refusal = await sendToOwner(exchange, { headers, body }, { ...owner, address }, lookup.feed);
         if (refusal === null) return true;
       }
       await nextOwner(lookup, owner, refusal?.version ?? 0, backoff.next());
       if (lookup.leftMs === 0) throw lookup.noOwner(refusal?.cause);
     }
+  }
+
+  #headersFor(lease: string, { request, response }: Exchange, body: Uint8Array): OutgoingHttpHeaders {
+    const { space, secret } = this.#instance;
+    const headers = headersForOwner(request, body.length, response.hasHeader(ADMITTED_HEADER) ? null : space);
+    if (secret === undefined) return headers;
+    const { [CALLER_HEADER]: _, ...others } = headers;
+    // First, because a server may ignore the last of very many headers.
+    return { [CALLER_HEADER]: signCaller(request, secret, lease), ...others };
   }
 }
 

@@ -1,13 +1,12 @@
 /** The one hop of a forwarded request: sends it to the owner, and streams the answer back. */
-import type { Agent, IncomingMessage, ServerResponse } from 'node:http';
+import type { Agent, IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http';
 
 import { KvorumError, messageOf } from '../../../errors.ts';
 import { builtin } from '../../transport/builtin.ts';
 import type { MapFeed } from '../map-feed.ts';
 import { refusalInResult } from '../no-effect.ts';
-import { ADMITTED_HEADER } from '../not-owner.ts';
 import type { ShardOwner } from '../routing.ts';
-import { endToEndHeaders, headersForOwner } from './proxy-headers.ts';
+import { endToEndHeaders } from './proxy-headers.ts';
 
 /** Longest time for a connection. The request has not been sent by then, and is repeated. */
 const CONNECT_MS = 3000;
@@ -38,7 +37,7 @@ const agents = new Map<string, Agent>();
 /** Resolves with null when the answer is passed on. Rejects if the outcome is unknown. */
 export function sendToOwner(
   { request, response, ended }: Exchange,
-  body: Uint8Array,
+  { headers, body }: { readonly headers: OutgoingHttpHeaders; readonly body: Uint8Array },
   owner: ShardOwner & { readonly address: string },
   feed: MapFeed,
 ): Promise<Refusal | null> {
@@ -50,7 +49,7 @@ export function sendToOwner(
   const options = {
     method: request.method,
     path: request.originalUrl ?? request.url,
-    headers: headersForOwner(request, body.length, response.hasHeader(ADMITTED_HEADER) ? null : feed.space),
+    headers,
     agent: agents.get(url.protocol),
     // Otherwise the caller's `Host` would choose the name that the certificate must have.
     servername: /^(?:[\d.]+|\[.*)$/u.test(url.hostname) ? '' : url.hostname,

@@ -51,13 +51,22 @@ export function hasMadeHop({ headers }: IncomingMessage, space: string): boolean
 
 /** A handler may pass its headers on to another service, which must be free to make its own hop. */
 export function removeMarker(request: IncomingMessage): void {
-  if (request.headers[FORWARDED_HEADER] === undefined) return;
+  replaceHeader(request, FORWARDED_HEADER, undefined);
+}
+
+/** Sets or removes a header of a received request. `name` is in lower case. */
+export function replaceHeader(request: IncomingMessage, name: string, value: string | undefined): void {
+  if (request.headers[name] === value) return;
   const { headers, headersDistinct, rawHeaders } = request;
   // Node.js makes both objects from `rawHeaders` when they are first read. HTTP/2 has only one.
-  for (const each of [headers, headersDistinct ?? {}]) Reflect.deleteProperty(each, FORWARDED_HEADER);
+  for (const each of [headers, headersDistinct ?? {}]) Reflect.deleteProperty(each, name);
   for (let at = rawHeaders.length - 2; at >= 0; at -= 2) {
-    if (rawHeaders[at]!.toLowerCase() === FORWARDED_HEADER) rawHeaders.splice(at, 2);
+    if (rawHeaders[at]!.toLowerCase() === name) rawHeaders.splice(at, 2);
   }
+  if (value === undefined) return;
+  headers[name] = value;
+  if (headersDistinct !== undefined) headersDistinct[name] = [value];
+  rawHeaders.push(name, value);
 }
 
 /**

@@ -146,8 +146,8 @@ export const updates = inArea('shards', [
     name: 'forward-forgets-a-hung-up-handler',
     file: 'src/client/shards/admissions.ts',
     about: 'A drain waits for the handler of a caller that has hung up.',
-    find: "request.state() !== 'running'",
-    replace: 'true',
+    find: "if (request.state() === 'done') this.#remove(request);",
+    replace: 'if (true) this.#remove(request);',
   },
   {
     name: 'forward-keeps-a-stream-open',

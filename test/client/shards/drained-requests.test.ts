@@ -1,0 +1,307 @@
+/** Tests on simulated time how a drain treats the requests that `forward` has admitted. */
+import { EventEmitter } from 'node:events';
+import { beforeEach, expect, test, vi } from 'vitest';
+
+import { shardOfKey } from '../../../src/base/key-hash.ts';
+import { ADMITTED_HEADER } from '../../../src/client/shards/not-owner.ts';
+import * as fc from '../../support/property.ts';
+import { IS_THOROUGH } from '../../support/seed.ts';
+import { sharding, SHARDS } from './fake-cluster.ts';
+
+const SHARD = shardOfKey('42', SHARDS);
+/** Default timeout of a client. */
+const TIMEOUT_MS = 10_000;
+
+// Each instance warns that it cannot pass on a WebSocket.
+beforeEach(() => {
+  const warn = vi.spyOn(process, 'emitWarning').mockReturnValue();
+  return () => warn.mockRestore();
+});
+
+/** Has what `forward` uses of a `ServerResponse`. */
+class FakeResponse extends EventEmitter {
+  writableEnded = false;
+  destroyed = false;
+  readonly #headers = new Map<string, string>();
+  getHeader = (name: string): unknown => this.#headers.get(name);
+  setHeader = (name: string, value: string): unknown => this.#headers.set(name, value);
+  writeHead = (): void => undefined;
+  end(): void {
+    this.writableEnded = true;
+    if (!this.destroyed) this.emit('finish');
+  }
+  destroy(): void {
+    this.destroyed = true;
+    this.emit('close');
+  }
+}
+
+interface Plan {
+  /** Time after which the handler makes its last call, and ends the response. */
+  readonly ms: number;
+  readonly method?: string;
+  readonly kind?: 'plain' | 'events' | 'websocket';
+  readonly hangsUpMs?: number | null;
+}
+
+/** `refused`: the sender would try again. `failed`: the last call of the handler was refused. */
+type Outcome = 'refused' | 'running' | 'served' | 'failed';
+
+/** An owner of the key 42. `endMs`: duration of the function that `onAcquire` returns. */
+async function owner(drainTimeout = 10_000, endMs: number | null = null) {
+  const { client, time, cluster } = sharding();
+  const next = cluster.join({ name: 'next', address: 'next:80' });
+  const after = (ms: number): Promise<void> => new Promise((resolve) => time.after(ms, resolve));
+  const state = { isEnding: false, hasEnded: false };
+  const errors: unknown[] = [];
+  const instance = await time.until(
+    client.shards('orders').join({
+      drainTimeout,
+      address: 'owner:80',
+      onError: (error) => errors.push(error),
+      onAcquire: (own) => {
+        if (endMs === null) return undefined;
+        return async () => {
+          state.isEnding = true;
+          await after(endMs);
+          own.guard();
+          state.hasEnded = true;
+        };
+      },
+    }),
+  );
+  cluster.grant(SHARD, instance.lease);
+  await time.pass(1);
+  const shard = instance.owned[0]!;
+  cluster.onGrant = () => {
+    if (!shard.signal.aborted) errors.push('two owners');
+  };
+  const call = (ms: number): Promise<Outcome> =>
+    instance
+      .run('42', async () => {
+        if (state.isEnding) errors.push('a call after the end of the work');
+        if (ms > 0) await after(ms);
+        if (shard.signal.aborted) errors.push('a call has lost its shard');
+      })
+      .then(
+        () => 'served',
+        () => 'failed',
+      );
+  const send = ({ ms, kind = 'plain', method = kind === 'websocket' ? 'GET' : 'POST', hangsUpMs = null }: Plan) => {
+    const response = new FakeResponse();
+    const sent = { at: time.now(), outcome: 'running' as Outcome, response };
+    // The marker of a hop makes `forward` refuse, and not look for another owner.
+    const headers = { 'kvorum-forwarded': '1', ...(kind === 'websocket' && { upgrade: 'websocket' }) };
+    const stream = { pipe: () => undefined, resume: () => undefined };
+    const request = {
+      ...stream,
+      method,
+      headers,
+      rawHeaders: [],
+      httpVersionMajor: 1,
+      socket: { destroy: () => undefined },
+    };
+    const serve = async (): Promise<Outcome> => {
+      if (await instance.forward('42', request, response as never)) return 'refused';
+      if (kind === 'events') response.setHeader('content-type', 'text/event-stream');
+      if (hangsUpMs !== null) time.after(hangsUpMs, () => response.destroy());
+      if (ms === Infinity) return 'running';
+      await after(ms);
+      const outcome = await call(0);
+      response.end();
+      return outcome;
+    };
+    void serve().then((outcome) => (sent.outcome = outcome));
+    return sent;
+  };
+  /** Sends a request at each interval, until the shard has moved or for `forMs`. */
+  const flow = async (plan: Plan, everyMs: number, forMs = Infinity) => {
+    const sent = [];
+    for (let ms = 0; ms < forMs && !shard.signal.aborted; ms += everyMs) {
+      sent.push(send(plan));
+      await time.pass(everyMs);
+    }
+    return sent;
+  };
+  const isInGoodOrder = (): boolean => String(shard.signal.reason).endsWith('was released');
+  const rebalance = (): void => cluster.drain(SHARD, next);
+  return { client, time, cluster, instance, shard, state, errors, call, send, flow, rebalance, isInGoodOrder };
+}
+
+const outcomes = (sent: readonly { readonly outcome: Outcome }[]): Outcome[] =>
+  sent.map(({ outcome }) => outcome).filter((outcome, at, all) => outcome !== all[at - 1]);
+
+test('a drain cuts off no request that ends in time, serves the others meanwhile, and ends in good order', async () => {
+  // Times are in thousandths of the drain timeout.
+  const long = fc.record({
+    kind: fc.constantFrom('plain', 'events', 'websocket', 'abandoned', 'abandoned events'),
+    part: fc.oneof(fc.integer({ min: 20, max: 900 }), fc.constant(Infinity)),
+  });
+  const cases = fc.record({
+    drainMs: fc.constantFrom(1000, 2000, 10_000, 30_000),
+    hasEnd: fc.boolean(),
+    isClosed: fc.boolean(),
+    longs: fc.array(long, { minLength: 1, maxLength: 3 }),
+    shortPart: fc.integer({ min: 0, max: 200 }),
+    everyPart: fc.integer({ min: 10, max: 60 }),
+  });
+  const property = fc.asyncProperty(cases, async ({ drainMs, hasEnd, isClosed, longs, shortPart, everyPart }) => {
+    const unit = drainMs / 1000;
+    const made = await owner(drainMs, hasEnd ? 150 * unit : null);
+    const { time, send, flow } = made;
+    const [short, everyMs] = [{ ms: shortPart * unit, method: 'PUT' }, everyPart * unit];
+    const before = await flow(short, everyMs, short.ms + everyMs);
+    const plans = longs.map(({ kind, part }): Plan => {
+      const isAbandoned = kind.startsWith('abandoned');
+      // An ordinary request without an end exceeds the drain timeout.
+      const isEndless = part === Infinity && kind !== 'plain';
+      return {
+        kind: kind === 'websocket' ? kind : kind.endsWith('events') ? 'events' : 'plain',
+        ms: isEndless ? Infinity : Math.min(part, hasEnd || isAbandoned ? 700 : 900) * unit,
+        hangsUpMs: isAbandoned ? 0 : null,
+      };
+    });
+    const sentLongs = plans.map(send);
+    await time.pass(0);
+    const began = time.now();
+    if (isClosed) void made.instance.close();
+    else made.rebalance();
+    const during = await flow(short, everyMs);
+    await time.pass(drainMs);
+
+    expect([made.errors, made.isInGoodOrder(), made.state.hasEnded]).toEqual([[], true, hasEnd]);
+    expect(made.cluster.ends).toMatchObject([{ how: 'released' }]);
+    expect(made.cluster.ends[0]!.at - began).toBeLessThan(drainMs);
+    for (const [at, { ms, kind }] of plans.entries()) {
+      const { outcome, response } = sentLongs[at]!;
+      if (ms < Infinity) expect(outcome).toBe('served');
+      else expect([kind, response.destroyed]).toEqual([kind, true]);
+    }
+    expect([...before, ...during].filter(({ outcome }) => outcome !== 'served' && outcome !== 'refused')).toEqual([]);
+    // A request waits only until a request counts as long, and near the end of the drain.
+    const shortMs = Math.min(1000, drainMs / 4);
+    const lastMs = Math.min(Math.max(...plans.map(({ ms }) => ms)), 730 * unit - shortMs - short.ms);
+    const due = during.filter(({ at }) => at - began > shortMs && at - began < lastMs);
+    expect(due.filter(({ outcome }) => outcome !== 'served')).toEqual([]);
+  });
+  await fc.assert(property, { numRuns: IS_THOROUGH ? 1000 : 60 });
+});
+
+test('short requests alone do not prolong a drain', async () => {
+  const { flow, rebalance, time } = await owner();
+  await flow({ ms: 300 }, 50, 1000);
+  rebalance();
+  await time.pass(0);
+  const began = time.now();
+  expect(outcomes(await flow({ ms: 300 }, 50))).toEqual(['refused']);
+  expect(time.now() - began).toBeLessThanOrEqual(300);
+});
+
+test.for([2000, 4000, 6000, 7000])('a steady flow of requests of %i ms loses none in a drain', async (ms) => {
+  const { flow, rebalance, time, isInGoodOrder } = await owner();
+  const sent = await flow({ ms }, 200, 10_000);
+  rebalance();
+  sent.push(...(await flow({ ms }, 200)));
+  await time.pass(ms);
+  expect([outcomes(sent), isInGoodOrder()]).toEqual([['served', 'refused'], true]);
+});
+
+test.for([
+  { history: 'no slow request', slow: null, maxMs: 1400 },
+  { history: 'a slow request with another method', slow: { method: 'GET', agoMs: 0 }, maxMs: 1400 },
+  { history: 'a slow request long ago', slow: { method: 'POST', agoMs: 120_000 }, maxMs: 1400 },
+  { history: 'a slow request', slow: { method: 'POST', agoMs: 0 }, maxMs: 0.8 * TIMEOUT_MS },
+])('after $history, an endless stream keeps requests waiting for at most $maxMs ms', async ({ slow, maxMs }) => {
+  const { send, flow, rebalance, time } = await owner(30_000);
+  if (slow !== null) {
+    send({ ms: 20_000, method: slow.method });
+    await time.pass(20_000 + slow.agoMs);
+  }
+  send({ ms: Infinity, kind: 'events' });
+  await time.pass(0);
+  rebalance();
+  const sent = await flow({ ms: 10 }, 100);
+  expect(outcomes(sent)).toEqual(['served', 'refused']);
+  expect(time.now() - sent.find(({ outcome }) => outcome === 'refused')!.at).toBeLessThanOrEqual(maxMs);
+});
+
+test('calls outside of requests finish before an endless stream is closed', async () => {
+  const { send, call, rebalance, time, shard, errors, isInGoodOrder } = await owner();
+  send({ ms: Infinity, kind: 'events' });
+  await time.pass(0);
+  rebalance();
+  while (!shard.signal.aborted) {
+    void call(800);
+    await time.pass(100);
+  }
+  await time.pass(800);
+  expect([errors, isInGoodOrder()]).toEqual([[], true]);
+});
+
+test.for(['events', 'websocket'] as const)(
+  'a subscription (%s) whose caller has left delays no drain',
+  async (kind) => {
+    const { send, rebalance, time, isInGoodOrder } = await owner();
+    send({ ms: Infinity, kind, method: 'GET', hangsUpMs: 500 });
+    await time.pass(0);
+    rebalance();
+    await time.pass(500);
+    expect(isInGoodOrder()).toBe(true);
+  },
+);
+
+test.for([false, true])(
+  'a released shard admits nothing, and waits for no stream (in a drain: %s)',
+  async (isDraining) => {
+    const { send, rebalance, time, shard, isInGoodOrder } = await owner();
+    const [stream, slow] = [send({ ms: Infinity, kind: 'events' }), send({ ms: 3000 })];
+    await time.pass(1000);
+    if (isDraining) rebalance();
+    await time.pass(1000);
+    shard.release();
+    const late = send({ ms: 0 });
+    await time.pass(1000);
+    expect([late.outcome, slow.outcome, stream.response.destroyed]).toEqual(['refused', 'served', true]);
+    expect(isInGoodOrder()).toBe(true);
+  },
+);
+
+test('a lost shard admits nothing, although a long request still runs', async () => {
+  const { send, rebalance, time } = await owner();
+  send({ ms: Infinity });
+  await time.pass(2000);
+  rebalance();
+  await time.pass(0);
+  time.stall(10_000);
+  const late = send({ ms: 0 });
+  await time.pass(0);
+  expect(late.outcome).toBe('refused');
+});
+
+test.for([false, true])('a route calls a draining owner only if it is behind forward (%s)', async (isBehind) => {
+  const { client, time, cluster } = sharding();
+  const [first, second] = ['a:80', 'b:80'].map((address) => cluster.join({ name: address, address }));
+  cluster.grant(SHARD, first!);
+  const headers = isBehind ? { [ADMITTED_HEADER]: '1' } : {};
+  const route = () => client.shards('orders').route('42', ({ address }) => ({ address, headers }));
+  await time.until(route());
+  cluster.drain(SHARD, second);
+  await time.pass(0);
+  time.after(5000, () => cluster.grant(SHARD, second!));
+  expect((await time.until(route())).address).toBe(isBehind ? 'a:80' : 'b:80');
+});
+
+test('a route that blocks the drain of its caller gives up in time, also behind forward', async () => {
+  const { client, time, instance, shard, send, rebalance } = await owner();
+  send({ ms: 0 });
+  const transfer = instance.run('42', async () => {
+    rebalance();
+    await new Promise<void>((resolve) => time.after(1, resolve));
+    const error: unknown = await client
+      .shards('orders')
+      .route('42', () => new Promise(() => undefined))
+      .catch((thrown: unknown) => thrown);
+    return [error, shard.signal.aborted];
+  });
+  expect(await time.until(transfer)).toMatchObject([{ code: 'ERR_NO_OWNER' }, false]);
+});
