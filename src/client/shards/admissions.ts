@@ -49,15 +49,15 @@ export interface AdmissionOptions {
 
 export class Admissions {
   readonly #options: AdmissionOptions;
-  readonly #leftMs: () => number;
+  readonly #leftMs: (method?: string) => number;
   readonly #requests = new Set<AdmittedRequest>();
   /** Requests that a drain waits for, each with the function that ends this wait. */
   readonly #awaited = new Map<AdmittedRequest, { readonly since: number; readonly onHandled: () => void }>();
   #isLost = false;
   #isPolling = false;
 
-  /** `leftMs` returns the time that the drain has left for streams and new requests. */
-  constructor(options: AdmissionOptions, leftMs: () => number) {
+  /** `leftMs` returns the time that the drain has left for new requests, or for a stream. */
+  constructor(options: AdmissionOptions, leftMs: (method?: string) => number) {
     this.#options = options;
     this.#leftMs = leftMs;
   }
@@ -128,12 +128,11 @@ export class Admissions {
   }
 
   #look(): void {
-    const isLate = this.#leftMs() <= 0;
     for (const request of this.#requests) {
       const state = request.state();
       if (state === 'streaming' && this.#isLost) request.close();
       if (state === 'done' || (state === 'streaming' && this.#isLost)) this.#remove(request);
-      else if ((state === 'streaming' && isLate) || this.#isLost) this.#endWait(request);
+      else if ((state === 'streaming' && this.#leftMs(request.method) <= 0) || this.#isLost) this.#endWait(request);
     }
   }
 

@@ -12,7 +12,7 @@ import { FETCH_CHECKER, startCheck } from '../services/check.ts';
 import type { RunningCheck } from '../services/check.ts';
 import { invalid } from './options.ts';
 import type { ShardCheck } from './options.ts';
-import type { Shard } from './shard.ts';
+import { isDraining, type Shard } from './shard.ts';
 
 const KINDS = ['run', 'http', 'tcp'];
 /** Shortest time for which a failure must last before the instance withdraws. */
@@ -98,14 +98,14 @@ export class InstanceHealth {
   }
 
   worked(shard: Shard): void {
-    if (shard.draining.aborted) return;
+    if (isDraining(shard)) return;
     this.#results.set(shard, 'works');
     if (this.#exchangedAt !== null) for (const [number, at] of this.#givenUp) this.#excused.set(number, at);
     this.reset();
   }
 
   failed(shard: Shard, error: unknown): void {
-    if (shard.draining.aborted) return;
+    if (isDraining(shard)) return;
     const now = this.#environment.now();
     const { firstAt, hasWorked } = this.#errorsOf(shard) ?? { firstAt: now, hasWorked: this.#results.has(shard) };
     this.#results.set(shard, { firstAt, hasWorked, lastAt: now, reason: messageOf(error) });
@@ -118,7 +118,7 @@ export class InstanceHealth {
    * shards: just enough for `failure` to decide by those that balancing gives it in exchange.
    */
   giveUp(shard: Shard): void {
-    if (this.isRecorded || shard.draining.aborted) return;
+    if (this.isRecorded || isDraining(shard)) return;
     const now = this.#environment.now();
     if (!this.#givenUp.has(shard.number)) this.#givenUp.set(shard.number, now);
     shard.release();

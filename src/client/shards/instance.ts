@@ -96,10 +96,11 @@ export interface ShardInstance extends AsyncDisposable {
    *
    * If the caller hangs up, the handler has three quarters of the drain timeout to end the
    * response. A handoff waits for an event stream (`text/event-stream`) or a WebSocket until
-   * shortly before the drain timeout, or for three quarters of it if `onAcquire` has returned a
-   * function. It then closes their connections, so that the browser reconnects. While a handoff
-   * waits for a long request, the owner admits other requests that can be expected to end in time,
-   * although `shard.draining` has aborted.
+   * shortly before the drain timeout. It then closes their connections, so that the browser
+   * reconnects. While a handoff waits for a long request, the owner admits other requests that can
+   * be expected to end in time. Work of your own on the shard comes first: a handoff waits less for
+   * streams if `onAcquire` has returned a function, and admits nothing if there is a `worker`, or
+   * if you use `shard.draining`.
    *
    * A request makes one hop, and is repeated only if it had no effect. The owner authenticates it
    * again, and finds the caller's address in `X-Forwarded-For`. If a peer with a private address,
@@ -448,7 +449,7 @@ export class InstanceHandle implements ShardInstance {
   /** The shard is on its way to this instance. */
   #isAcquiring(shard: number): boolean {
     const ownership = this.#shards.get(shard);
-    return ownership !== undefined && !ownership.isOpen && !ownership.draining.aborted;
+    return ownership !== undefined && !ownership.isOpen && !ownership.isDraining;
   }
 
   async #awaitShard(shard: number, { timeoutMs }: RunOptions): Promise<void> {

@@ -30,7 +30,7 @@ export class OwnedShards {
 
   /** Ownerships that do not drain, also those that are being acquired. */
   get held(): readonly Ownership[] {
-    return [...this.#ownerships.values()].filter(({ draining }) => !draining.aborted);
+    return [...this.#ownerships.values()].filter(({ isDraining }) => !isDraining);
   }
 
   /** Applies the grants and drains of the cluster. Returns whether a shard has begun to drain. */
@@ -44,7 +44,7 @@ export class OwnedShards {
     for (const grant of draining) {
       listed.add(grant.shard);
       const ownership = this.#start(grant, lease, options);
-      if (ownership === null || ownership.draining.aborted) continue;
+      if (ownership === null || ownership.isDraining) continue;
       ownership.drain();
       hasDrains = true;
     }

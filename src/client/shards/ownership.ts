@@ -48,7 +48,10 @@ export interface OwnershipOptions extends ShardFunctions, AdmissionOptions {
 }
 
 const BACKOFF = { baseMs: 100, maxMs: 10_000 };
-/** Part of the drain timeout that streams leave to the function returned by `onAcquire`. */
+/**
+ * Part of the drain timeout that streams leave to the function returned by `onAcquire`. The stream
+ * of a GET gets only this part, and leaves the rest.
+ */
 const END_PART = 0.25;
 /** Time that streams leave to the last calls, unless that is more than 5 % of the drain timeout. */
 const LAST_CALLS_MS = 250;
@@ -74,6 +77,11 @@ export class Ownership implements Shard {
   /** True after `release`: the owner itself wants to stop. */
   #isUnwanted = false;
   #hasUsersEnd = false;
+  /**
+   * A worker or other code has the signal `draining`. It may store its last work at the abort, so
+   * the work of a later request would be lost.
+   */
+  #isWatched = false;
   readonly #admissions: Admissions;
   #calls = 0;
   #onIdle: (() => void) | null = null;
@@ -81,7 +89,7 @@ export class Ownership implements Shard {
   /** `earlier`: end of the previous ownership of the shard in this instance, null for none. */
   constructor(options: OwnershipOptions, { shard, token }: ShardOwnership, earlier: Promise<void> | null) {
     this.#options = options;
-    this.#admissions = new Admissions(options, () => this.#timeForRequests());
+    this.#admissions = new Admissions(options, (method) => this.#timeForRequests(method));
     this.space = options.space;
     this.scope = options.scope;
     this.number = shard;
@@ -90,7 +98,12 @@ export class Ownership implements Shard {
   }
 
   get draining(): AbortSignal {
+    this.#isWatched = true;
     return this.#draining.signal;
+  }
+
+  get isDraining(): boolean {
+    return this.#draining.signal.aborted;
   }
 
   get signal(): AbortSignal {
@@ -151,7 +164,7 @@ export class Ownership implements Shard {
 
   /** Whether a request with this method, or with any method, is admitted now. */
   admits(method?: string): boolean {
-    return this.isOpen || this.#admissions.admitsInDrain(method);
+    return this.isOpen || (!this.#isWatched && this.#admissions.admitsInDrain(method));
   }
 
   /** Makes a drain wait for the handler of a request. Only while `admits` is true. */
@@ -213,15 +226,21 @@ export class Ownership implements Shard {
   }
 
   /**
-   * Returns the time that the drain has left for streams and new requests. Calls are accepted for
-   * as long as it waits for a stream, so the last calls need their time afterwards.
+   * Returns the time that the drain has left for new requests, or for a stream with this method.
+   * The stream of a GET is usually endless, so it must not use up the time of the user's own work.
    */
-  #timeForRequests(): number {
+  #timeForRequests(method?: string): number {
     if (this.#isUnwanted || this.#isDistrusted) return 0;
-    const { environment, drainTimeoutMs, callDurations } = this.#options;
-    const callsMs = Math.min(LAST_CALLS_MS, drainTimeoutMs / 20) + 2 * callDurations.longest();
+    const { environment, drainTimeoutMs, timeoutMs, callDurations } = this.#options;
+    const leftMs = this.#deadline - leaseNow(environment);
+    const passedMs = safePart(drainTimeoutMs) - leftMs;
     const endMs = END_PART * drainTimeoutMs;
-    return this.#deadline - leaseNow(environment) - (this.#hasUsersEnd ? endMs : Math.min(callsMs, endMs));
+    // Calls are accepted for as long as the drain waits for a stream.
+    const callsMs = Math.min(LAST_CALLS_MS, drainTimeoutMs / 20) + 2 * callDurations.longest();
+    const mostMs = leftMs - (this.#hasUsersEnd ? endMs : Math.min(callsMs, endMs));
+    // New requests wait meanwhile, and must not time out.
+    if (this.#isWatched) return method === 'GET' ? 0 : Math.min(mostMs, timeoutMs / 2 - passedMs);
+    return this.#hasUsersEnd && method === 'GET' ? endMs - passedMs : mostMs;
   }
 
   #stopWork(): void {

@@ -11,8 +11,13 @@ export interface Shard {
   readonly number: number;
   /** Fencing token of this ownership: larger than that of every earlier owner of the shard. */
   readonly token: number;
-  /** Aborts when the owner should finish its work on the shard, and if the ownership is lost. */
+  /**
+   * Aborts when the owner should finish its work on the shard, and if the ownership is lost. Once
+   * you have read this property, `forward` admits no request for the shard after the abort.
+   */
   readonly draining: AbortSignal;
+  /** @internal `draining.aborted`, without counting as a use of that signal. */
+  readonly isDraining?: boolean;
   /**
    * Aborts when the ownership may have ended, before the next owner can start. Its `reason` is the
    * error that `guard` throws.
@@ -62,9 +67,14 @@ export interface ShardFunctions {
   readonly onError: ReportError;
 }
 
+export function isDraining(shard: Shard): boolean {
+  return shard.isDraining ?? shard.draining.aborted;
+}
+
 /** Returns whether an error is the expected end of a function that was asked to stop. */
-export function isStop(error: unknown, { draining, signal }: Shard): boolean {
-  if (!draining.aborted) return false;
+export function isStop(error: unknown, shard: Shard): boolean {
+  if (!isDraining(shard)) return false;
+  const { draining, signal } = shard;
   if (error === draining.reason || (signal.aborted && error === signal.reason)) return true;
   return typeof error === 'object' && error !== null && 'name' in error && error.name === 'AbortError';
 }

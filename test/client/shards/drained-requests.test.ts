@@ -155,9 +155,10 @@ test('a drain cuts off no request that ends in time, serves the others meanwhile
       const isAbandoned = kind.startsWith('abandoned');
       // An ordinary request without an end exceeds the drain timeout.
       const isEndless = part === Infinity && kind !== 'plain';
+      const limit = hasEnd && kind === 'websocket' ? 220 : hasEnd || isAbandoned ? 700 : 900;
       return {
         kind: kind === 'websocket' ? kind : kind.endsWith('events') ? 'events' : 'plain',
-        ms: isEndless ? Infinity : Math.min(part, hasEnd || isAbandoned ? 700 : 900) * unit,
+        ms: isEndless ? Infinity : Math.min(part, limit) * unit,
         hangsUpMs: isAbandoned ? 0 : null,
       };
     });
@@ -180,11 +181,38 @@ test('a drain cuts off no request that ends in time, serves the others meanwhile
     expect([...before, ...during].filter(({ outcome }) => outcome !== 'served' && outcome !== 'refused')).toEqual([]);
     // A request waits only until a request counts as long, and near the end of the drain.
     const shortMs = Math.min(1000, drainMs / 4);
-    const lastMs = Math.min(Math.max(...plans.map(({ ms }) => ms)), 730 * unit - shortMs - short.ms);
+    const awaited = plans.map(({ ms, kind }) => (hasEnd && kind === 'websocket' ? Math.min(ms, 220 * unit) : ms));
+    const lastMs = Math.min(Math.max(...awaited), 730 * unit - shortMs - short.ms);
     const due = during.filter(({ at }) => at - began > shortMs && at - began < lastMs);
     expect(due.filter(({ outcome }) => outcome !== 'served')).toEqual([]);
   });
   await fc.assert(property, { numRuns: IS_THOROUGH ? 1000 : 60 });
+});
+
+test('beside an endless subscription, the end of the work has most of the drain timeout', async () => {
+  const { send, rebalance, time, state, errors } = await owner(10_000, 7000);
+  send({ ms: Infinity, kind: 'events', method: 'GET' });
+  await time.pass(0);
+  rebalance();
+  await time.pass(10_000);
+  expect([state.hasEnded, errors]).toEqual([true, []]);
+});
+
+test.for([
+  { method: 'GET', ms: Infinity, maxMs: 100, outcome: 'running' },
+  { method: 'POST', ms: 2000, maxMs: 2100, outcome: 'served' },
+  { method: 'POST', ms: Infinity, maxMs: TIMEOUT_MS / 2 + 100, outcome: 'running' },
+])('code that stops at `draining` gets no later request, beside a $method stream of $ms ms', async (plan) => {
+  const { send, flow, rebalance, time, shard, isInGoodOrder } = await owner(60_000);
+  shard.draining.addEventListener('abort', () => undefined);
+  const stream = send({ ...plan, kind: 'events' });
+  await time.pass(0);
+  rebalance();
+  await time.pass(0);
+  const began = time.now();
+  expect(outcomes(await flow({ ms: 10 }, 50))).not.toContain('served');
+  expect([stream.outcome, isInGoodOrder()]).toEqual([plan.outcome, true]);
+  expect(time.now() - began).toBeLessThanOrEqual(plan.maxMs);
 });
 
 test('short requests alone do not prolong a drain', async () => {
