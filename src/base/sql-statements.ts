@@ -1,4 +1,4 @@
-/** Finds the statements of a SQL text that begin or end a transaction. */
+/** Finds the statements of a SQL text that begin or end a transaction, or take a lock. */
 
 export type SqlDialect = 'postgres' | 'sqlite';
 
@@ -26,6 +26,9 @@ const BODY: Readonly<Record<SqlDialect, RegExp>> = {
 const KEYWORD = /\b(?:begin|commit|end|abort|transaction|rollback)\b/iu;
 const TO_SAVEPOINT = /^rollback (?:work |transaction )?to\b/u;
 const CONTROL = /^(?:begin|commit|end|abort|rollback|(?:start|prepare) transaction)\b/u;
+const LOCK_KEYWORD = /\b(?:for|lock)\b|_advisory_/iu;
+const LOCKING =
+  /^lock\b|\bfor (?:(?:no key )?update|(?:key )?share)\b|\bpg_(?:try_)?advisory_(?:xact_)?lock(?:_shared)? ?\(/u;
 
 /** False for most texts, which then need not be split. */
 export function mayControl(text: string): boolean {
@@ -53,4 +56,14 @@ export function returnsToSavepoint({ words }: SqlStatement): boolean {
 /** Whether a statement begins or ends a transaction. Savepoints do not. */
 export function isControl(statement: SqlStatement): boolean {
   return CONTROL.test(statement.words) && !returnsToSavepoint(statement);
+}
+
+/** Whether a statement of PostgreSQL takes a row, table or advisory lock explicitly. */
+export function takesLock({ words }: SqlStatement): boolean {
+  return LOCKING.test(words);
+}
+
+/** False for most texts, which then need not be split. */
+export function mayLock(text: string): boolean {
+  return LOCK_KEYWORD.test(text);
 }

@@ -11,7 +11,8 @@ import { DatabaseSync } from 'node:sqlite';
 import pg from 'pg';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 
-import { MARKED_CHECK, MARKED_CLAIM } from '../../src/client/fence/postgres-claim.ts';
+import { MARKED_CHECK } from '../../src/client/fence/fence.ts';
+import { MARKED_CLAIM } from '../../src/client/fence/postgres-claim.ts';
 import { checkFence, claimFence, FENCE_SQL, KvorumError, type TokenHolder } from '../../src/client/index.ts';
 import { needs } from '../support/needs.ts';
 import { PostgresServer } from './postgres.ts';

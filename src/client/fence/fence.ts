@@ -3,6 +3,7 @@
  * fencing token of each lock and shard. A transaction of an earlier holder is refused.
  */
 import { invalidOption, KvorumError } from '../../errors.ts';
+import { connectionOfOrm } from './orm-connection.ts';
 import { hasMethod, isInTransaction, isSqlite } from './sql-drivers.ts';
 import type { PostgresDatabase, SqliteDatabase } from './sql-drivers.ts';
 
@@ -60,8 +61,14 @@ export const FENCE_SQL = {
   },
 } as const;
 
-/** Checks that match the claims of postgres-claim.ts. `last` is for the copy of a holder. */
-export const CHECKS = { byHolder: new WeakMap<TokenHolder, string>(), last: FENCE_SQL.postgres.check as string };
+/** These locks exclude nobody. They show a claim whose session this is (postgres-claim.ts). */
+export const MARKS = `pg_try_advisory_xact_lock_shared(~hashtextextended('kvorum ' || space, shard)) as fence,
+    pg_try_advisory_xact_lock_shared(hashtextextended('kvorum ' || space, shard) # token) as holder`;
+export const MARKED_CHECK = FENCE_SQL.postgres.check.replace('\n  from', `,\n    ${MARKS}\n  from`);
+const MAY_MARK = "select 1 as one where has_function_privilege('pg_try_advisory_xact_lock_shared(bigint)', 'execute')";
+
+/** The check that the database permits, by holder or connection. `last`: of the last claim. */
+export const CHECKS = { known: new WeakMap<object, string>(), last: FENCE_SQL.postgres.check as string };
 
 /** The token with which a holder has claimed its fence, by database. */
 export const CLAIMS = new WeakMap<TokenHolder, WeakMap<object, number>>();
@@ -89,29 +96,45 @@ export function claimInSqlite(db: SqliteDatabase, holder: TokenHolder): void {
 export function checkFence(db: SqliteDatabase, holder: TokenHolder): void;
 export function checkFence(db: PostgresDatabase | OrmDatabase, holder: TokenHolder): Promise<void>;
 export function checkFence(db: object, holder: TokenHolder): void | Promise<void> {
-  if (!isSqlite(db)) return inPostgres(db, (connection) => checkInPostgres(connection, holder));
+  if (!isSqlite(db)) return checkInPostgres(db, holder);
   const values = valuesOf(holder);
   if (isInTransaction(db) === false) throw checkOutsideTransaction();
   if (rowInSqlite(db, FENCE_SQL.sqlite.check, values) === undefined) throw refusal(holder, newestInSqlite(db, holder));
 }
 
-export function inPostgres(db: object, use: (connection: PostgresDatabase) => Promise<void>): Promise<void> {
+export function connectionOf(db: object): PostgresDatabase {
   // The `query` of Sequelize takes other arguments.
   const isDriver = hasMethod(db, 'unsafe') || (hasMethod(db, 'query') && !hasMethod(db, 'getDialect'));
-  if (isDriver) return use(db as PostgresDatabase);
-  return import('./orm-connection.ts').then(({ connectionOfOrm }) => use(connectionOfOrm(db)));
+  return isDriver ? (db as PostgresDatabase) : connectionOfOrm(db);
 }
 
 export function noteClaim(db: object, holder: TokenHolder): void {
   CLAIMS.set(holder, (CLAIMS.get(holder) ?? new WeakMap()).set(db, holder.token));
 }
 
-async function checkInPostgres(db: PostgresDatabase, holder: TokenHolder): Promise<void> {
-  const row = await rowInPostgres(db, CHECKS.byHolder.get(holder) ?? CHECKS.last, valuesOf(holder));
+async function checkInPostgres(given: object, holder: TokenHolder): Promise<void> {
+  const db = connectionOf(given);
+  const values = valuesOf(holder);
+  const known = CHECKS.known.get(holder) ?? CHECKS.known.get(db);
+  const check = known ?? CHECKS.last;
+  const row = await rowInPostgres(db, check, values);
   // Checked after the query: a `begin` that the caller did not await has taken effect by now.
   if (isInTransaction(db) === false) throw checkOutsideTransaction();
   if (row === undefined) throw refusal(holder, await newestInPostgres(db, holder));
   handleDisconnect(db);
+  // The row of a mock lacks this column, whose name a driver may have put in camel case.
+  const isOfServer = Object.keys(row as object).some((name) => /^set_?config$/iu.test(name));
+  if (known === undefined && check !== MARKED_CHECK && isOfServer) await markIfPermitted(db, values);
+}
+
+/**
+ * Marks a transaction whose holder was claimed by another process. It asks first, because a refused
+ * statement would abort the caller's transaction.
+ */
+async function markIfPermitted(db: PostgresDatabase, values: unknown[]): Promise<void> {
+  const mayMark = (await rowInPostgres(db, MAY_MARK, [])) !== undefined;
+  CHECKS.known.set(db, mayMark ? MARKED_CHECK : FENCE_SQL.postgres.check);
+  if (mayMark) await rowInPostgres(db, MARKED_CHECK, values);
 }
 
 /**

@@ -1,7 +1,10 @@
 /** FencedWork is the part of a call of `withFence` that is the same on each driver. */
+import { mayLock, statementsOf, takesLock } from '../../base/sql-statements.ts';
+import { warn } from '../../base/warning.ts';
 import { invalidOption, KvorumError } from '../../errors.ts';
 import type { HandleOwner } from './connection-handle.ts';
 import { checkFence, claimInSqlite, CLAIMS, type TokenHolder } from './fence.ts';
+import { withDeadline } from './late-answers.ts';
 import { claimInPostgres } from './postgres-claim.ts';
 import { isInTransaction, type PostgresDatabase, type SqliteDatabase } from './sql-drivers.ts';
 import type { StatementGate } from './statement-gate.ts';
@@ -12,6 +15,14 @@ const FAILED_TRANSACTION = '25P02';
 const IDLE_LIMIT =
   'PostgreSQL has rolled back the transaction of withFence(), which was idle for too long (by default 5 s). ' +
   "Call other systems outside of it, or begin with: set local idle_in_transaction_session_timeout = '30s'";
+const LOCK_AFTER_SNAPSHOT =
+  'load() or save() of entities takes a lock in PostgreSQL, but their transaction runs at repeatable read to notice ' +
+  'other writers. Its snapshot is older than the lock, so later reads miss what the previous holder of the lock has ' +
+  'committed: "lock, count, insert" can exceed its limit. If nobody else writes these values, pass ' +
+  '`soleWriter: true` to entities(), which keeps the default isolation level. Otherwise update the locked row too, ' +
+  'so that a conflict repeats the transaction';
+/** The check of a fence locks its row. */
+const OWN_STATEMENT = /\bfrom kvorum_fence\b/u;
 /** SQLSTATE of a commit that has certainly failed: a deferred constraint, trigger or conflict. */
 const REFUSED_COMMIT = /^(?:2[23]|40(?!003)|P0)/u;
 
@@ -27,8 +38,10 @@ interface ReleasedShard {
 
 /** Last claim that a holder has begun. */
 const lastClaims = new WeakMap<TokenHolder, Promise<unknown>>();
-/** Whether transactions are serializable by default, by database. */
-const serializable = new WeakMap<object, boolean>();
+/** Default isolation level, by database. */
+const defaultLevels = new WeakMap<object, unknown>();
+/** Databases for which `LOCK_AFTER_SNAPSHOT` was emitted. */
+const warned = new WeakSet<object>();
 
 export class FencedWork implements HandleOwner {
   readonly holder: object;
@@ -36,6 +49,8 @@ export class FencedWork implements HandleOwner {
   readonly #db: object;
   readonly #holders: readonly TokenHolder[];
   readonly #detectsWriters: boolean;
+  /** The transaction has one snapshot only because of `#detectsWriters`. */
+  #hasRaisedLevel = false;
 
   constructor(db: object, holder: unknown, detectsWriters = false) {
     this.#db = db;
@@ -70,11 +85,22 @@ export class FencedWork implements HandleOwner {
   /** Resolves with the words after `begin` on PostgreSQL. They never lower the isolation level. */
   async modes(query: (text: string) => PromiseLike<readonly unknown[]>): Promise<string> {
     if (!this.#detectsWriters) return '';
-    if (!serializable.has(this.#db)) {
+    if (!defaultLevels.has(this.#db)) {
       const [row] = await query('show default_transaction_isolation');
-      serializable.set(this.#db, Object.values(row ?? {})[0] === 'serializable');
+      defaultLevels.set(this.#db, Object.values(row ?? {})[0]);
     }
-    return `isolation level ${serializable.get(this.#db) === true ? 'serializable' : 'repeatable read'}`;
+    const usual = defaultLevels.get(this.#db);
+    const level = usual === 'serializable' ? usual : 'repeatable read';
+    this.#hasRaisedLevel = level !== usual;
+    return `isolation level ${level}`;
+  }
+
+  /** Warns once for each database of a lock that protects later reads only at the default level. */
+  noteStatement(text: string): void {
+    if (!this.#hasRaisedLevel || !mayLock(text) || warned.has(this.#db)) return;
+    if (!statementsOf(text, 'postgres').some((each) => takesLock(each) && !OWN_STATEMENT.test(each.words))) return;
+    warned.add(this.#db);
+    warn(LOCK_AFTER_SNAPSHOT);
   }
 
   claimInSqlite(db: SqliteDatabase): void {
@@ -145,16 +171,6 @@ export class FencedWork implements HandleOwner {
     const token = CLAIMS.get(holder)?.get(this.#db);
     return token !== undefined && token === holder.token;
   }
-}
-
-/** Settles like `promise`, or after `ms` like `onLate`. */
-export function withDeadline<T>(promise: PromiseLike<T>, ms: number, onLate: () => T | Promise<T>): Promise<T> {
-  return new Promise((resolve, reject) => {
-    const timer = setTimeout(() => resolve((async () => await onLate())()), ms);
-    void Promise.resolve(promise)
-      .then(resolve, reject)
-      .finally(() => clearTimeout(timer));
-  });
 }
 
 /** A connection answers a statement only after all its cursors and streams have ended. */

@@ -1,15 +1,17 @@
 /** Runs the transaction of `withFence` on a connection of `pg`. */
 import { handleOf, withHandle, type Call, type GateOf, type Work } from './connection-handle.ts';
-import { isInTransaction } from './sql-drivers.ts';
-import { isIdleTimeout, refuseOpenTransaction, ROLLBACK_MS, withDeadline, type FencedWork } from './fenced-work.ts';
+import { isInTransaction, isQueryTimeout } from './sql-drivers.ts';
+import { isIdleTimeout, refuseOpenTransaction, ROLLBACK_MS, type FencedWork } from './fenced-work.ts';
+import { rollbackEnded, ROLLING_BACK, withDeadline } from './late-answers.ts';
 import { rolledBack, StatementGate, transactionEnded } from './statement-gate.ts';
 
 /** A client of `pg`. */
 export interface PgConnection {
   query(
-    text: string,
+    text: string | { readonly text: string; readonly query_timeout: number },
     values?: unknown[],
   ): PromiseLike<{ readonly rows: readonly unknown[]; readonly command?: string }>;
+  readonly connection?: { readonly stream?: { readonly bytesRead?: number; readonly bytesWritten?: number } };
   end?(): unknown;
   on?(event: 'error', listener: (error: unknown) => void): unknown;
   off?(event: 'error', listener: (error: unknown) => void): unknown;
@@ -20,12 +22,14 @@ interface QueryConfig {
   readonly text?: string;
   readonly submit?: unknown;
   readonly callback?: unknown;
+  once?(event: string, listener: () => void): unknown;
 }
 
 /** Both times are equal only in the first statement of a transaction. */
 const OPEN_TRANSACTION = 'select now() <> statement_timestamp() as is_open';
 
-const NOTHING = (): void => undefined;
+/** The longest delay of a timer. `pg` takes 0 for the `query_timeout` of the client. */
+const NO_TIMEOUT_MS = 2 ** 31 - 1;
 
 /** Connections that `withFence` has taken from a pool. After its end, another caller has them. */
 const lent = new WeakSet<object>();
@@ -44,6 +48,7 @@ export async function inPg(
   connection.on?.('error', noteBreak);
   try {
     const isPooled = release !== undefined;
+    if (!isPooled) await rollbackEnded(connection);
     refuseOpenTransaction(connection, isInTransaction(connection) ?? (!isPooled && (await askIfOpen(connection))));
     const gate = new StatementGate('postgres', connection, fenced);
     const wrap = (gateOf: GateOf): never => pgHandle(connection, gateOf);
@@ -64,11 +69,15 @@ export async function inPg(
       isCommitOpen &&= !isIdleTimeout(error);
       if (isCommitOpen) fenced.commitFailed(error);
       // After a failed claim, the statement only shows whether the connection still works.
-      await withDeadline<unknown>(connection.query('rollback').then(undefined, noteBreak), ROLLBACK_MS, () => {
-        isAbandoned = true;
-        // The server rolls back. A pool destroys the connection when it is released.
-        if (!isPooled) void connection.end?.();
-      });
+      const isDropped = connection.query('rollback').then(
+        () => false,
+        (cause: unknown) => (noteBreak(cause), isQueryTimeout(cause)),
+      );
+      const isSilent = watchTraffic(connection);
+      const isLate = await withDeadline(isDropped, ROLLBACK_MS, () => true);
+      // A pool destroys the connection when it is released, and the server rolls back.
+      if (isPooled) isAbandoned = isLate;
+      else if (isLate) rollBackLater(connection, gate, isSilent);
       if (breaks.length > 0 && !isCommitOpen) fenced.explainBreak(breaks.find(isIdleTimeout) ?? error);
       throw error;
     }
@@ -78,6 +87,41 @@ export async function inPg(
     if (!isBroken) connection.off?.('error', noteBreak);
     release?.(isBroken || isInTransaction(connection) === true);
   }
+}
+
+/**
+ * Leaves a rollback in the queue of the program's own connection, ahead of its next statements.
+ *
+ * A slow statement ends sooner or later, but a cursor or stream that nobody reads blocks the
+ * connection permanently. So the connection is closed if one is open and no byte has moved for
+ * `ROLLBACK_MS`. `isSilent` tells that.
+ */
+function rollBackLater(connection: PgConnection, gate: StatementGate, isSilent: () => boolean): void {
+  const closeIfStuck = (): void => {
+    if (isSilent() && gate.streams.size > 0) void connection.end?.();
+  };
+  const timer = setInterval(closeIfStuck, ROLLBACK_MS);
+  const stop = (): void => (clearInterval(timer), void ROLLING_BACK.delete(connection));
+  // A successor may end the session meanwhile.
+  connection.on?.('error', stop);
+  ROLLING_BACK.add(connection);
+  // After its `query_timeout`, `pg` drops the first rollback without having sent it. This one fails
+  // only on a broken connection, whose next statement reports that.
+  void connection
+    .query({ text: 'rollback', query_timeout: NO_TIMEOUT_MS })
+    .then(() => (stop(), connection.off?.('error', stop)), stop);
+  closeIfStuck();
+}
+
+/** Returns a function that tells whether the socket has been silent for `ROLLBACK_MS`. */
+function watchTraffic({ connection }: PgConnection): () => boolean {
+  const count = (): number => (connection?.stream?.bytesRead ?? 0) + (connection?.stream?.bytesWritten ?? 0);
+  let [bytes, since] = [count(), performance.now()];
+  return () => {
+    if (count() !== bytes) [bytes, since] = [count(), performance.now()];
+    // A timer may fire a little early by this clock.
+    return performance.now() - since >= 0.9 * ROLLBACK_MS;
+  };
 }
 
 /** Older versions of `pg` do not tell whether a transaction is open. */
@@ -101,13 +145,16 @@ function pgHandle(connection: PgConnection, gateOf: GateOf): never {
 
 /** Answers as `pg` does: to the callback if the call has one, otherwise with a promise. */
 function query(gate: StatementGate | null, send: Call, [first, ...rest]: unknown[]): unknown {
-  const config = typeof first === 'string' ? { text: first } : (first as QueryConfig);
-  const { text = '', submit, callback: ownCallback }: QueryConfig = config;
+  const config: QueryConfig = typeof first === 'string' ? { text: first } : (first as QueryConfig);
+  const { text = '', submit, callback: ownCallback } = config;
+  gate?.committer.noteStatement(text);
   if (submit !== undefined) {
     if (gate === null) throw transactionEnded();
     gate.admitPlain(text);
     // Only the end of the connection closes them all.
-    gate.streams.add(NOTHING);
+    const stream = (): void => undefined;
+    gate.streams.add(stream);
+    for (const event of ['end', 'finish']) config.once?.(event, () => gate.streams.delete(stream));
     return send(first, ...rest);
   }
   const callback = (typeof rest.at(-1) === 'function' ? rest.pop() : ownCallback) as Call | undefined;

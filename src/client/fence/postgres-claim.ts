@@ -9,10 +9,12 @@
  * A role may lack the right to take advisory locks, and a mock may know only the statements of
  * `FENCE_SQL`. Both get those plain statements, whose claim waits without a limit.
  */
+import { REAL_ENVIRONMENT, sleep } from '../../base/environment.ts';
 import { KvorumError } from '../../errors.ts';
-import { claimInTransaction, FENCE_SQL, inPostgres, nameOf, newestInPostgres, noteClaim } from './fence.ts';
-import { CHECKS, refusal, rowInPostgres, valuesOf, type TokenHolder } from './fence.ts';
-import { isInTransaction, type PostgresDatabase } from './sql-drivers.ts';
+import { claimInTransaction, connectionOf, FENCE_SQL, nameOf, newestInPostgres, noteClaim } from './fence.ts';
+import { CHECKS, MARKED_CHECK, MARKS, refusal, rowInPostgres, valuesOf, type TokenHolder } from './fence.ts';
+import { rollbackEnded, withDeadline } from './late-answers.ts';
+import { hasSqlState, isInTransaction, isQueryTimeout, type PostgresDatabase } from './sql-drivers.ts';
 
 /** Sends a statement with the parameters space, shard and token, and resolves with its row. */
 type Ask = (text: string) => Promise<unknown>;
@@ -27,14 +29,13 @@ const CANCELED = '57014';
 const CLAIM_WAIT_MS = 10_000;
 /** Limits the repetitions of a claim. Each conflict means that another claim was committed. */
 const CLAIM_ATTEMPTS = 10;
-/** Waits of one claim. The transactions of earlier releases have no marks, but may be only slow. */
+/** Waits for a session that the claim cannot end, and that shows no sign of work. */
 const MAX_WAITS = 3;
+/** Pause between two looks at a claim whose result the driver has dropped. */
+const POLL_MS = 100;
+/** Time for the server to give up such a claim after its `lock_timeout`, and to answer again. */
+const GRACE_MS = 2000;
 
-/** These locks exclude nobody. They show whose session this is. */
-const MARKS = `pg_try_advisory_xact_lock_shared(~hashtextextended('kvorum ' || space, shard)) as fence,
-    pg_try_advisory_xact_lock_shared(hashtextextended('kvorum ' || space, shard) # token) as holder`;
-
-export const MARKED_CHECK = FENCE_SQL.postgres.check.replace('\n  from', `,\n    ${MARKS}\n  from`);
 export const MARKED_CLAIM = `insert into kvorum_fence (space, shard, token)
   select space, shard, token from (values ($1::text, $2::int, $3::bigint)) as claim (space, shard, token),
     set_config('lock_timeout', '${CLAIM_WAIT_MS}', true),
@@ -44,10 +45,10 @@ export const MARKED_CLAIM = `insert into kvorum_fence (space, shard, token)
 
 /** Locks of other sessions in this database. A table in another schema has other holders. */
 const LOCKS = `with locks as (
-    select pid, locktype, relation, objsubid, granted, classid::bigint << 32 | objid::bigint as key from pg_locks
-    where database = (select oid from pg_database where datname = current_database()) and pid <> pg_backend_pid()
+    select pid, locktype, relation, mode, objsubid, granted, classid::bigint << 32 | objid::bigint as key
+    from pg_locks where database = (select oid from pg_database where datname = current_database()) and pid <> pg_backend_pid()
   ), users as (
-    select pid from locks join pg_class on pg_class.oid = relation
+    select pid, mode from locks join pg_class on pg_class.oid = relation
     where granted and reltype = pg_typeof((select fence from kvorum_fence fence limit 1))
   ), claim as (select hashtextextended('kvorum ' || $1::text, $2::int) as fence, $3::bigint as token),
   marks as (select pid, key from locks where locktype = 'advisory' and objsubid = 1),
@@ -56,26 +57,29 @@ const LOCKS = `with locks as (
     intersect select pid from marks, claim where (key # fence) between 0 and token - 1
     intersect select pid from users
   )`;
-const PIDS = "string_agg(distinct pid::text, ', ') as pids";
-/** The server hides the age of another role's transaction. */
-const OLD = `where pid not in (
-  select pid from pg_stat_activity where xact_start > now() - interval '${CLAIM_WAIT_MS} ms')`;
+const PIDS = "string_agg(distinct pid::text, ', ')";
+const WAIT_BEGAN = `now() - interval '${CLAIM_WAIT_MS} ms'`;
+/** The server hides the age of another login's transaction. */
+const OLD = `where pid not in (select pid from pg_stat_activity where xact_start > ${WAIT_BEGAN})`;
+/** Long transactions that have checked a fence, and are not stuck on their client or a lock. */
+const WORKING = `select ${PIDS} from users join pg_stat_activity using (pid)
+  where mode = 'RowShareLock' and xact_start <= ${WAIT_BEGAN}
+    and (coalesce(wait_event_type, '') not in ('Client', 'Lock') or state_change > ${WAIT_BEGAN})`;
 
-export function claimInPostgres(db: object, holder: TokenHolder): Promise<void> {
-  return inPostgres(db, (connection) => claim(connection, holder));
-}
-
-async function claim(db: PostgresDatabase, holder: TokenHolder): Promise<void> {
+export async function claimInPostgres(given: object, holder: TokenHolder): Promise<void> {
+  const db = connectionOf(given);
   const values = valuesOf(holder);
+  if (isInTransaction(db) === true) await rollbackEnded(db);
   if (isInTransaction(db) === true) throw claimInTransaction();
   const ask: Ask = (text) => rowInPostgres(db, text, values);
   let isMarked = true;
   const note = (): void => {
     CHECKS.last = isMarked ? MARKED_CHECK : FENCE_SQL.postgres.check;
-    CHECKS.byHolder.set(holder, CHECKS.last);
+    CHECKS.known.set(holder, CHECKS.last);
     noteClaim(db, holder);
   };
-  for (let attempt = 1, waits = 0; ; attempt++) {
+  for (let conflicts = 0, waits = 0; ;) {
+    const waitEndsAt = performance.now() + CLAIM_WAIT_MS;
     try {
       if ((await ask(isMarked ? MARKED_CLAIM : FENCE_SQL.postgres.claim)) !== undefined) return note();
     } catch (error) {
@@ -84,17 +88,25 @@ async function claim(db: PostgresDatabase, holder: TokenHolder): Promise<void> {
         continue;
       }
       // Another claim was committed meanwhile, and the isolation level is not `read committed`.
-      if (hasSqlState(error, SERIALIZATION_FAILURE) && attempt < CLAIM_ATTEMPTS) continue;
-      const hasWaited = hasSqlState(error, LOCK_TIMEOUT);
+      if (hasSqlState(error, SERIALIZATION_FAILURE) && ++conflicts < CLAIM_ATTEMPTS) continue;
+      const isStillWaiting = isMarked && isQueryTimeout(error);
+      const hasWaited = isStillWaiting || hasSqlState(error, LOCK_TIMEOUT);
       if (!hasWaited && !hasSqlState(error, CANCELED)) throw error;
       // The claim also waits for the transactions of its own holder, and for those of a newer one.
-      const newest = await newestInPostgres(db, holder);
+      const newest = await (isStillWaiting ? followClaim(db, holder, waitEndsAt, error) : newestInPostgres(db, holder));
       if (tokenOf(newest) === holder.token) return note();
       if (tokenOf(newest) > holder.token) throw refusal(holder, newest);
-      const hasEnded = await endEarlierHolders(ask, nameOf(holder), hasWaited);
-      if (!hasWaited && !hasEnded) throw error;
+      const { hasEnded, denial } = await endEarlierHolders(ask, nameOf(holder), hasWaited);
+      if (!hasWaited && !hasEnded) throw denial ?? error;
       if (++waits < MAX_WAITS + Number(hasEnded)) continue;
-      const pids = (await pidsOf(ask, `${PIDS} from users ${OLD}`)) ?? 'unknown';
+      if (hasWaited && (await pidsAsLogin(ask, WORKING)) !== null) {
+        holder.guard?.();
+        // If the next wait ends a session, the claim must have an attempt left.
+        waits = MAX_WAITS - 1;
+        continue;
+      }
+      if (denial !== undefined) throw denial;
+      const pids = (await pidsAsLogin(ask, `select ${PIDS} from users ${OLD}`)) ?? 'unknown';
       throw blocked(nameOf(holder), `end the long transactions that use kvorum_fence (pid ${pids})`, error);
     }
     const newest = await newestInPostgres(db, holder);
@@ -110,35 +122,69 @@ function tokenOf(row: unknown): number {
 }
 
 /**
- * Resolves with whether it has ended a session. `hasWaited`: the claim has waited for the whole
- * limit. Otherwise a `statement_timeout` has cut it short, and only old transactions are ended.
+ * After the `query_timeout` of `pg`, the server still executes the claim, and a single connection
+ * answers nothing else meanwhile. Resolves with the newest row when the claim is decided or its
+ * wait is over. Rejects with `timeout` if the server is silent for longer.
  */
-async function endEarlierHolders(ask: Ask, what: string, hasWaited: boolean): Promise<boolean> {
-  const sessions = `from earlier ${hasWaited ? '' : OLD}`;
-  try {
-    return (await pidsOf(ask, `${PIDS}, count(pg_terminate_backend(pid)) ${sessions}`)) !== null;
-  } catch (cause) {
-    if (!hasSqlState(cause, INSUFFICIENT_PRIVILEGE)) throw cause;
-    const pids = await pidsOf(ask, `${PIDS} ${sessions}`);
-    // They have ended meanwhile.
-    if (pids === null) return true;
-    const remedy = 'End them with pg_terminate_backend(), and use one role for all holders or grant pg_signal_backend';
-    throw blocked(what, `this role may not end the sessions of earlier holders (pid ${pids}). ${remedy}`, cause);
+async function followClaim(
+  db: PostgresDatabase,
+  holder: TokenHolder,
+  waitEndsAt: number,
+  timeout: unknown,
+): Promise<unknown> {
+  for (;;) {
+    const leftMs = waitEndsAt - performance.now();
+    try {
+      const limitMs = Math.max(leftMs, 0) + GRACE_MS;
+      const newest = await withDeadline(newestInPostgres(db, holder), limitMs, () => Promise.reject(timeout as Error));
+      if (tokenOf(newest) >= holder.token || performance.now() >= waitEndsAt) return newest;
+    } catch (error) {
+      if (!isQueryTimeout(error) || performance.now() >= waitEndsAt + GRACE_MS) throw error;
+    }
+    await sleep(REAL_ENVIRONMENT, POLL_MS);
   }
 }
 
-async function pidsOf(ask: Ask, selection: string): Promise<string | null> {
-  return ((await ask(`${LOCKS} select ${selection}`)) as { readonly pids: string | null }).pids;
+/**
+ * `hasWaited`: the claim has waited for the whole limit. Otherwise a `statement_timeout` has cut it
+ * short, and only old transactions are ended. `denial` names the sessions that it may not end.
+ */
+async function endEarlierHolders(
+  ask: Ask,
+  what: string,
+  hasWaited: boolean,
+): Promise<{ readonly hasEnded: boolean; readonly denial?: KvorumError }> {
+  const sessions = `from earlier ${hasWaited ? '' : OLD}`;
+  const ending = `select pids from (select ${PIDS} as pids, count(pg_terminate_backend(pid)) ${sessions}) as ended`;
+  let cause: unknown;
+  for (const send of [pidsOf, pidsAsLogin]) {
+    try {
+      return { hasEnded: (await send(ask, ending)) !== null };
+    } catch (error) {
+      if (!hasSqlState(error, INSUFFICIENT_PRIVILEGE)) throw error;
+      cause = error;
+    }
+  }
+  const pids = await pidsAsLogin(ask, `select ${PIDS} ${sessions}`);
+  // They have ended meanwhile.
+  if (pids === null) return { hasEnded: true };
+  const remedy = 'End them with pg_terminate_backend(), and use one login for all holders or grant pg_signal_backend';
+  const reason = `this role may not end the sessions of earlier holders (pid ${pids}). ${remedy}`;
+  return { hasEnded: false, denial: blocked(what, reason, cause) };
+}
+
+async function pidsOf(ask: Ask, query: string): Promise<string | null> {
+  return ((await ask(`${LOCKS} select (${query}) as pids`)) as { readonly pids: string | null }).pids;
+}
+
+/**
+ * A session belongs to its login. After `set role`, it may neither see nor end the other sessions
+ * of that login, so this statement leaves the role until its own end.
+ */
+function pidsAsLogin(ask: Ask, query: string): Promise<string | null> {
+  return pidsOf(ask, `case when set_config('role', 'none', true) is not null then (${query}) end`);
 }
 
 function blocked(what: string, reason: string, cause: unknown): KvorumError {
   return new KvorumError('ERR_TIMEOUT', `the claim of ${what} is blocked: ${reason}`, { outcome: 'none', cause });
-}
-
-/** Whether PostgreSQL has answered with this SQLSTATE, even if an ORM has wrapped its error. */
-function hasSqlState(error: unknown, state: string, depth = 4): boolean {
-  if (depth === 0 || typeof error !== 'object' || error === null) return false;
-  const { code, originalCode, cause, original, meta, driverAdapterError } = error as Readonly<Record<string, unknown>>;
-  const inner = [cause, original, meta, driverAdapterError];
-  return (originalCode ?? code) === state || inner.some((each) => hasSqlState(each, state, depth - 1));
 }

@@ -11,7 +11,8 @@ import type { Duplex } from 'node:stream';
 import { builtin } from '../transport/builtin.ts';
 import type { Call, Work } from './connection-handle.ts';
 import type { PostgresDatabase } from './sql-drivers.ts';
-import { isIdleTimeout, refuseOpenTransaction, ROLLBACK_MS, withDeadline, type FencedWork } from './fenced-work.ts';
+import { isIdleTimeout, refuseOpenTransaction, ROLLBACK_MS, type FencedWork } from './fenced-work.ts';
+import { withDeadline } from './late-answers.ts';
 import { StatementGate, transactionEnded } from './statement-gate.ts';
 
 /** The `sql` of `postgres`. */
@@ -184,6 +185,8 @@ function gated(query: Promise<unknown>, text: string, scope: Scope | null, gate:
   let isIterated = false;
   let isCopy = false;
   TEXTS.set(query, text);
+  // Here, because a fragment is never sent alone.
+  gate.committer.noteStatement(text);
   const send = (): Promise<unknown> => {
     const admitted = scope === null || isIterated ? (gate.admitPlain(text), text) : gate.admit(text);
     sent = admitted === text ? query : scope!.unsafe(admitted);

@@ -41,3 +41,21 @@ export function isInTransaction(db: object): boolean | undefined {
   }
   return undefined;
 }
+
+/** Whether PostgreSQL has answered with this SQLSTATE. */
+export function hasSqlState(error: unknown, state: string): boolean {
+  return hasCause(error, ({ code, originalCode }) => (originalCode ?? code) === state);
+}
+
+/** Whether `pg` has stopped waiting after its `query_timeout`. That error has no code. */
+export function isQueryTimeout(error: unknown): boolean {
+  return hasCause(error, ({ message }) => String(message).endsWith('Query read timeout'));
+}
+
+/** Tests an error, and the errors that an ORM has wrapped in it. */
+function hasCause(error: unknown, test: (fields: Readonly<Record<string, unknown>>) => boolean, depth = 4): boolean {
+  if (depth === 0 || typeof error !== 'object' || error === null) return false;
+  const fields = error as Readonly<Record<string, unknown>>;
+  const { cause, original, meta, driverAdapterError } = fields;
+  return test(fields) || [cause, original, meta, driverAdapterError].some((each) => hasCause(each, test, depth - 1));
+}

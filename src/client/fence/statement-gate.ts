@@ -25,12 +25,14 @@ const SAVEPOINT = 'savepoint kvorum_inner';
  */
 const REACTION_TURNS = 100;
 
-/** The holder of a fence, as far as the function's own `commit` concerns it. */
+/** The holder of a fence, as far as the function's statements concern it. */
 export interface Committer {
   /** Throws if the holder knows that it has lost its lock or shard. */
   guard(): void;
   onResult?: ((hasRows: boolean) => void) | undefined;
   commitFailed(error: unknown): void;
+  /** Gets the text of each statement on PostgreSQL. */
+  noteStatement(text: string): void;
 }
 
 export class StatementGate {
@@ -38,9 +40,9 @@ export class StatementGate {
   readonly streams = new Set<() => unknown>();
   /** The call of `withFence` rejects, so branches of its function may still be running. */
   hasFailed = false;
+  readonly committer: Committer;
   readonly #dialect: SqlDialect;
   readonly #connection: object;
-  readonly #committer: Committer;
   readonly #running = new Set<Promise<unknown>>();
   #admitted = 0;
   #hasEnded = false;
@@ -57,7 +59,7 @@ export class StatementGate {
   #refusal: Error | null = null;
 
   constructor(dialect: SqlDialect, connection: object, committer: Committer) {
-    this.#committer = committer;
+    this.committer = committer;
     this.#dialect = dialect;
     this.#connection = connection;
   }
@@ -140,7 +142,7 @@ export class StatementGate {
       if (((await result) as { readonly command?: string } | null)?.command === 'ROLLBACK')
         this.#refusal = rolledBack();
     } catch (error) {
-      this.#committer.commitFailed(error);
+      this.committer.commitFailed(error);
       this.#refusal = error as Error;
     }
   }
@@ -163,7 +165,7 @@ export class StatementGate {
       this.#refuse('the rollback of an inner transaction would undo other work: await each before the next');
     }
     if (this.#depth === 0) {
-      if (isCommit) this.#committer.guard();
+      if (isCommit) this.committer.guard();
       this.#isConcluded = true;
       this.#hasCommitted = this.#isCommitting = isCommit;
       return this.#ending(isCommit);

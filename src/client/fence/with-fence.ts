@@ -1,7 +1,8 @@
-/** `withFence` and `claimFence`. Most of their code is loaded on first use. */
+/** `withFence` and `claimFence`. */
 import { claimInSqlite, type OrmDatabase, type TokenHolder } from './fence.ts';
+import { runFenced } from './fenced-transaction.ts';
+import { claimInPostgres } from './postgres-claim.ts';
 import { isSqlite, type PostgresDatabase, type SqliteDatabase } from './sql-drivers.ts';
-import { withLockRuntime } from '../locks/lock-loader.ts';
 
 /** A lock, a term as leader, a shard, or a set of locks. */
 export type FenceHolder = TokenHolder | { readonly locks: readonly TokenHolder[] };
@@ -13,7 +14,7 @@ export type FenceHolder = TokenHolder | { readonly locks: readonly TokenHolder[]
  * connection, or the client of an ORM.
  *
  * Throws ERR_LOCK_LOST or ERR_SHARD_LOST if a newer holder has claimed the fence. Throws
- * ERR_TIMEOUT, with the pids of the blocking sessions, if it may not end them.
+ * ERR_TIMEOUT, with the pids of the blocking sessions, after 30 s if it cannot end them.
  *
  * @example
  * const lock = await client.lock('orders/42', { wait: '5s' });
@@ -22,9 +23,7 @@ export type FenceHolder = TokenHolder | { readonly locks: readonly TokenHolder[]
 export function claimFence(db: SqliteDatabase, holder: TokenHolder): void;
 export function claimFence(db: PostgresDatabase | OrmDatabase, holder: TokenHolder): Promise<void>;
 export function claimFence(db: object, holder: TokenHolder): void | Promise<void> {
-  if (isSqlite(db)) return claimInSqlite(db, holder);
-
-  return withLockRuntime((runtime) => runtime.claimInPostgres(db, holder));
+  return isSqlite(db) ? claimInSqlite(db, holder) : claimInPostgres(db, holder);
 }
 
 /**
@@ -49,8 +48,9 @@ export function claimFence(db: object, holder: TokenHolder): void | Promise<void
  *   would undo too. If inner transactions overlap and one rolls back, the whole call fails.
  * - A `commit` or `rollback` without a `begin` must be the last statement. It takes effect at once,
  *   and stands even if the call then rejects.
- * - A rollback waits 5 s for running statements, cursors and COPY. A connection of `pg` is then
- *   destroyed. After a return, cursors and COPY have 30 s to end.
+ * - A rollback waits 5 s for running statements, cursors and COPY. A pool of `pg` then replaces
+ *   the connection. A single client rolls back later, and is closed only if a cursor or stream is
+ *   open and silent. After a return, cursors and COPY have 30 s to end.
  *
  * Rejects with ERR_LOCK_LOST or ERR_SHARD_LOST, or with ERR_TIMEOUT if the claim is blocked or
  * PostgreSQL has ended an idle transaction. It has then written nothing, unless `work` has
@@ -86,5 +86,5 @@ export function withFence<Connection extends SqliteDatabase | PostgresDatabase, 
   work: (connection: Connection) => T | PromiseLike<T>,
 ): Promise<T>;
 export function withFence(db: object, holder: FenceHolder, work: (connection: never) => unknown): Promise<unknown> {
-  return withLockRuntime((runtime) => runtime.runFenced(db, holder, work));
+  return runFenced(db, holder, work);
 }

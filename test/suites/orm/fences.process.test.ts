@@ -8,6 +8,7 @@ import { Sequelize } from 'sequelize';
 import { DataSource } from 'typeorm';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 
+import { CHECKS } from '../../../src/client/fence/fence.ts';
 import { checkFence, claimFence, FENCE_SQL, withFence } from '../../../src/client/index.ts';
 import { PostgresServer } from '../../integration/postgres.ts';
 import { needs } from '../../support/needs.ts';
@@ -32,30 +33,30 @@ describe('PostgreSQL', needs('postgres'), () => {
     await server.stop();
   });
 
-  const openers: Record<string, () => Opened | Promise<Opened>> = {
-    Drizzle() {
-      const orm = drizzle(pool);
+  const openers: Record<string, (db?: pg.Pool) => Opened | Promise<Opened>> = {
+    Drizzle(db = pool) {
+      const orm = drizzle(db);
       return [orm, (work) => orm.transaction(work)];
     },
-    Kysely() {
-      const orm = new Kysely({ dialect: new PostgresDialect({ pool }) });
+    Kysely(db = pool) {
+      const orm = new Kysely({ dialect: new PostgresDialect({ pool: db }) });
       return [orm, (work) => orm.transaction().execute(work)];
     },
-    Prisma() {
-      const orm = new PrismaClient({ adapter: new PrismaPg(pool) });
+    Prisma(db = pool) {
+      const orm = new PrismaClient({ adapter: new PrismaPg(db) });
       return [orm, (work) => orm.$transaction(work)];
     },
-    async TypeORM() {
-      const orm = await new DataSource({ type: 'postgres', url: server.url }).initialize();
+    async TypeORM({ options: { query_timeout } } = pool) {
+      const orm = await new DataSource({ type: 'postgres', url: server.url, extra: { query_timeout } }).initialize();
       onTestFinished(() => orm.destroy());
       return [orm, (work) => orm.transaction(work)];
     },
-    Knex() {
-      const orm = knex({ client: 'pg', connectionPool: pool });
+    Knex(db = pool) {
+      const orm = knex({ client: 'pg', connectionPool: db });
       return [orm, (work) => orm.transaction(work)];
     },
-    Sequelize() {
-      const sequelize = new Sequelize(server.url, { logging: false });
+    Sequelize({ options: { query_timeout } } = pool) {
+      const sequelize = new Sequelize(server.url, { logging: false, dialectOptions: { query_timeout } });
       onTestFinished(() => sequelize.close());
       return [
         sequelize,
@@ -107,6 +108,31 @@ describe('PostgreSQL', needs('postgres'), () => {
       await expect(earlier.query('commit'), name).rejects.toBeInstanceOf(Error);
     });
     await Promise.all(claims);
+  });
+
+  test('under a query_timeout, a claim through each ORM ends a session that has only checked', async () => {
+    const hasty = new pg.Pool({ connectionString: server.url, query_timeout: 2000, max: 20 });
+    onTestFinished(() => hasty.end());
+    const earlier = new pg.Client(server.url);
+    onTestFinished(() => earlier.end());
+    await earlier.connect();
+    CHECKS.last = FENCE_SQL.postgres.check;
+    const takeovers: (() => Promise<void>)[] = [];
+    for (const [orm, open] of Object.entries(openers)) {
+      const name = `${orm}, checked`;
+      const [client, transaction] = await open(hasty);
+      await pool.query(FENCE_SQL.postgres.claim, [name, -1, 33]);
+      await transaction(async (tx) => {
+        await checkFence(tx, { name, token: 33 });
+        expect((await earlier.query("select from pg_locks where locktype = 'advisory'")).rowCount, orm).toBe(2);
+      });
+      takeovers.push(() => claimFence(client, { name, token: 34 }));
+    }
+    await earlier.on('error', () => undefined).query('begin');
+    for (const orm of Object.keys(openers)) await checkFence(earlier, { name: `${orm}, checked`, token: 33 });
+    await earlier.query('set local idle_in_transaction_session_timeout = 0');
+    await Promise.all(takeovers.map((claim) => claim()));
+    await expect(earlier.query('commit')).rejects.toBeInstanceOf(Error);
   });
 
   test('transactions of Drizzle and Knex on the handle of withFence end with the fenced one', async () => {

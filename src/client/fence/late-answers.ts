@@ -1,0 +1,20 @@
+/** Waits for statements that a connection answers late, or never. */
+import type { PostgresDatabase } from './sql-drivers.ts';
+
+/** Single connections whose call of `withFence` has failed before its rollback has run. */
+export const ROLLING_BACK = new WeakSet<object>();
+
+/** Waits for such a rollback with a statement, so that the timeouts of the driver apply. */
+export async function rollbackEnded(db: PostgresDatabase): Promise<void> {
+  if (ROLLING_BACK.has(db) && 'query' in db) await db.query('select 1', []);
+}
+
+/** Settles like `promise`, or after `ms` like `onLate`. */
+export function withDeadline<T>(promise: PromiseLike<T>, ms: number, onLate: () => T | Promise<T>): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const timer = setTimeout(() => resolve((async () => await onLate())()), ms);
+    void Promise.resolve(promise)
+      .then(resolve, reject)
+      .finally(() => clearTimeout(timer));
+  });
+}
