@@ -52,8 +52,6 @@ async function build(): Promise<void> {
       // Drops the constant tables of shared modules that the console does not use.
       manualPureFunctions: ['Array.from', 'Map', 'Object.entries', 'Object.keys', 'Set', 'TextEncoder'],
     },
-    // The client loads its reader of events on first use. The console needs it from the start.
-    checks: { ineffectiveDynamicImport: false },
   });
   const { output } = await bundle.generate({
     format: 'esm',

@@ -48,8 +48,12 @@ import type {
   WriteOptions,
 } from './options.ts';
 import { ScopedContext } from './scope.ts';
-import { withLockRuntime } from './locks/lock-loader.ts';
-import type { WithHold } from './locks/lock-runtime.ts';
+import { keyLeasesOf } from './locks/key-leases.ts';
+import { listLeases, readLease } from './locks/lease-info.ts';
+import { openLiveLease } from './locks/lease.ts';
+import { acquireLock, acquireLocks, withElection, withLock, type WithHold } from './locks/lock-runtime.ts';
+import { transact } from './transactions/transact.ts';
+import { updateKey } from './updates/key-place.ts';
 import { Services } from './services/services.ts';
 import type { ShardSpaceInfo } from './shards/messages.ts';
 import { listSpaces, ShardSpace } from './shards/space.ts';
@@ -178,8 +182,8 @@ export class Client<V = string, I = V> implements AsyncDisposable {
   }
 
   /** @internal Grants a lease for many keys. It outlives the client, and no put shares it. */
-  grantKeyLease(ttlMs: number): Promise<string> {
-    return withLockRuntime(({ keyLeasesOf }) => keyLeasesOf(this.#context.root.caller).grant(ttlMs, {}));
+  async grantKeyLease(ttlMs: number): Promise<string> {
+    return keyLeasesOf(this.#context.root.caller).grant(ttlMs, {});
   }
 
   /** @internal Principal that has written the newest version of a key. Null without a policy. */
@@ -213,9 +217,7 @@ export class Client<V = string, I = V> implements AsyncDisposable {
     const answer = await this.#conditional(() =>
       ttl === undefined
         ? put(typeof given === 'object' ? given.id : given, runOptions(options))
-        : withLockRuntime(({ keyLeasesOf }) =>
-            keyLeasesOf(root.caller).use(durationMs('ttl', ttl), runOptions(options), put),
-          ),
+        : keyLeasesOf(root.caller).use(durationMs('ttl', ttl), runOptions(options), put),
     );
     const { revision, created } = answer;
     return { revision, created, ...(await this.#prev(answer)) };
@@ -242,9 +244,7 @@ export class Client<V = string, I = V> implements AsyncDisposable {
     options: UpdateOptions = {},
   ): Promise<Updated<V, Next>> {
     const checked = checkedKey(key);
-    return withLockRuntime(
-      ({ updateKey }) => updateKey(this.#context, checked, { codec: this.#codec, change }, options) as never,
-    );
+    return updateKey(this.#context, checked, { codec: this.#codec, change }, options) as never;
   }
 
   /**
@@ -266,13 +266,13 @@ export class Client<V = string, I = V> implements AsyncDisposable {
    *   tx.put('orders/42', { item: 7 });
    * }, { once: 'ann/request-1' });
    */
-  transact<T>(work: (tx: KeyTransaction) => T | Promise<T>, options: TransactOptions = {}): Promise<T> {
-    return withLockRuntime(({ transact }) => transact(this.#context, work, options));
+  async transact<T>(work: (tx: KeyTransaction) => T | Promise<T>, options: TransactOptions = {}): Promise<T> {
+    return transact(this.#context, work, options);
   }
 
   /** @internal `transact` for the kit, which has its own prefix for the records of `once`. */
-  transactForKit<T>(work: KitWork<T>, options: TransactOptions, records: string): Promise<T> {
-    return withLockRuntime(({ transact }) => transact(this.#context, work, options, records));
+  async transactForKit<T>(work: KitWork<T>, options: TransactOptions, records: string): Promise<T> {
+    return transact(this.#context, work, options, records);
   }
 
   /**
@@ -409,18 +409,18 @@ export class Client<V = string, I = V> implements AsyncDisposable {
    * lease end with it. Rejects with ERR_LEASE_NOT_FOUND if the lease has ended before its grant
    * arrived, and as every write.
    */
-  lease(options: LeaseOptions = {}): Promise<Lease> {
-    return withLockRuntime(({ openLiveLease }) => openLiveLease(this.#context, options));
+  async lease(options: LeaseOptions = {}): Promise<Lease> {
+    return openLiveLease(this.#context, options);
   }
 
   /** Reads a lease of any client. Rejects with ERR_LEASE_NOT_FOUND. */
-  leaseInfo(id: string, options: Omit<CallOptions, 'once'> = {}): Promise<LeaseInfo> {
-    return withLockRuntime(({ readLease }) => readLease(this.#context, id, options));
+  async leaseInfo(id: string, options: Omit<CallOptions, 'once'> = {}): Promise<LeaseInfo> {
+    return readLease(this.#context, id, options);
   }
 
   /** Lists the leases of all clients, ordered by id: up to 1000 after the id `after`. */
-  leases(options: Omit<CallOptions, 'once'> & { readonly after?: string } = {}): Promise<readonly LeaseInfo[]> {
-    return withLockRuntime(({ listLeases }) => listLeases(this.#context, options));
+  async leases(options: Omit<CallOptions, 'once'> & { readonly after?: string } = {}): Promise<readonly LeaseInfo[]> {
+    return listLeases(this.#context, options);
   }
 
   /**
@@ -453,8 +453,8 @@ export class Client<V = string, I = V> implements AsyncDisposable {
    * await using lock = await client.lock('orders/42', { ttl: '15s', wait: '5s', signal });
    */
   lock(name: string, options?: LockOptions): Promise<Lock>;
-  lock(name: string | readonly string[], options: LockOptions = {}): Promise<Lock | LockSet> {
-    return withLockRuntime(({ acquireLocks }) => acquireLocks(this.#context, name, options));
+  async lock(name: string | readonly string[], options: LockOptions = {}): Promise<Lock | LockSet> {
+    return acquireLocks(this.#context, name, options);
   }
 
   /** Runs `work` while holding the locks of all names: see `lock`. */
@@ -473,8 +473,8 @@ export class Client<V = string, I = V> implements AsyncDisposable {
    */
   withLock<T>(name: string, work: (lock: Lock) => T | Promise<T>): Promise<T>;
   withLock<T>(name: string, options: LockOptions, work: (lock: Lock) => T | Promise<T>): Promise<T>;
-  withLock<T>(name: string | readonly string[], ...more: WithHold<LockOptions, never, T>): Promise<T> {
-    return withLockRuntime(({ withLock }) => withLock(this, name, more));
+  async withLock<T>(name: string | readonly string[], ...more: WithHold<LockOptions, never, T>): Promise<T> {
+    return withLock(this, name, more);
   }
 
   /**
@@ -498,8 +498,8 @@ export class Client<V = string, I = V> implements AsyncDisposable {
    */
   withElection<T>(name: string, work: (term: Term) => T | Promise<T>): Promise<T>;
   withElection<T>(name: string, options: CampaignOptions, work: (term: Term) => T | Promise<T>): Promise<T>;
-  withElection<T>(name: string, ...more: WithHold<CampaignOptions, Term, T>): Promise<unknown> {
-    return withLockRuntime(({ withElection }) => withElection(this.#context, this.election(name), more));
+  async withElection<T>(name: string, ...more: WithHold<CampaignOptions, Term, T>): Promise<unknown> {
+    return withElection(this.#context, this.election(name), more);
   }
 
   /**
@@ -507,8 +507,8 @@ export class Client<V = string, I = V> implements AsyncDisposable {
    * While the name is in use with another number of permits, it counts as held: the caller has no
    * position in the queue, and asks again at least every 2 s until `wait` is over.
    */
-  semaphore(name: string, permits: number, options: SemaphoreOptions = {}): Promise<Lock> {
-    return withLockRuntime(({ acquireLock }) => acquireLock(this.#context, asText(name), options, permits));
+  async semaphore(name: string, permits: number, options: SemaphoreOptions = {}): Promise<Lock> {
+    return acquireLock(this.#context, asText(name), options, permits);
   }
 
   /** Returns an election, to campaign in it or to observe its leader. Sends nothing. */

@@ -4,19 +4,24 @@ import { KvorumError } from '../errors.ts';
 import { isLoopbackHost, isWildcardHost } from '../base/hosts.ts';
 import { firstToken, splitLists } from '../base/outside-text.ts';
 import type { ClientTransport, MemberInfo } from './transport/api.ts';
-import type { Batcher } from './transport/batcher.ts';
+import { Batcher } from './transport/batcher.ts';
+import { checkedTransport } from './transport/cluster-check.ts';
+import { defaultFetch } from './transport/default-fetch.ts';
+import { judgeForeignAnswer } from './transport/foreign-answer.ts';
+import { followName } from './transport/name-endpoints.ts';
+import { tracedFetch } from './transport/traced-fetch.ts';
 import { createClient } from './client.ts';
 import type { Client } from './client.ts';
 import { text } from './codec.ts';
 import { currentOf } from './credential-file.ts';
 import type { Discovery, GivenTransport } from './transport/endpoints.ts';
 import { FetchTransport } from './transport/fetch-transport.ts';
-import { forwardingTransport } from './transport/forwarding-transport.ts';
 import { fromEnvironment } from './from-environment.ts';
 import { baseUrlOf } from './transport/http-link.ts';
 import type { HttpLinkOptions, SendRequest } from './transport/http-link.ts';
 import { CONNECT_OPTIONS, type ConnectOptions } from './options.ts';
-import { isStreamEndpoint, peerAddressOf, StreamEndpoints, streamEndpoint } from './transport/stream-endpoints.ts';
+import { isStreamEndpoint, peerAddressOf, preloadStreams } from './transport/stream-endpoints.ts';
+import { StreamEndpoints, streamEndpoint } from './transport/stream-endpoints.ts';
 import { checkType } from './calls/run-options.ts';
 import { checkNames } from './calls/unknown-options.ts';
 
@@ -83,9 +88,7 @@ export function openEndpoints(
   const list = splitLists(texts);
   const { environment = REAL_ENVIRONMENT, tracer } = options;
   const traced = (send: SendRequest): SendRequest =>
-    tracer === undefined
-      ? send
-      : async (url, init) => (await import('./transport/traced-fetch.ts')).tracedFetch(tracer, send, url, init);
+    tracer === undefined ? send : (url, init) => tracedFetch(tracer, send, url, init);
   checkType('batch', options.batch ?? false, 'boolean');
   const token = tokenOf(options.token);
   const ca = options.fetch === undefined ? options.ca : undefined;
@@ -95,14 +98,14 @@ export function openEndpoints(
   const streams = [...new Set(list.filter(isStreamEndpoint))];
   const urls = [...new Set(list.filter((endpoint) => !isStreamEndpoint(endpoint)).map(baseUrlOf))];
   const peers = streams.length === 0 ? null : new StreamEndpoints({ ...options, token, now: () => environment.now() });
-  const judge: HttpLinkOptions['judge'] = async (answer, sent) =>
-    (await import('./transport/foreign-answer.ts')).judgeForeignAnswer(answer, sent, options.fetch !== undefined);
+  if (peers !== null && urls.length > 0) preloadStreams();
+  const judge: HttpLinkOptions['judge'] = (answer, sent) =>
+    judgeForeignAnswer(answer, sent, options.fetch !== undefined);
   const batched = (endpoint: string, send: SendRequest): HttpLinkOptions['batch'] => {
-    let loaded: Promise<Batcher> | undefined;
+    let batcher: Batcher | undefined;
     return (path, init, attempt) => {
       if (!(options.batch ?? attempt.prefersBatch)) return null;
-      loaded ??= import('./transport/batcher.ts').then(({ Batcher }) => new Batcher(endpoint, send, environment));
-      return loaded.then((batcher) => batcher.send(path, init, attempt));
+      return (batcher ??= new Batcher(endpoint, send, environment)).send(path, init, attempt);
     };
   };
   const open = (endpoint: string, send: SendRequest = options.fetch ?? fetchOf(endpoint, ca)): ClientTransport =>
@@ -120,7 +123,7 @@ export function openEndpoints(
     const transport: GivenTransport = open(endpoint);
     if (isName(hostOf(endpoint)) && (options.fetch === undefined || isStreamEndpoint(endpoint))) {
       const name = { endpoint, open, ca, added: new Map() };
-      transport.lookUp = async (add) => (await import('./transport/name-endpoints.ts')).followName(name, add);
+      transport.lookUp = (add) => followName(name, add);
     }
     return transport;
   };
@@ -137,18 +140,8 @@ export function openEndpoints(
     if (urls.some((url) => http?.startsWith(url.split(':')[0]!))) found.push(http!);
     return found.filter((endpoint) => isEndpoint(endpoint) && (isLocal || !isLoopbackHost(hostOf(endpoint))));
   };
-  const openChecked = (endpoint: string, clusterId: () => string): ClientTransport => {
-    const transport = open(endpoint);
-    let checked: Promise<ClientTransport> | undefined;
-    const load = async (): Promise<ClientTransport> =>
-      (await import('./transport/cluster-check.ts')).checkedTransport(transport, clusterId, environment);
-    return forwardingTransport({
-      endpoint: transport.endpoint,
-      close: () => transport.close(),
-      servedBy: () => transport.servedBy,
-      call: (_, forward) => (checked ??= load()).then(forward),
-    });
-  };
+  const openChecked = (endpoint: string, clusterId: () => string): ClientTransport =>
+    checkedTransport(open(endpoint), clusterId, environment);
   const discovery = options.discover === true ? { endpointsOf, open: openChecked } : null;
   return { transports: [...streams, ...urls].map(openGiven), discovery };
 }
@@ -184,8 +177,6 @@ function fetchOf(endpoint: string, authorities: ConnectOptions['ca']): SendReque
   const ca = endpoint.startsWith('https:') ? authorities : undefined;
   // A browser has only `fetch`. It is read at each call, so that a later replacement takes effect.
   if (ca === undefined && !('process' in globalThis)) return (url, init) => fetch(url, init);
-  const load = async (): Promise<SendRequest> =>
-    (await import('./transport/default-fetch.ts')).defaultFetch(endpoint, ca, isName(hostOf(endpoint)));
-  let send: Promise<SendRequest> | undefined;
-  return async (url, init) => (await (send ??= load()))(url, init);
+  let send: SendRequest | undefined;
+  return async (url, init) => (send ??= defaultFetch(endpoint, ca, isName(hostOf(endpoint))))(url, init);
 }

@@ -7,17 +7,10 @@ import type { CallKind } from '../base/retry.ts';
 import { invalidOption } from '../errors.ts';
 import type { Calls, RunOptions, Send } from './calls/caller.ts';
 import { ClientContext } from './client-context.ts';
-import type * as ScopeRuntime from './scoped-transport.ts';
+import { scopedTransport } from './scoped-transport.ts';
 import type { ClientTransport } from './transport/api.ts';
 
 const RESERVED = '_kvorum/';
-
-let runtime: typeof ScopeRuntime | null = null;
-
-/** For the simulator, because no file can be loaded in virtual time. */
-export function provideScopeRuntime(provided: typeof ScopeRuntime): void {
-  runtime = provided;
-}
 
 /** Context of a scoped client. It shares the calls and handles of the unscoped client. */
 export class ScopedContext extends ClientContext {
@@ -100,14 +93,7 @@ class ScopedCalls implements Calls {
   }
 
   run<T>(kind: CallKind, options: RunOptions, send: Send<T>): Promise<T> {
-    return this.#calls.run(kind, options, (transport, attempt) => {
-      if (runtime !== null) return send(this.#scopedTo(transport), attempt);
-      return import('./scoped-transport.ts').then((loaded) => {
-        runtime = loaded;
-        attempt.signal.throwIfAborted();
-        return send(this.#scopedTo(transport), attempt);
-      });
-    });
+    return this.#calls.run(kind, options, (transport, attempt) => send(this.#scopedTo(transport), attempt));
   }
 
   pause(delayMs: number, signal: AbortSignal | undefined): Promise<void> {
@@ -133,7 +119,7 @@ class ScopedCalls implements Calls {
   #scopedTo(transport: ClientTransport): ClientTransport {
     let scoped = this.#scoped.get(transport);
     if (scoped === undefined) {
-      scoped = runtime!.scopedTransport(transport, this.#scope);
+      scoped = scopedTransport(transport, this.#scope);
       this.#scoped.set(transport, scoped);
       this.#whole.set(scoped, transport);
     }

@@ -1,4 +1,4 @@
-/** Translates the requests and answers of a scoped client. `scope.ts` loads it on first use. */
+/** Translates the requests and answers of a scoped client. */
 import { regularSpec } from '../api/regular-calls.ts';
 import { readCursor } from '../base/list-cursor.ts';
 import { utf8 } from '../base/utf8.ts';

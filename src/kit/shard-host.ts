@@ -10,7 +10,6 @@ import { Backoff } from '../base/backoff.ts';
 import { pause } from '../base/environment.ts';
 import { randomId } from '../base/random-id.ts';
 import type { EndOfShard, Shard, ShardCheck, ShardInstance } from '../client/index.ts';
-import { withLockRuntime } from '../client/locks/lock-loader.ts';
 import { inBackground } from './background-context.ts';
 import { isOutage, keepTrying } from './keep-trying.ts';
 import { cellShard } from './cells/cell-shard.ts';
@@ -86,9 +85,6 @@ export class ShardHost {
     const options = mayStandBy
       ? { ...given, instance: STANDBY_NAME + (given.instance ?? randomId(environment)) }
       : given;
-    // The end of the first run needs this code. With little CPU, its loading would block the event
-    // loop for so long that the lease expires.
-    await withLockRuntime(() => Promise.resolve());
     if (mayStandBy) this.#hasWorker = hasWorker((await instancesOf(client, service)) ?? []);
     await this.#enter(options);
     const membership = (): Membership => this.#membership!;

@@ -9,14 +9,6 @@ import { durationMs, type Duration } from '../base/duration-option.ts';
 import { Cells } from '../client/cells/cells.ts';
 import { initCells } from '../client/cells/init-cells.ts';
 import type { Client } from '../client/client.ts';
-import { provideLockRuntime } from '../client/locks/lock-loader.ts';
-import { provideScopeRuntime } from '../client/scope.ts';
-import * as scopeRuntime from '../client/scoped-transport.ts';
-import * as lockRuntime from '../client/locks/lock-runtime.ts';
-import { provideRegistrations } from '../client/services/registration-loader.ts';
-import * as registrations from '../client/services/registration.ts';
-import { provideShardRuntime } from '../client/shards/runtime-loader.ts';
-import * as shardRuntime from '../client/shards/runtime.ts';
 import { messageOf } from '../errors.ts';
 import type { NodePlatform } from '../node/joined-node.ts';
 import type { GossipTiming, Limits, NodeOptions, PartialOptions, StoreOptions, Timing } from '../api/kvorum-node.ts';
@@ -72,11 +64,6 @@ export type SimJoinOptions = Pick<
 > & {
   readonly cell?: number | undefined;
 };
-
-provideLockRuntime(lockRuntime);
-provideScopeRuntime(scopeRuntime);
-provideRegistrations(registrations);
-provideShardRuntime(shardRuntime);
 
 const SECRET = 'a secret that all simulated nodes share';
 

@@ -6,20 +6,9 @@ import { createClient } from '../../src/client/client.ts';
 import type { Client } from '../../src/client/client.ts';
 import { text } from '../../src/client/codec.ts';
 import type { ConnectOptions } from '../../src/client/options.ts';
-import { provideLockRuntime } from '../../src/client/locks/lock-loader.ts';
-import { provideScopeRuntime } from '../../src/client/scope.ts';
-import * as scopeRuntime from '../../src/client/scoped-transport.ts';
-import * as lockRuntime from '../../src/client/locks/lock-runtime.ts';
-import { provideRegistrations } from '../../src/client/services/registration-loader.ts';
-import * as registrations from '../../src/client/services/registration.ts';
 import { KvorumError } from '../../src/errors.ts';
 import type { ErrorCode, Outcome } from '../../src/errors.ts';
 import { FakeTime } from './fake-time.ts';
-
-// Virtual time does not wait for a file.
-provideLockRuntime(lockRuntime);
-provideScopeRuntime(scopeRuntime);
-provideRegistrations(registrations);
 
 export type Method = RequestName;
 

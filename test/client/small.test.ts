@@ -1,5 +1,5 @@
 /** `kvorum/client` loads few files beside its own, and stays small. */
-import { readFileSync } from 'node:fs';
+import { globSync, readFileSync } from 'node:fs';
 import { stripTypeScriptTypes } from 'node:module';
 import { dirname, join, relative, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -12,37 +12,18 @@ const ROOT = fileURLToPath(new URL('../..', import.meta.url));
 const nameOf = (file: string): string => relative(ROOT, file).replaceAll(sep, '/');
 
 /**
- * Bytes of all files together, without types, comments and indentation, with long names; and the
- * same compressed. A bundler that shortens the names halves that. Services take a quarter. They
- * cannot be loaded later, because a picker answers synchronously. Raise the limits only for a good
- * reason.
+ * Bytes of all files of the client, without types, comments and indentation, with long names; and
+ * the same compressed. A bundler that shortens the names halves that. Files behind `import()` count
+ * too. Raise the limits only for a good reason.
  */
-const MAX_BYTES = 186_000;
-const MAX_COMPRESSED_BYTES = 48_000;
+const MAX_BYTES = 562_000;
+const MAX_COMPRESSED_BYTES = 153_000;
 
 /**
- * Files that are loaded on first use: `kvorum://` endpoints, locks and leases, registrations of
- * instances, health checks by TCP, instances and requests of shard spaces, tracing, cells, the
- * addresses of a name, scopes, the ways of HTTP, and the streams and occasional calls over HTTP.
+ * The only file that is loaded later: `kvorum://` endpoints need Node.js and libp2p. Any other
+ * `import()` would fail in a running process whose files a deploy has removed.
  */
-const LAZY = new Set([
-  "src/client/connect.ts './transport/foreign-answer.ts'",
-  "src/client/fence/fence.ts './orm-connection.ts'",
-  "src/client/connect.ts './transport/batcher.ts'",
-  "src/client/scope.ts './scoped-transport.ts'",
-  "src/client/cells/connect-cells.ts './open-cells.ts'",
-  "src/client/transport/stream-endpoints.ts '../stream/open.ts'",
-  "src/client/locks/lock-loader.ts './lock-runtime.ts'",
-  "src/client/services/registration-loader.ts './registration.ts'",
-  "src/client/shards/runtime-loader.ts './runtime.ts'",
-  "src/client/connect.ts './transport/traced-fetch.ts'",
-  "src/client/connect.ts './transport/default-fetch.ts'",
-  "src/client/connect.ts './transport/cluster-check.ts'",
-  "src/client/connect.ts './transport/name-endpoints.ts'",
-  "src/client/transport/http-link.ts './event-stream.ts'",
-  "src/client/transport/fetch-transport.ts './occasional-requests.ts'",
-  "src/client/transport/fetch-transport.ts '../shards/shard-requests.ts'",
-]);
+const STREAMS = { importer: 'src/client/transport/stream-endpoints.ts', specifier: '../stream/open.ts' };
 
 /** Files that a file loads when it runs: imports and re-exports of values. */
 function loadedBy(file: string): string[] {
@@ -50,10 +31,10 @@ function loadedBy(file: string): string[] {
   const { program, module, errors } = parseSync(file.replace(/\.ts$/u, '.js'), source, { sourceType: 'module' });
   expect(errors).toEqual([]);
   expect(program.body.length).toBeGreaterThan(0);
-  for (const { moduleRequest } of module.dynamicImports) {
-    const written = source.slice(moduleRequest.start, moduleRequest.end);
-    expect([...LAZY], 'loads something while it runs').toContain(`${nameOf(file)} ${written}`);
-  }
+  const later = module.dynamicImports.map(({ moduleRequest: { start, end } }) => source.slice(start + 1, end - 1));
+  expect(later, `${file} loads a file while it runs`).toEqual(
+    nameOf(file) === STREAMS.importer ? [STREAMS.specifier] : [],
+  );
   return [
     ...module.staticImports.map(({ moduleRequest }) => moduleRequest.value),
     ...module.staticExports.flatMap(({ entries }) =>
@@ -80,37 +61,61 @@ test('outside of src/client only the call table, limits and small helpers are lo
   const outside = [...graph().keys()].map((file) => nameOf(file)).filter((file) => !file.startsWith('src/client/'));
   // Not src/api/fields.ts, which has the texts of the OpenAPI document.
   expect(outside.toSorted()).toEqual([
+    'src/api/batch.ts',
     'src/api/call-table/client-limits.ts',
     'src/api/call-table/routed-groups.ts',
     'src/api/call-timing.ts',
+    'src/api/limits.ts',
     'src/api/members.ts',
     'src/api/regular-calls.ts',
+    'src/api/shard-failures.ts',
+    'src/api/shared-leases.ts',
     'src/base/backoff.ts',
     'src/base/bisect.ts',
+    'src/base/bulkhead.ts',
     'src/base/count.ts',
     'src/base/duration-option.ts',
     'src/base/duration.ts',
     'src/base/environment.ts',
     'src/base/hosts.ts',
+    'src/base/key-hash.ts',
+    'src/base/kit-prefix.ts',
     'src/base/list-cursor.ts',
+    'src/base/name-addresses.ts',
+    'src/base/name-resolver.ts',
     'src/base/outside-text.ts',
     'src/base/prefix-end.ts',
     'src/base/race.ts',
+    'src/base/random-id.ts',
     'src/base/retry.ts',
+    'src/base/sql-statements.ts',
+    'src/base/stored-json.ts',
     'src/base/supported-node.ts',
+    'src/base/tracing.ts',
     'src/base/utf8.ts',
     'src/base/warning.ts',
+    'src/base/xxh32.ts',
     'src/errors.ts',
   ]);
 });
 
 /** Globals that are used if they exist. The file also works without them. */
-const OPTIONAL_GLOBALS: Readonly<Record<string, string>> = {
-  'src/base/warning.ts': 'process',
-  'src/client/runtime-check.ts': 'process',
-  'src/base/environment.ts': 'process',
-  'src/client/from-environment.ts': 'process',
-  'src/client/transport/node-answer.ts': 'process',
+const OPTIONAL_GLOBALS: Readonly<Record<string, readonly string[]>> = {
+  'src/base/warning.ts': ['process'],
+  'src/client/runtime-check.ts': ['process'],
+  'src/base/environment.ts': ['process'],
+  'src/client/from-environment.ts': ['process'],
+  'src/client/transport/node-answer.ts': ['process'],
+  'src/client/transport/builtin.ts': ['process'],
+  'src/client/cells/open-cells.ts': ['process'],
+  'src/client/services/tcp-probe.ts': ['process'],
+  'src/client/transactions/snapshot.ts': ['setImmediate'],
+  // These use them only in functions that need the modules of Node.js too.
+  'src/base/name-resolver.ts': ['process'],
+  'src/client/transport/batcher.ts': ['Buffer', 'setImmediate'],
+  'src/client/transport/message-answer.ts': ['Buffer'],
+  'src/client/transport/node-fetch.ts': ['Buffer'],
+  'src/client/transport/surroundings.ts': ['process', 'setImmediate'],
 };
 
 test('no global of Node is needed', () => {
@@ -121,17 +126,22 @@ test('no global of Node is needed', () => {
       if (typeof node === 'object' && node !== null && 'type' in node && node.type === 'Identifier' && 'name' in node) {
         names.add(String(node.name));
       }
-      return node;
+      return typeof node === 'bigint' ? null : node;
     });
     for (const name of ['process', 'Buffer', 'require', 'setImmediate', 'global', '__dirname']) {
-      if (OPTIONAL_GLOBALS[nameOf(file)] === name) continue;
+      if (OPTIONAL_GLOBALS[nameOf(file)]?.includes(name) === true) continue;
       expect(names.has(name), `${file} names ${name}`).toBe(false);
     }
   }
 });
 
-test('it is small', () => {
-  const code = [...graph().values()]
+test('it is small, with the files that it loads later', () => {
+  const files = graph();
+  // Also `stream/`, without the transport that it shares with a node.
+  for (const file of globSync('src/client/stream/**/*.ts', { cwd: ROOT }).map((name) => join(ROOT, name))) {
+    files.set(file, stripTypeScriptTypes(readFileSync(file, 'utf8')));
+  }
+  const code = [...files.values()]
     .map((source) =>
       source
         .replaceAll(/^\s*\/\*\*?[\s\S]*?\*\/\s*$/gmu, '')

@@ -13,8 +13,6 @@ import { reportOf, withEndpoint } from './endpoint-report.ts';
 /** Longest time limit that a node accepts. */
 const MAX_ATTEMPT_MS = 60_000;
 
-const decoder = new TextDecoder();
-
 export interface ProbeOptions {
   readonly environment: ClientEnvironment;
   readonly timeoutMs: number;
@@ -79,7 +77,7 @@ export async function probe(transport: ClientTransport, options: ProbeOptions): 
     cluster: () => transport.cluster(attempt),
     record: async (consistency) => {
       const { entry } = await transport.get({ key: CELL_KEY, consistency }, attempt);
-      return entry === null ? null : decoder.decode(entry.value);
+      return entry === null ? null : new TextDecoder().decode(entry.value);
     },
   });
   try {

@@ -1,7 +1,8 @@
-/** `connectCells()`. Its code is loaded with the first call: most programs use one cluster. */
+/** `connectCells()`. */
 import type { ConnectOptions } from '../options.ts';
 import type { CellEndpoints } from './cell-list.ts';
 import type { Cells } from './cells.ts';
+import { connectCells as connectToCells } from './open-cells.ts';
 
 /**
  * Connects to the cells of a set, which `kvorum cells init` has made. Each cell knows its index, so
@@ -22,5 +23,5 @@ import type { Cells } from './cells.ts';
  * await cells.close();
  */
 export async function connectCells(cells?: CellEndpoints, options: ConnectOptions = {}): Promise<Cells> {
-  return (await import('./open-cells.ts')).connectCells(cells, options);
+  return connectToCells(cells, options);
 }

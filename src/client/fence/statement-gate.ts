@@ -99,7 +99,7 @@ export class StatementGate {
 
   /** Reports the rows of a statement. A result that is no list may be a row, or stand for rows. */
   noteRows(rows: unknown): void {
-    this.#committer.onResult?.(Array.isArray(rows) ? rows.length > 0 : rows !== undefined && rows !== null);
+    this.committer.onResult?.(Array.isArray(rows) ? rows.length > 0 : rows !== undefined && rows !== null);
   }
 
   /** Makes `settle` wait for an admitted statement. */

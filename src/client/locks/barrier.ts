@@ -5,7 +5,7 @@ import type { ClientContext } from '../client-context.ts';
 import type { CallOptions } from '../options.ts';
 import { ACQUIRE, CALL, checkCalls } from '../calls/unknown-options.ts';
 import type { AcquireOptions } from './acquire-options.ts';
-import { withLockRuntime } from './lock-loader.ts';
+import { passBarrier } from './acquire.ts';
 
 /** A barrier: a point that a fixed number of parties must reach before any of them continues. */
 export class Barrier {
@@ -31,7 +31,7 @@ export class Barrier {
    * minute, or a `lease` of yours, the party enters again instead.
    */
   async enter({ wait = Infinity, ...options }: AcquireOptions = {}): Promise<{ readonly token: number }> {
-    return withLockRuntime(({ passBarrier }) => passBarrier(this.#context, this, { ...options, wait }));
+    return passBarrier(this.#context, this, { ...options, wait });
   }
 
   /** Reads how many parties the barrier expects, and how many have entered. */

@@ -4,7 +4,7 @@ import type { ClientContext } from '../client-context.ts';
 import type { CallOptions } from '../options.ts';
 import { ACQUIRE, CALL, checkCalls, OBSERVE } from '../calls/unknown-options.ts';
 import type { CampaignOptions } from './campaign-options.ts';
-import { withLockRuntime } from './lock-loader.ts';
+import { campaign } from './lock-runtime.ts';
 import type { Term } from './term.ts';
 import { observe } from '../calls/subscription.ts';
 import type { ObserveOptions, Subscription } from '../calls/subscription.ts';
@@ -32,7 +32,7 @@ export class Election {
    * }
    */
   async campaign({ value, wait = Infinity, ...options }: CampaignOptions = {}): Promise<Term> {
-    return withLockRuntime(({ campaign }) => campaign(this.#context, this.name, value, { ...options, wait }));
+    return campaign(this.#context, this.name, value, { ...options, wait });
   }
 
   /** Reads the current leader and its value. */

@@ -27,7 +27,7 @@ export interface Drainable {
 }
 
 export class Holds {
-  /** Null until the first claim: its code is loaded with that of the locks. */
+  /** Null until the first claim. */
   claims: GrantClaims | null = null;
   /** Handles of the leases that this client renews or is closing, by id. */
   readonly leases = new Map<string, LockLease>();

@@ -1,4 +1,4 @@
-/** Locks, elections, leases, updates and transactions. `lock-loader.ts` loads them on first use. */
+/** Acquires locks, semaphores and terms as leader, and makes their handles. */
 import { durationMs } from '../../base/duration-option.ts';
 import { warn } from '../../base/warning.ts';
 import { messageOf } from '../../errors.ts';
@@ -17,15 +17,6 @@ import { announceLockRequest } from './lock-requests.ts';
 import { acquireSet } from './lock-set.ts';
 import { leadRepeatedly } from './repeated-election.ts';
 import type { Term } from './term.ts';
-
-export { passBarrier } from './acquire.ts';
-export { runFenced } from '../fence/fenced-transaction.ts';
-export { claimInPostgres } from '../fence/postgres-claim.ts';
-export { updateKey } from '../updates/key-place.ts';
-export { transact } from '../transactions/transact.ts';
-export { keyLeasesOf } from './key-leases.ts';
-export { listLeases, readLease } from './lease-info.ts';
-export { openLiveLease } from './lease.ts';
 
 class LockHandle extends HoldHandle implements Lock {
   release(): Promise<void> {

@@ -7,6 +7,7 @@ import type { Duration } from '../../base/duration-option.ts';
 import type { ClientEnvironment } from '../../base/environment.ts';
 import { invalidOption } from '../../errors.ts';
 import type { InstanceStatus } from './instance.ts';
+import { probeTcp } from './tcp-probe.ts';
 
 /**
  * Probes an instance. Resolves if it is healthy. Rejects otherwise; the error becomes the note of
@@ -58,10 +59,7 @@ export const FETCH_CHECKER: Checker = {
     await response.body?.cancel();
     if (!response.ok) throw new Error(`${url} answered ${response.status}`);
   },
-  async tcp(address, signal) {
-    const { probeTcp } = await import('./tcp-probe.ts');
-    await probeTcp(address, signal);
-  },
+  tcp: probeTcp,
 };
 
 const MIN_INTERVAL_MS = 100;

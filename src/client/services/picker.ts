@@ -18,7 +18,7 @@ import type { ServiceInstance } from './instance.ts';
 import { watchInstances } from './instance-list.ts';
 import { isPassing } from './instance-cache.ts';
 import type { InstanceCache } from './instance-cache.ts';
-import { loadRegistrations } from './registration-loader.ts';
+import { standIn } from './stand-in.ts';
 
 /** Time for which a new picker waits for the registry alone. */
 const WAIT_MS = 1000;
@@ -228,8 +228,7 @@ export class Picker implements AsyncDisposable {
     const { signal } = controller;
     this.#context.caller
       .pause(WAIT_MS, signal)
-      .then(loadRegistrations)
-      .then(({ standIn }) => standIn(this.#context, this.name, signal, (cache) => this.#update(cache)))
+      .then(() => standIn(this.#context, this.name, signal, (cache) => this.#update(cache)))
       // The registry has answered, or the picker has ended. `ready` reports all other trouble.
       .catch(() => undefined);
     try {

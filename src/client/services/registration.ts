@@ -24,9 +24,6 @@ import type { InstanceRecord, InstanceStatus } from './instance.ts';
 import { warnOfLoopback } from './loopback-warning.ts';
 import { Withdrawals } from './withdrawals.ts';
 
-export { listServices } from './service-catalog.ts';
-export { standIn } from './stand-in.ts';
-
 /** Options of `services.register`. */
 export interface RegisterOptions extends Omit<CallOptions, 'once'> {
   /**

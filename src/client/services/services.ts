@@ -12,7 +12,8 @@ import { checkName, instanceKey } from './instance.ts';
 import type { ServiceView } from './instance.ts';
 import { Picker } from './picker.ts';
 import type { EjectionOptions, PickOptions } from './picker.ts';
-import { loadRegistrations } from './registration-loader.ts';
+import { RegistrationHandle } from './registration.ts';
+import { listServices } from './service-catalog.ts';
 import type { Registration, RegisterOptions } from './registration.ts';
 import { listInstances, watchInstances } from './instance-list.ts';
 
@@ -72,7 +73,6 @@ export class Services {
   async register(name: string, options: RegisterOptions): Promise<Registration> {
     // The caller may reuse its object meanwhile.
     const given = { ...options };
-    const { RegistrationHandle } = await loadRegistrations();
     const handle = new RegistrationHandle(this.#context, name, given);
     await handle.begin(given);
     return handle;
@@ -86,8 +86,7 @@ export class Services {
 
   /** Lists the services that have at least one instance, with the number of their instances. */
   async names(options: Omit<ServiceListOptions, 'passing'> = {}): Promise<readonly ServiceSummary[]> {
-    const [run, { consistency }] = [runOptions(options), options];
-    return (await loadRegistrations()).listServices(this.#context, run, consistency);
+    return listServices(this.#context, runOptions(options), options.consistency);
   }
 
   /**

@@ -1,4 +1,4 @@
-/** TCP probe of a health check. Loaded on first use. */
+/** TCP probe of a health check. */
 import type * as Net from 'node:net';
 
 interface Globals {

@@ -1,4 +1,4 @@
-/** Validation of the arguments of shard spaces, instances and routing. Loaded on first use. */
+/** Validation of the arguments of shard spaces, instances and routing. */
 import { MAX_TTL_MS, MAX_WEIGHT, MIN_TTL_MS } from '../../api/limits.ts';
 import { durationMs } from '../../base/duration-option.ts';
 import type { ClientEnvironment } from '../../base/environment.ts';

@@ -13,9 +13,6 @@ import type { ShardMap, ShardsMoveRequest } from './messages.ts';
 import { checkText, type ShardJoinOptions, type ShardSpaceOptions } from './options.ts';
 import { checkForwardSecret, checkShard, joinRequest, settingsOf } from './runtime-options.ts';
 
-export { findOwner, findShard, routeCall } from './routing.ts';
-export { settingsOf } from './runtime-options.ts';
-
 /** Implements `ShardSpace.join`. */
 export async function joinSpace(
   context: ClientContext,

@@ -1,7 +1,4 @@
-/**
- * Calls of the HTTP API below `/v1/shards`, whose answers have the client's own shapes. Loaded with
- * the first such call.
- */
+/** Calls of the HTTP API below `/v1/shards`, whose answers have the client's own shapes. */
 import type { ShardSpaceOptions } from '../../api/shards.ts';
 import type { Attempt, Stream } from '../transport/api.ts';
 import { queryOf, segment } from '../transport/http-call.ts';

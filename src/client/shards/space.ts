@@ -9,8 +9,9 @@ import type { ShardInstance } from './instance.ts';
 import type { ShardMap, ShardSpaceInfo, ShardSpaceSettings } from './messages.ts';
 import { checkText } from './options.ts';
 import type { ShardJoinOptions, ShardSpaceOptions } from './options.ts';
-import type { LookupOptions, RouteTarget, ShardOwner } from './routing.ts';
-import { shardRuntime } from './runtime-loader.ts';
+import { findOwner, findShard, routeCall, type LookupOptions, type RouteTarget, type ShardOwner } from './routing.ts';
+import { settingsOf } from './runtime-options.ts';
+import { createSpace, deleteSpace, followMap, joinSpace, moveShard } from './runtime.ts';
 
 /** Options of `space.watch`. */
 export interface ShardWatchOptions {
@@ -61,7 +62,6 @@ export class ShardSpace {
    * process.once('SIGTERM', () => instance.close());
    */
   async join(options: ShardJoinOptions = {}): Promise<ShardInstance> {
-    const { joinSpace } = await shardRuntime();
     return joinSpace(this.#context, this.name, options);
   }
 
@@ -89,7 +89,6 @@ export class ShardSpace {
    * );
    */
   async route<T>(key: string, call: (target: RouteTarget) => T | Promise<T>, options: LookupOptions = {}): Promise<T> {
-    const { routeCall } = await shardRuntime();
     return routeCall(this.#context, this.name, key, call, options);
   }
 
@@ -98,7 +97,6 @@ export class ShardSpace {
    * no owner. Rejects with ERR_NO_OWNER or ERR_NOT_FOUND when the time is over.
    */
   async owner(key: string, options: LookupOptions = {}): Promise<ShardOwner> {
-    const { findOwner } = await shardRuntime();
     return findOwner(this.#context, this.name, key, options);
   }
 
@@ -107,7 +105,6 @@ export class ShardSpace {
    * when the time is over.
    */
   async shardOf(key: string, options: LookupOptions = {}): Promise<number> {
-    const { findShard } = await shardRuntime();
     return findShard(this.#context, this.name, key, options);
   }
 
@@ -119,7 +116,7 @@ export class ShardSpace {
    * for await (const { instances, owners } of client.shards('orders').watch({ signal })) …
    */
   watch({ signal }: ShardWatchOptions = {}): Subscription<ShardMap> {
-    return new Subscription(this.#context, signal, (ended) => shardMaps(this.#context, this.name, ended));
+    return new Subscription(this.#context, signal, (ended) => followMap(this.#context, this.name, ended));
   }
 
   /** Reads the current shard map. Rejects with ERR_NOT_FOUND. */
@@ -136,13 +133,11 @@ export class ShardSpace {
   async create(
     options: ShardSpaceOptions & CallOptions & { readonly shards?: number | undefined } = {},
   ): Promise<boolean> {
-    const { createSpace } = await shardRuntime();
     return createSpace(this.#context, this.name, options);
   }
 
   /** Changes settings. Rejects with ERR_NOT_FOUND. */
   async configure(options: ShardSpaceOptions & CallOptions): Promise<void> {
-    const { settingsOf } = await shardRuntime();
     await this.#configure(settingsOf(options), options);
   }
 
@@ -151,7 +146,6 @@ export class ShardSpace {
    * it has instances.
    */
   async delete(options: CallOptions = {}): Promise<boolean> {
-    const { deleteSpace } = await shardRuntime();
     return deleteSpace(this.#context, this.name, options);
   }
 
@@ -160,7 +154,6 @@ export class ShardSpace {
    * or the shard is moved again. Rejects with ERR_NOT_FOUND.
    */
   async move(shard: number, to: string, options: CallOptions = {}): Promise<void> {
-    const { moveShard } = await shardRuntime();
     await moveShard(this.#context, { space: this.name, shard, to }, options);
   }
 
@@ -221,13 +214,4 @@ export function listSpaces(context: ClientContext, options: LookupOptions): Prom
   return context.caller.run('read', runOptions(options), (transport: ClientTransport, attempt) =>
     transport.shardsList(attempt),
   );
-}
-
-async function* shardMaps(
-  context: ClientContext,
-  space: string,
-  ended: AbortSignal,
-): AsyncGenerator<ShardMap, undefined> {
-  const { followMap } = await shardRuntime();
-  return yield* followMap(context, space, ended);
 }

@@ -2,7 +2,7 @@
 import { sharedState } from '../shared-state.ts';
 
 /**
- * `refuseWrite` throws ERR_INVALID_ARGUMENT if the function of a transaction is the caller. It is
- * loaded with the code of transactions, before which no such function runs.
+ * `refuseWrite` throws ERR_INVALID_ARGUMENT if the function of a transaction is the caller.
+ * transact.ts sets it.
  */
 export const enclosingTransaction = sharedState<{ refuseWrite?: () => void }>('transaction', () => ({}));

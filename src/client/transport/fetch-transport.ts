@@ -27,9 +27,9 @@ import { base64url, checkedKey, tidyKey } from '../bytes.ts';
 import { checkCursor, commonRange } from './list-range.ts';
 import { HttpLink } from './http-link.ts';
 import type { HttpLinkOptions, HttpRequest } from './http-link.ts';
-import type { OccasionalRequests } from './occasional-requests.ts';
+import { OccasionalRequests } from './occasional-requests.ts';
 import { KvorumError } from '../../errors.ts';
-import type { ShardRequests } from '../shards/shard-requests.ts';
+import { ShardRequests } from '../shards/shard-requests.ts';
 import {
   array,
   boolean,
@@ -154,17 +154,16 @@ export class FetchTransport implements ClientTransport {
   /** `fetch` owns the connections. */
   async close(): Promise<void> {}
 
-  /** Returns a call of shard spaces. Their code is loaded with the first of these calls. */
+  /** Returns a call of shard spaces. */
   #shards<N extends keyof ShardRequests>(name: N): ShardRequests[N] {
     return (async (...args: readonly unknown[]) => {
-      const { ShardRequests } = await import('../shards/shard-requests.ts');
       return (new ShardRequests(this.#link)[name] as (...given: readonly unknown[]) => unknown)(...args);
     }) as ShardRequests[N];
   }
 
   #occasional<N extends keyof OccasionalRequests>(name: N): OccasionalRequests[N] {
     return (async (...args: readonly unknown[]) => {
-      this.#requests ??= new (await import('./occasional-requests.ts')).OccasionalRequests(this.#link);
+      this.#requests ??= new OccasionalRequests(this.#link);
       return (this.#requests[name] as (...given: readonly unknown[]) => unknown)(...args);
     }) as OccasionalRequests[N];
   }

@@ -3,7 +3,7 @@ import type { ClientEnvironment } from '../../base/environment.ts';
 import { invalid, KvorumError } from '../../errors.ts';
 import type { Attempt, Stream } from './api.ts';
 import { currentOf } from '../credential-file.ts';
-import type { AnswerBody } from './event-stream.ts';
+import { EventStream, type AnswerBody } from './event-stream.ts';
 import { isOfNode, outageOf, retryAfterOf, type AnswerHead } from './node-answer.ts';
 import { networkError, problemOfText } from './problem.ts';
 import type { ServerSentEvent } from './sse.ts';
@@ -195,7 +195,6 @@ export class HttpLink<A extends HttpAnswer = HttpAnswer> {
     attempt: Attempt,
     parse: (event: ServerSentEvent) => T,
   ): Promise<Stream<T>> {
-    const { EventStream } = await import('./event-stream.ts');
     // The request lives as long as the stream. The attempt ends when the stream is open.
     const request = new AbortController();
     const abort = (): void => request.abort();

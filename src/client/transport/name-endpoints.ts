@@ -1,6 +1,5 @@
 /**
- * Finds an endpoint for each address of a DNS name that stands for several nodes. Loaded when a
- * call to a name fails for the first time.
+ * Finds an endpoint for each address of a DNS name that stands for several nodes.
  *
  * Over HTTP the URL keeps the name, so TLS, the Host header and virtual hosts work as they do for
  * the name itself. `fetch` cannot choose the address of a name, so these endpoints use `node:http`.

@@ -1,7 +1,4 @@
-/**
- * Calls of the HTTP API that change several keys, open a stream or inspect the cluster. Many
- * clients make none of them, so they are loaded with the first such call.
- */
+/** Calls of the HTTP API that change several keys, open a stream or inspect the cluster. */
 import { regularSpec } from '../../api/regular-calls.ts';
 import { byteKeyOf, byteKeyOfText, bytesOfBase64 } from '../bytes.ts';
 import { checkType } from '../calls/run-options.ts';

@@ -1,14 +1,26 @@
 /**
  * Endpoints `kvorum://HOST:PEERPORT`. Their code needs parts of Node.js, so the first call loads
- * it.
+ * it. Invariant: this is the only `import()` of the client, since a deploy may remove its files.
  */
 import { invalid } from '../../errors.ts';
 import { currentOf } from '../credential-file.ts';
 import type { ClientTransport } from './api.ts';
 import { forwardingTransport } from './forwarding-transport.ts';
-import type { StreamOptions, Streams } from '../stream/open.ts';
+import type { openStreams, StreamOptions, Streams } from '../stream/open.ts';
 
 const PREFIX = 'kvorum://';
+
+let code: { readonly openStreams: typeof openStreams } | undefined;
+
+async function loadCode(): Promise<NonNullable<typeof code>> {
+  return (code ??= await import('../stream/open.ts'));
+}
+
+/** For a client that may need the code only when its HTTP endpoints fail, days after its start. */
+export function preloadStreams(): void {
+  // A call to such an endpoint loads again, and gets the error.
+  loadCode().catch(() => undefined);
+}
 
 export function isStreamEndpoint(endpoint: string): boolean {
   return endpoint.slice(0, PREFIX.length).toLowerCase() === PREFIX;
@@ -52,7 +64,7 @@ export class StreamEndpoints {
   }
 
   #load(): Promise<Streams> {
-    this.#loading ??= import('../stream/open.ts').then(({ openStreams }) => openStreams(this.#options));
+    this.#loading ??= loadCode().then((loaded) => loaded.openStreams(this.#options));
     return this.#loading;
   }
 

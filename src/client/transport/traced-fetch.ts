@@ -1,4 +1,4 @@
-/** Gives each HTTP request a span. Loaded only by clients with a tracer. */
+/** Gives each HTTP request a span. */
 import { endWithError, SPAN_KIND, STATUS_ERROR, traceparentOf, type Tracer } from '../../base/tracing.ts';
 import type { HttpAnswer, SendRequest } from './http-link.ts';
 

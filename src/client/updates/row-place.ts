@@ -13,8 +13,8 @@ import type { ClientEnvironment } from '../../base/environment.ts';
 import { warn } from '../../base/warning.ts';
 import { KvorumError, messageOf } from '../../errors.ts';
 import { encoded, json, type Codec } from '../codec.ts';
+import { runFenced } from '../fence/fenced-transaction.ts';
 import { isSqlite } from '../fence/sql-drivers.ts';
-import { withLockRuntime } from '../locks/lock-loader.ts';
 import type { Ownership } from '../shards/ownership.ts';
 import type { Changes, StoredValue, ValuePlace, WriteResult } from './change.ts';
 import type { EntitiesInDatabase } from './entity-types.ts';
@@ -203,9 +203,7 @@ export class RowPlace implements ValuePlace {
       silence.reject(new KvorumError('ERR_TIMEOUT', message, { outcome: 'unknown' }));
     });
     const onResult = (hasRows: boolean): void => void (this.#hasRows ||= hasRows);
-    const result = withLockRuntime(({ runFenced }) =>
-      runFenced(this.store.db, this.#shard, work, detectsWriters, onResult),
-    );
+    const result = runFenced(this.store.db, this.#shard, work, detectsWriters, onResult);
     return (await Promise.race([result, silence.promise]).finally(cancel)) as T;
   }
 }

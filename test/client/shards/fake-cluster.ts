@@ -14,15 +14,10 @@ import type {
   ShardsSyncRequest,
   ShardUpdate,
 } from '../../../src/client/shards/messages.ts';
-import { provideShardRuntime } from '../../../src/client/shards/runtime-loader.ts';
-import * as shardRuntime from '../../../src/client/shards/runtime.ts';
 import { KvorumError } from '../../../src/errors.ts';
 import { scene } from '../fake-transport.ts';
 import { FakeStream } from '../fake-transport.ts';
 import type { FakeTransport, Scene } from '../fake-transport.ts';
-
-// Virtual time does not wait for a file.
-provideShardRuntime(shardRuntime);
 
 export const SHARDS = 64;
 export const DRAIN_TIMEOUT_MS = 10_000;
