@@ -1,18 +1,26 @@
 /** Services continue from the state that a released version of the kit has stored. */
 import { execFileSync } from 'node:child_process';
-import { globSync, readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
 import type { Client } from '../../src/client/index.ts';
 import { startNode } from '../../src/index.ts';
 import * as kit from '../../src/kit/index.ts';
+import { KIT_RELEASES } from '../support/processes/released-version.ts';
+import { IS_THOROUGH } from '../support/seed.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
 import { BEFORE_BANK, BEFORE_PAYROLL, OPEN_WAGES, openBank, openPayroll, openShop } from './kit-contents.ts';
 import { fakeWallClock } from '../support/fake-timers.ts';
 
 const FIXTURES = path.join(import.meta.dirname, 'fixtures/kit');
-const COMMITS = globSync('*.tar.gz', { cwd: FIXTURES }).map((file) => file.replace('.tar.gz', ''));
+const RECORDED = KIT_RELEASES.filter((commit) => existsSync(path.join(FIXTURES, `${commit}.tar.gz`)));
+
+/** Returns the oldest and the last release after `earlier`, or all of them in a thorough run. */
+function releasesExcept(earlier: ReadonlySet<string> = new Set()): string[] {
+  const commits = RECORDED.filter((commit) => !earlier.has(commit));
+  return IS_THOROUGH ? commits : [commits[0]!, commits.at(-1)!];
+}
 
 async function startRecorded(commit: string): Promise<{ cluster: Client; home: string; recordedMs: number }> {
   const home = testDirectory();
@@ -30,7 +38,7 @@ async function startRecorded(commit: string): Promise<{ cluster: Client; home: s
   return { cluster, home, recordedMs };
 }
 
-test.each(COMMITS)(
+test.each(releasesExcept())(
   'runs, messages, events, results and settings of version %s continue with this version',
   async (commit) => {
     const { cluster, home } = await startRecorded(commit);
@@ -54,7 +62,7 @@ test.each(COMMITS)(
   60_000,
 );
 
-test.each(COMMITS.filter((commit) => !BEFORE_PAYROLL.has(commit)))(
+test.each(releasesExcept(BEFORE_PAYROLL))(
   "parents, children and a producer's outbox of version %s continue with this version",
   async (commit) => {
     const { cluster, home } = await startRecorded(commit);
@@ -70,7 +78,7 @@ test.each(COMMITS.filter((commit) => !BEFORE_PAYROLL.has(commit)))(
   60_000,
 );
 
-test.each(COMMITS.filter((commit) => !BEFORE_BANK.has(commit)))(
+test.each(releasesExcept(BEFORE_BANK))(
   'sleeps without names, the time of a run and the queue of a key of version %s continue with this version',
   async (commit) => {
     const { cluster, home, recordedMs } = await startRecorded(commit);

@@ -5,13 +5,12 @@ import { promisify } from 'node:util';
 import { expect, test } from 'vitest';
 
 import { needs } from '../support/needs.ts';
-import { history } from '../support/processes/released-version.ts';
+import { history, KIT_RELEASES } from '../support/processes/released-version.ts';
 import { IS_THOROUGH } from '../support/seed.ts';
 
 const SEARCH = path.join(import.meta.dirname, '../kit/flow/generated/search.ts');
 
-const RELEASES = ['637b3d1', '1899bae', 'ed32444', '4ff985d', '7570615', 'b5c3880', '5960ebb'];
-const PLAYED = IS_THOROUGH ? RELEASES : [RELEASES[0]!, RELEASES.at(-1)!];
+const PLAYED = IS_THOROUGH ? KIT_RELEASES : [KIT_RELEASES[0]!, KIT_RELEASES.at(-1)!];
 const CASES = IS_THOROUGH ? 200 : 25;
 
 for (const commit of PLAYED) {

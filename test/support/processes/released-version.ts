@@ -11,6 +11,22 @@ import type { Probed } from '../needs.ts';
 
 export const FIRST_RELEASE = '2c618b9';
 
+/** All releases, the oldest first. */
+export const RELEASES = [
+  { commit: FIRST_RELEASE, version: '0.1.0' },
+  { commit: '637b3d1', version: '0.2.0' },
+  { commit: '1899bae', version: '0.2.0' },
+  { commit: 'ed32444', version: '0.3.0' },
+  { commit: '4ff985d', version: '0.4.0' },
+  { commit: '7570615', version: '0.5.0' },
+  { commit: 'b5c3880', version: '0.6.0' },
+  { commit: '5960ebb', version: '0.7.0' },
+  { commit: '857dea3', version: '0.8.0' },
+] as const;
+
+/** Commits of the releases that have `kvorum/kit`, the oldest first. */
+export const KIT_RELEASES: readonly string[] = RELEASES.slice(1).map(({ commit }) => commit);
+
 const ROOT = path.join(import.meta.dirname, '../../..');
 
 export interface ReleasedVersion {

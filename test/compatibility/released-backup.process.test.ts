@@ -1,0 +1,49 @@
+/** An instance resumes from the final backup of a released version, and its services continue. */
+import { execFileSync } from 'node:child_process';
+import { globSync, readFileSync } from 'node:fs';
+import path from 'node:path';
+import { expect, onTestFinished, test } from 'vitest';
+
+import { startNode } from '../../src/index.ts';
+import * as kit from '../../src/kit/index.ts';
+import { fakeWallClock } from '../support/fake-timers.ts';
+import { freePorts } from '../support/processes/ports.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
+import { countVisit, instanceOptions, openStore } from './backup-contents.ts';
+
+const FIXTURES = path.join(import.meta.dirname, 'fixtures/backups');
+const COMMITS = globSync('*.tar.gz', { cwd: FIXTURES }).map((file) => file.replace('.tar.gz', ''));
+
+test.each(COMMITS)(
+  'locks, records of `once` and runs in a final backup of version %s continue with this version',
+  async (commit) => {
+    const home = testDirectory();
+    execFileSync('tar', ['-xzf', path.join(FIXTURES, `${commit}.tar.gz`), '-C', home]);
+    const { recordedMs, lineId, token } = JSON.parse(readFileSync(path.join(FIXTURES, `${commit}.json`), 'utf8')) as {
+      recordedMs: number;
+      lineId: string;
+      token: number;
+    };
+    // Idempotency keys of steps expire by the wall clock.
+    onTestFinished(fakeWallClock({ now: recordedMs, shouldAdvanceTime: true }));
+    const node = await startNode(instanceOptions(home, 'disk', `127.0.0.1:${(await freePorts(1))[0]}`));
+    onTestFinished(async () => await node.close());
+    const cluster = node.client();
+    onTestFinished(async () => await cluster.close());
+
+    expect(node.cluster()).toMatchObject({ lineId, featureLevel: 8 });
+    expect((await cluster.locks.get('payouts')).holders).toMatchObject([{ token }]);
+    expect(await countVisit(cluster)).toBe(1);
+
+    const { store, order, payment, executed, place } = openStore(kit, cluster);
+    onTestFinished(async () => await store.close());
+    await store.start();
+    expect(await place()).toBe(1);
+    await store.transact((tx) => tx.send(order, 'order-1', 'paid', 'card'));
+    expect(await store.execute(order, 'order-1', undefined)).toBe('fast quote, card');
+    expect(await store.execute(payment, 'keyed', true)).toBe(true);
+    expect(await store.run(payment, 'keyless')).toMatchObject({ state: 'stuck' });
+    expect(executed).toEqual(['charge keyed']);
+  },
+  60_000,
+);
