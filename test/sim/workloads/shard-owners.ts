@@ -117,14 +117,16 @@ export class ShardOwners implements Workload {
     const space = client.shards(SPACE);
     const settings = { drainTimeout: drainMs, stabilizationTime: stabilizationMs, maxMovingRatio, shards: SHARDS };
     while (!this.#stage.stopped && !(await succeeds(space.create(settings)))) await asking.sleep(100);
-    while (!this.#stage.stopped && movingMs < Infinity) {
+    // A space needs a finished upgrade, so the clients may stop before one exists.
+    const isBusy = !this.#stage.stopped && movingMs < Infinity;
+    while (isBusy && !this.#stage.stopped) {
       await asking.sleep(rng.float() * 2 * movingMs);
       const [names, timeout] = [[...this.#services.keys()], 1000];
       if (rng.chance(0.1)) await succeeds(rng.chance(0.5) ? space.pause({ timeout }) : space.resume({ timeout }));
       if (names.length > 0) await succeeds(space.move(rng.between(0, SHARDS - 1), rng.pick(names), { timeout }));
     }
     // The quiet phase expects that the shards are balanced.
-    while (movingMs < Infinity && !(await succeeds(space.resume({ timeout: 1000 })))) await asking.sleep(100);
+    while (isBusy && !(await succeeds(space.resume({ timeout: 1000 })))) await asking.sleep(100);
     await client.close();
   }
 
