@@ -128,8 +128,8 @@ interface Flags {
 }
 
 function byteSize(text: string): number {
-  const [, count, unit = ''] = /^(\d{1,7})\s*([a-z]+)$/iu.exec(text.trim()) ?? [];
-  const size = Number(count) * (UNIT_BYTES[unit.toLowerCase()] ?? 0);
+  const [, count, unit = ''] = /^(\d{1,7}|\d{0,7}\.\d+)\s*([a-z]+)$/iu.exec(text.trim()) ?? [];
+  const size = Math.ceil(Number(count) * (UNIT_BYTES[unit.toLowerCase()] ?? 0));
   if (!(size > 0)) throw new InvalidArgumentError('a size such as 100B, 32KiB, 256MiB or 2GiB is needed.');
   return size;
 }

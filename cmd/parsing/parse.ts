@@ -155,12 +155,17 @@ export const wait: Parse<number> = (value) => {
 
 const BYTE_UNITS: Readonly<Record<string, number>> = { B: 1, KIB: 1024, MIB: 1024 ** 2, GIB: 1024 ** 3 };
 
-/** Bytes from `65536`, `64KiB`, `64MiB`, `1GiB`. */
+/**
+ * Bytes from `65536`, `64KiB`, `64MiB`, `1.5GiB`. A part of a byte is rounded up, so that a small
+ * quota never becomes 0, which means no limit.
+ */
 export function bytes(min: number, max: number): Parse<number> {
   return (value) => {
-    const match = /^(\d{1,15}) ?(B|KiB|MiB|GiB)?$/i.exec(value);
-    const size = match === null ? Number.NaN : Number(match[1]) * (BYTE_UNITS[(match[2] ?? 'B').toUpperCase()] ?? 1);
-    if (Number.isNaN(size)) throw new Error('is not a size such as 65536, 64KiB or 64MiB');
+    const [, count, unit = 'B'] = /^(\d{1,15}|\d{0,15}\.\d{1,20}) ?(B|KiB|MiB|GiB)?$/i.exec(value) ?? [];
+    if (count === undefined) throw new Error('is not a size such as 65536, 64KiB or 1.5GiB');
+    const factor = BYTE_UNITS[unit.toUpperCase()]!;
+    if (factor === 1 && count.includes('.')) throw new Error('is not a size: a fraction needs KiB, MiB or GiB');
+    const size = Math.ceil(Number(count) * factor);
     if (size < min || size > max) throw new Error(`is not a size from ${showBytes(min)} to ${showBytes(max)}`);
     return size;
   };

@@ -22,7 +22,7 @@ export const FILE_LIMITS = `${MAX_FILE_BYTES / 1024 ** 2} MiB and ${MAX_FILE_KEY
 const FIELDS = new Set(['key', 'keyEncoding', 'value', 'encoding', 'contentType', 'lease']);
 const IGNORED_FIELDS = new Set(['createRevision', 'modRevision', 'version']);
 
-const ADD_FLAGS = 'For base64, add "flags": 0. If the values are plain text, write {"entries": [...]}';
+export const ADD_FLAGS = 'For base64, add "flags": 0. If the values are plain text, write {"entries": [...]}';
 /** A word, number or path as people type it. Base64 mixes the cases within a word. */
 const TYPED = /^(?:[A-Z\d/+]*|[A-Z]?[a-z\d/+]*)$/u;
 const CONTROL = /(?![\t\n\r])\p{Cc}/u;
@@ -40,6 +40,8 @@ export interface KeyFile {
   readonly keys: readonly FileKey[];
   /** Number of keys with flags of Consul, which Kvorum cannot store. */
   readonly flagged: number;
+  /** The values are read as base64, but their author may have meant them as plain text. */
+  readonly mayBePlainText: boolean;
   /** etcdctl leaves out an empty value, and with `--keys-only` all values. */
   readonly mayLackValues: boolean;
 }
@@ -63,13 +65,13 @@ export function parseKeyFile(bytes: Uint8Array): KeyFile {
   const root = parseJsonFile(bytes, { allowsRounding: true });
   if (Array.isArray(root)) {
     const keys = readAll(root, ofConsul);
-    if (mayBePlainText(root as readonly Fields[])) throw new Error(`has values that may be plain text. ${ADD_FLAGS}`);
-    return { keys, flagged: root.filter((entry: Fields) => (entry['flags'] ?? 0) !== 0).length, mayLackValues: false };
+    const flagged = root.filter((entry: Fields) => (entry['flags'] ?? 0) !== 0).length;
+    return { keys, flagged, mayBePlainText: mayBePlainText(root as readonly Fields[]), mayLackValues: false };
   }
   const { entries, nextCursor = null, header, kvs = [], more, count } = isObject(root) ? root : ({} as Fields);
   if (Array.isArray(entries)) {
     if (nextCursor !== null) throw new Error('has only one page of a list: write it with `kvorum export`');
-    return { keys: readAll(entries, ofKvorum), flagged: 0, mayLackValues: false };
+    return { keys: readAll(entries, ofKvorum), flagged: 0, mayBePlainText: false, mayLackValues: false };
   }
   if (!isObject(header) || !Array.isArray(kvs)) {
     throw new Error('is no output of `kvorum export`, `consul kv export` or `etcdctl get --prefix -w json`');
@@ -78,7 +80,7 @@ export function parseKeyFile(bytes: Uint8Array): KeyFile {
     throw new Error(`has only ${kvs.length} of ${Number(count)} keys: run etcdctl without --limit and --count-only`);
   }
   const keys = readAll(kvs, ofEtcd);
-  return { keys, flagged: 0, mayLackValues: keys.every(({ value }) => value === '') };
+  return { keys, flagged: 0, mayBePlainText: false, mayLackValues: keys.every(({ value }) => value === '') };
 }
 
 function readAll(entries: readonly unknown[], read: (entry: Fields) => FileKey): readonly FileKey[] {
@@ -133,7 +135,8 @@ function ofConsul({ key, value, flags }: Fields): FileKey {
 
 /**
  * Whether a list has values without flags, and none of them shows that it is base64. For example,
- * "WARN" is also the base64 of three bytes that are valid UTF-8.
+ * "WARN" is also the base64 of three bytes that are valid UTF-8. But "ZGV2", the base64 of "dev",
+ * looks just as typed, so this is only a reason for a warning.
  */
 function mayBePlainText(entries: readonly Fields[]): boolean {
   const values = entries.flatMap(({ flags, value }) =>

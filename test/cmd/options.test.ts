@@ -224,12 +224,27 @@ describe('values', () => {
     ['64KiB', 65_536],
     ['1 MiB', 1_048_576],
     ['2gib', 2_147_483_648],
+    ['1.5GiB', 1_610_612_736],
+    ['1.5 mib', 1_572_864],
+    ['2.0KiB', 2048],
+    ['0.25KiB', 256],
+    ['.5KiB', 512],
+    ['0.1GiB', 107_374_183],
+    ['0.0001KiB', 1],
+    ['0.0GiB', 0],
   ])('size %s', (text, expected) => {
     expect(bytes(0, 1024 ** 4)(text, context)).toBe(expected);
   });
 
-  test.each(['', '1KB', '-1', '1.5MiB', 'MiB'])('no size: %j', (text) => {
-    expect(() => bytes(0, 1024 ** 4)(text, context)).toThrow(/is not a size/);
+  test.each(['', '1KB', '-1', 'MiB', '-1.5MiB', '1,5MiB', '1.5.1MiB', '.MiB', '1.5GB', '1024.5GiB'])(
+    'no size: %j',
+    (text) => {
+      expect(() => bytes(0, 1024 ** 4)(text, context)).toThrow(/is not a size/);
+    },
+  );
+
+  test.each(['1.5', '2.0', '1.5B'])('the fraction %j needs a larger unit', (text) => {
+    expect(() => bytes(0, 1024 ** 4)(text, context)).toThrow('a fraction needs KiB, MiB or GiB');
   });
 
   test.each([

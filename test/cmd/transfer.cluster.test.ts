@@ -86,16 +86,29 @@ test('files of etcdctl and Consul are imported, and keep the present content typ
   expect(await client.get('consul/a')).toMatchObject({ value: 'new', contentType: 'text/x-own' });
 });
 
-test('a file of Consul needs no flags, unless a value may be plain text', () => {
+test('a list without flags that may be plain text is imported as base64, with a warning', async () => {
+  const list = (fields: object): string => JSON.stringify([{ key: 'list/stage', value: btoa('dev'), ...fields }]);
+  expect(await importing(list({}))).toMatchObject({
+    code: 0,
+    stdout: 'created 1\n',
+    stderr: expect.stringContaining('warning: the values are read as base64, but may be plain text'),
+  });
+  expect((await client.get('list/stage'))?.value).toBe('dev');
+  expect((await importing(list({ flags: 0 }))).stderr).not.toContain('warning');
+});
+
+test('a file of Consul needs no flags, unless a value is not the base64 of a text', () => {
   const parse = (entry: object): unknown => parseKeyFile(Buffer.from(JSON.stringify([{ key: 'a', ...entry }])));
-  expect(parse({ value: 'bmV3' })).toMatchObject({ keys: [{ value: 'bmV3' }], flagged: 0 });
-  for (const value of ['true', 'WARN', 'TRUE', 'UTF8', 'RUNS', 'ABcd']) {
-    expect(() => parse({ value }), value).toThrow('add "flags": 0');
-    expect(parse({ value, flags: 0 })).toMatchObject({ keys: [{ value }] });
+  expect(parse({ value: 'bmV3' })).toMatchObject({ keys: [{ value: 'bmV3' }], flagged: 0, mayBePlainText: false });
+  expect(() => parse({ value: 'true' })).toThrow('add "flags": 0');
+  expect(parse({ value: 'true', flags: 0 })).toMatchObject({ keys: [{ value: 'true' }] });
+  for (const value of ['WARN', 'TRUE', 'UTF8', 'RUNS', 'ABcd']) {
+    expect(parse({ value }), value).toMatchObject({ keys: [{ value }], mayBePlainText: true });
+    expect(parse({ value, flags: 0 })).toMatchObject({ keys: [{ value }], mayBePlainText: false });
   }
   // One value that nobody would type decides for the file.
   const list = ['T05F', 'aG9zdA=='].map((value) => ({ key: value, value }));
-  expect(parseKeyFile(Buffer.from(JSON.stringify(list))).keys).toHaveLength(2);
+  expect(parseKeyFile(Buffer.from(JSON.stringify(list)))).toMatchObject({ keys: { length: 2 }, mayBePlainText: false });
 });
 
 test('a file with a byte order mark, CRLF or UTF-16 has the same keys', () => {
