@@ -52,7 +52,17 @@ const RESTART_OPTIONS = {
   since: filterOption('--since <duration>', 'the runs that have ended within this time', duration(1, YEAR_MS)),
 } satisfies Options;
 
-type RepairValues = Values<typeof OPEN_OPTIONS> | Values<typeof RESTART_OPTIONS>;
+const RETRY_OPTIONS = {
+  keyless: filterOption(
+    '--keyless <step>',
+    'the runs of --flow that are stuck because this step has used no idempotency key of Kvorum',
+    text,
+  ),
+  ...OPEN_OPTIONS,
+} satisfies Options;
+
+type RepairValues = (Values<typeof OPEN_OPTIONS> | Values<typeof RESTART_OPTIONS>) &
+  Partial<Pick<Values<typeof RETRY_OPTIONS>, 'keyless'>>;
 
 const NOTES =
   'The command waits up to --timeout for the owner of the run. After that, the request stays stored, and the exit\n' +
@@ -79,7 +89,7 @@ export const cancel: CommandDeclaration<typeof CANCEL_OPTIONS> = {
   run: ({ args, values, given }) => repair(args, values, given, { action: 'cancel', reason: values.reason }),
 };
 
-export const retry: CommandDeclaration<typeof OPEN_OPTIONS> = {
+export const retry: CommandDeclaration<typeof RETRY_OPTIONS> = {
   name: 'retry',
   summary: 'try a failing step or undo again now',
   description:
@@ -88,13 +98,18 @@ export const retry: CommandDeclaration<typeof OPEN_OPTIONS> = {
     'With a topic and a key in place of FLOW and ID, try the parked event again, like `kvorum kit replay`.\n' +
     EXITS,
   args: ARGS,
-  options: OPEN_OPTIONS,
+  options: RETRY_OPTIONS,
   examples: [
     ['kvorum kit retry orders checkout 42', ''],
     ['kvorum kit retry orders --failed --yes', ''],
+    ['kvorum kit retry orders --flow checkout --keyless charge', 'if charge has a key of its own'],
   ],
   notes: NOTES,
-  run: ({ args, values, given }) => repair(args, values, given, { action: 'retry' }),
+  run: async ({ args, values, given }) => {
+    // In another flow, a step of the same name may have no key at all, and would pay twice.
+    if (values.keyless !== undefined && values.flow === undefined) throw new UsageError('--keyless needs --flow');
+    return await repair(args, values, given, { action: 'retry' });
+  },
 };
 
 const SETTLE_OPTIONS = {
@@ -226,11 +241,13 @@ async function repairSeveral(cells: KitCells, service: string, values: RepairVal
   }
   let waitMs = values.timeout;
   let code: ExitCode = EXIT.ok;
-  const outcomes = await inParallel(runs, async ({ client, flow, id, hasFailed, startedAt }) => {
+  const outcomes = await inParallel(runs, async ({ client, flow, id, hasFailed, startedAt, reason }) => {
     try {
       // A run that has failed since the list must keep its undo.
       const listed = what.action === 'settle' ? { ...what, isUndo: hasFailed } : what;
-      const result = await repairRun(client, { service, flow, id }, listed, { author: localUser(), waitMs, startedAt });
+      // Since the list, the run may have become stuck at another step, which is not safe to repeat.
+      const seen = { startedAt, ...(values.keyless !== undefined && { reason }) };
+      const result = await repairRun(client, { service, flow, id }, listed, { author: localUser(), waitMs, ...seen });
       // Probably no instance runs, and each further request would wait as long.
       if (!result.isApplied) waitMs = 0;
       return { flow, id, ...result };
@@ -256,8 +273,8 @@ async function select(
 ): Promise<SelectedRun[]> {
   const { selectEndedRuns, selectOpenRuns } = await import('../../src/kit/tools.ts');
   const now = Date.now();
-  const { flow, state, failed: isFailed = false, since } = values;
-  const filter = { flow, state, isFailed, since: since === undefined ? undefined : now - since };
+  const { flow, state, failed: isFailed = false, since, keyless: keylessStep } = values;
+  const filter = { flow, state, isFailed, keylessStep, since: since === undefined ? undefined : now - since };
   if (action === 'restart') return await selectEndedRuns(client, service, filter);
   const runs = await selectOpenRuns(client, service, filter);
   const isPointless = (run: SelectedRun): boolean =>

@@ -341,6 +341,27 @@ export function isDoubtOf(step: string, reason: string | null): boolean {
   return reason === doubtReason(step) || reason === doubtReason(step, true);
 }
 
+/**
+ * Ends the stored reason of a run whose step has used no idempotency key: see step-doubt.ts. Do not
+ * reword it: an owner performs a retry only if the stored reason equals its own, and owners of two
+ * versions take turns during a deploy. New advice belongs in `withAdvice`.
+ */
+export const KEYLESS =
+  'It has used no idempotency key, so a repetition may take effect again: ask the provider. ' +
+  'Settle the step if it has taken effect, or else retry it';
+const OWN_KEY =
+  'If the step has a key of its own, give it a retryFor, or continue all such runs with kvorum kit retry --keyless';
+
+/** Returns the stored reason of a stuck run as users see it. */
+export function withAdvice(stuck: string): string {
+  return stuck.endsWith(KEYLESS) ? `${stuck}. ${OWN_KEY}` : stuck;
+}
+
+/** Whether the run waits for an operator because this step has used no idempotency key. */
+export function isKeylessDoubtOf(step: string, reason: string | null): boolean {
+  return reason === withAdvice(`nobody knows whether the step ${step} has taken effect. ${KEYLESS}`);
+}
+
 /** Ends the reason of a held run that refuses a retry. */
 const LATER_STEPS =
   'Later steps may have reversed it, as a refund does. If so, cancel the run. Otherwise settle the step';
@@ -374,7 +395,7 @@ export function haltOf({ stuck }: Pick<RunRecord, 'stuck'>): RunHalt | null {
   if (stuck === undefined) return null;
   return stuck.startsWith(HELD)
     ? { state: 'held', reason: stuck.slice(HELD.length) }
-    : { state: 'stuck', reason: stuck };
+    : { state: 'stuck', reason: withAdvice(stuck) };
 }
 
 /** A value as a reader of its JSON text sees it, and the parts that this text lacks. */

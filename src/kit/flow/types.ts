@@ -132,7 +132,8 @@ export interface StepOptions<T = unknown> extends StepChanges {
   /**
    * The step has an effect that nothing reverses, such as a payout. A strict service then repeats
    * it until its outcome is known, like a step with an undo, so a `catch` gets only a refusal.
-   * A step that has not used its `key` gets only its `attempts`, and then an operator decides.
+   * A step that has not used its `key` gets only its `attempts`, and then an operator decides. If
+   * it has an idempotency key of its own, give it a `retryFor`.
    */
   readonly irreversible?: boolean | undefined;
   /**

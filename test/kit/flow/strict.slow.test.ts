@@ -289,6 +289,18 @@ describe('a step that has not used its key', () => {
     expect([bank.payments, await world.order()]).toMatchObject([payments, { state: 'finished', result: 'r-1' }]);
   });
 
+  test('continues without an operator after a deploy that gives it a retryFor', async () => {
+    const { world, bank } = await payOut({ attempts: 2 }, true);
+    await world.cluster.advance('10s');
+    expect(await world.order()).toMatchObject({ ...WAITING, reason: expect.stringContaining('retryFor') as string });
+    await world.down();
+    const pay = (): number => ++bank.payments;
+    const options = { retryFor: '6h', undo: world.effect('refund') };
+    await world.up((orders) => orders.flow('checkout', (run) => run.step('pay', pay, options)), STRICT);
+    await world.cluster.advance('10s');
+    expect(await world.order()).toMatchObject({ state: 'finished', result: 3 });
+  });
+
   test('is not repeated for a result that cannot be stored', async () => {
     const { world, bank } = await payOut({ attempts: 1 }, true, STRICT, 1n);
     await world.cancel();

@@ -44,6 +44,8 @@ export interface RepairSettings {
   readonly waitMs?: number | undefined;
   /** `startedAt` of the run that the operator has looked at. Another run of the id is refused. */
   readonly startedAt?: number | null | undefined;
+  /** `reason` for which the operator has chosen the run. A run with another reason is refused. */
+  readonly reason?: string | null | undefined;
   readonly environment?: ClientEnvironment | undefined;
 }
 
@@ -83,7 +85,7 @@ export async function repairRun(
   client: RepairClient,
   run: ServiceRun,
   repair: Repair,
-  { author, startedAt, waitMs = WAIT_MS, environment = REAL_ENVIRONMENT }: RepairSettings,
+  { author, startedAt, reason, waitMs = WAIT_MS, environment = REAL_ENVIRONMENT }: RepairSettings,
 ): Promise<RepairResult> {
   const { action } = repair;
   const keys = new ServiceKeys(checkPart('service', run.service));
@@ -98,6 +100,7 @@ export async function repairRun(
     const description = await readRun(client, run);
     if (description === null) throw refuse({ code: 'ERR_NOT_FOUND', message: `${run.service} has no such run` });
     if (startedAt !== undefined && startedAt !== description.startedAt) break;
+    if (reason !== undefined && reason !== description.reason) break;
     if (action === 'cancel' && description.repairs.some((each) => each.action === 'cancel')) return { isApplied: true };
     const refusal = refusalOf(description, action, fields.step);
     if (refusal !== null) throw refuse(refusal);

@@ -6,6 +6,7 @@ import { finalState } from '../record/describe-run.ts';
 import type { RunName } from '../record/describe-run.ts';
 import type { RunState } from '../record/run-description.ts';
 import { listRuns } from '../record/run-list.ts';
+import { isKeylessDoubtOf } from '../records.ts';
 import type { FinishedRun, RunRecord } from '../records.ts';
 
 export interface RunFilter {
@@ -15,6 +16,8 @@ export interface RunFilter {
   readonly isFailed: boolean;
   /** Earliest end of a finished run, or start of an unfinished run, in milliseconds since 1970. */
   readonly since?: number | undefined;
+  /** Only runs that wait for an operator because this step has used no idempotency key. */
+  readonly keylessStep?: string | undefined;
 }
 
 export interface SelectedRun extends RunName {
@@ -51,7 +54,9 @@ export async function selectOpenRuns(client: Client, service: string, filter: Ru
     limit: Infinity,
     now: Infinity,
   });
+  const { keylessStep } = filter;
   const selected = runs
+    .filter(({ reason }) => keylessStep === undefined || isKeylessDoubtOf(keylessStep, reason))
     .filter(({ state, reason }) => !filter.isFailed || (reason !== null && state !== 'held'))
     .filter(({ startedAt }) => (startedAt ?? 0) >= (filter.since ?? 0));
   return await inParallel(selected, async ({ flow, id, state, startedAt, reason }) => {

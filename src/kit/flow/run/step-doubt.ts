@@ -16,7 +16,7 @@
 import { KvorumError } from '../../../errors.ts';
 import { isDeclined } from '../../calls/non-retryable-error.ts';
 import { ABANDONED_EFFECT, KEYLESS_EFFECT, UNDECLARED_EFFECT } from '../doubts.ts';
-import type { KeyUse } from '../records.ts';
+import { KEYLESS, withAdvice, type KeyUse } from '../records.ts';
 import type { OutcomeDoubt, StepOutcome } from './attempts.ts';
 import type { Journal } from './journal.ts';
 import type { DeclaredStep, FailedRun } from './run-types.ts';
@@ -26,9 +26,9 @@ const KEY_MS = 23 * 3_600_000;
 const UNKNOWN = 'nobody knows whether the step';
 const REPEATED = 'It is repeated until it succeeds or is refused';
 const REPEATED_KEYLESS = `${REPEATED}, although it has used no idempotency key. To prevent that, remove its maxPause`;
+/** Ends each reason that asks an operator, also `KEYLESS`. */
 const ASK = 'Settle the step if it has taken effect, or else retry it';
 const FORGOTTEN = `The provider may have forgotten its key, so ask there. ${ASK}`;
-const KEYLESS = `It has used no idempotency key, so a repetition may take effect again: ask the provider. ${ASK}`;
 
 type DoubtedRun = Pick<FailedRun, 'earlierReason' | 'journal' | 'now' | 'report' | 'reportUnknown' | 'save'>;
 
@@ -145,6 +145,6 @@ export class StepDoubt implements OutcomeDoubt {
     void run.save();
     if (reason === run.earlierReason) return;
     run.reportUnknown(this.#name);
-    run.report(new KvorumError('ERR_RUN_STUCK', `the run is stuck: ${reason}`));
+    run.report(new KvorumError('ERR_RUN_STUCK', `the run is stuck: ${withAdvice(reason)}`));
   }
 }

@@ -1,0 +1,71 @@
+/** `kvorum kit retry --keyless` continues the runs whose step has an idempotency key of its own. */
+import { expect, onTestFinished, test } from 'vitest';
+
+import { startNode } from '../../src/index.ts';
+import { service, type Run } from '../../src/kit/index.ts';
+import { repairRun } from '../../src/kit/tools.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
+import { inProcess } from './in-process.ts';
+
+const ORDERS = Array.from({ length: 20 }, (_, n) => `order-${n}`);
+const POLL = { timeout: 30_000 };
+
+test('one command continues the runs of a step with a key of its own, and no other run', async () => {
+  const node = await startNode({ dataDir: testDirectory(), http: { port: 0 } });
+  onTestFinished(() => node.close({ drainTimeoutMs: 0 }));
+  const cluster = node.client();
+  onTestFinished(() => cluster.close());
+  const reports: string[] = [];
+  const shop = service('shop', { cluster, strict: true, onError: (error) => void reports.push(String(error)) });
+  onTestFinished(() => shop.close());
+
+  let isBankDown = true;
+  const calls: string[] = [];
+  const callBank = (run: Run, step: string, isLost = isBankDown): void => {
+    calls.push(`${step} ${run.id}`);
+    if (isLost) throw new Error('socket hang up');
+  };
+  const pay = (run: Run, step: string, isLost?: boolean): Promise<void> =>
+    run.step(step, () => callBank(run, step, isLost), { attempts: 1, undo() {} });
+  const checkout = shop.flow('checkout', async (run) => {
+    if (run.id === 'held') await run.step('mail', ({ key }) => callBank(run, `mail ${key}`), { attempts: 1 });
+    if (run.id === 'other step') await pay(run, 'charge fee');
+    await Promise.all([pay(run, 'charge'), run.id === 'two steps' && run.sleep('1s').then(() => pay(run, 'tip'))]);
+    if (run.id === 'next step') await pay(run, 'payout', true);
+  });
+  const refund = shop.flow('refund', (run) => pay(run, 'charge'));
+  const kit = (line: string) => inProcess(['kit', ...line.split(' ')], { KVORUM_ENDPOINTS: node.url! });
+  const statesOf = (ids: string[]) => Promise.all(ids.map(async (id) => (await shop.run(checkout, id))?.state));
+  const reasonOf = async (id: string) => (await shop.run(checkout, id))?.reason;
+
+  await shop.start();
+  const chosen = [...ORDERS, 'two steps', 'next step'];
+  await Promise.all([...chosen, 'held', 'other step'].map((id) => shop.startRun(checkout, id, undefined)));
+  await shop.startRun(refund, 'other flow', undefined);
+  await expect.poll(() => calls, POLL).toContain('tip two steps');
+  await expect.poll(() => statesOf(chosen), POLL).toEqual(chosen.map(() => 'stuck'));
+  await expect.poll(() => statesOf(['held', 'other step']), POLL).toEqual(['held', 'stuck']);
+  await expect.poll(async () => (await shop.run(refund, 'other flow'))?.state, POLL).toBe('stuck');
+  const reason = await reasonOf('next step');
+  expect(reason).toMatch(/retryFor.*kvorum kit retry --keyless$/u);
+  expect(reports).toContainEqual(expect.stringContaining(reason!));
+
+  isBankDown = false;
+  calls.length = 0;
+  expect(await kit('retry shop --keyless charge --yes')).toMatchObject({ code: 2 });
+  const line = 'retry shop --flow checkout --keyless charge --since 23h --timeout 20s --yes';
+  expect(await kit(line)).toMatchObject({ code: 0 });
+  await expect.poll(() => statesOf(ORDERS), POLL).toEqual(ORDERS.map(() => 'finished'));
+  await expect.poll(() => reasonOf('two steps'), POLL).toContain('the step tip has');
+  await expect.poll(() => reasonOf('next step'), POLL).toContain('the step payout has');
+
+  // Neither the command nor an older list of it reaches the steps at which these runs are now.
+  expect(await kit(line)).toMatchObject({ code: 3 });
+  const listed = { service: 'shop', flow: 'checkout', id: 'next step' };
+  await expect(repairRun(cluster, listed, { action: 'retry' }, { author: 'clerk', reason })).rejects.toThrow(
+    'it has changed meanwhile',
+  );
+  expect(calls.toSorted()).toEqual([...chosen.map((id) => `charge ${id}`), 'payout next step'].toSorted());
+  expect(await statesOf(['held', 'other step'])).toEqual(['held', 'stuck']);
+  expect(await shop.run(refund, 'other flow')).toMatchObject({ state: 'stuck' });
+}, 120_000);
