@@ -38,9 +38,9 @@ export function errorOfAll(errors: readonly unknown[]): KvorumError {
  */
 export function explainNoResource(error: unknown, endpoints: readonly URL[]): unknown {
   const wrong = endpoints.find(({ pathname }) => pathname.length > 1);
-  if (wrong === undefined || !KvorumError.is(error, 'ERR_NOT_FOUND') || !error.message.startsWith('no such resource')) {
-    return error;
-  }
+  if (wrong === undefined || !KvorumError.is(error, 'ERR_NOT_FOUND')) return error;
+  // Nodes of 0.8.0 and earlier send only the message.
+  if (error.details['isUnknownPath'] !== true && !error.message.startsWith('no such resource')) return error;
   const advice = `leave out ${wrong.pathname}, unless a proxy needs it`;
   return new KvorumError('ERR_CONFIG', `${wrong.href} of --endpoints is not the HTTP API of a node: ${advice}`, {
     cause: error,

@@ -14,6 +14,7 @@ import fastify from 'fastify';
 import type { FastifyInstance, HTTPMethods } from 'fastify';
 
 import { KvorumError } from '../errors.ts';
+import { unknownPath } from './problem.ts';
 import type { KvorumNode } from '../api/kvorum-node.ts';
 import { answerClientError } from './client-error.ts';
 import { GuestPort } from './guest/guest-port.ts';
@@ -174,7 +175,7 @@ function answerMethods(context: RequestContext, methods: readonly string[], pref
   if (methods.length === 0) {
     const isNamed = NAMED.test(context.request.url ?? '');
     const advice = isNamed ? '. If a proxy has decoded %2F in a name, use nameEncoding=tilde' : '';
-    context.fail(new KvorumError('ERR_NOT_FOUND', `no such resource; /docs lists all resources${advice}`));
+    context.fail(unknownPath(`; /docs lists all resources${advice}`));
     return;
   }
   const allow = methods.join(', ');

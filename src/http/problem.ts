@@ -39,6 +39,11 @@ export function problemOf(error: KvorumError, requestId: string, status: number 
   return { status, json: `${json}}`, retryAfter: isBusy ? 1 : null };
 }
 
+/** Error for a path without a route. Commands of 0.8.0 and earlier match its first three words. */
+export function unknownPath(advice = ''): KvorumError {
+  return new KvorumError('ERR_NOT_FOUND', `no such resource${advice}`, { details: { isUnknownPath: true } });
+}
+
 /**
  * Converts anything that was thrown to the error for the client. Any error other than a KvorumError
  * is a bug. Its message stays in the log, and the outcome of a write is unknown.

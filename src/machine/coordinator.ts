@@ -16,6 +16,7 @@ import type { At, Holder } from '../lock/types.ts';
 import { ShardTable } from '../shard/shard-table.ts';
 import { isGivenNumber, reusableIdOf } from './first-number.ts';
 import { COUNTERS_FULL, MAX_COUNTERS, MAX_LEASES, MAX_LOCK_RECORDS, MAX_QUEUE } from './limits.ts';
+import { nameInUse } from './refusal-texts.ts';
 import type { RecordTable } from './record-table.ts';
 import { ShardCommands } from './shard-commands.ts';
 import { shardRecords } from './shard-tables.ts';
@@ -304,7 +305,7 @@ export class Coordinator {
     const result = this.locks.acquire({ ...operation, lease }, at);
     switch (result.status) {
       case 'mismatch':
-        return this.#refuse('ERR_INVALID_ARGUMENT', `${name} is in use as a ${result.kind} of ${result.limit}`);
+        return this.#refuse('ERR_INVALID_ARGUMENT', nameInUse(name, result.kind, result.limit));
       case 'held':
         return this.#refuse('ERR_LOCK_HELD', `${name} is held`, {
           ...(kind === 'barrier' ? { entered: this.locks.waiting(name) } : {}),

@@ -20,7 +20,10 @@ const LARGE_BYTES = 16 * 1024;
 const MAX_RETURNED_BYTES = 64 * 1024;
 /** A record of 24 hours may expire this much earlier. That saves a renewal before each commit. */
 const RECORD_SLACK_MS = 60_000;
-/** Refusals of a range condition by a node of 0.7.0 or earlier: over HTTP, and over a stream. */
+/**
+ * Refusals of a range condition by a node of 0.7.0 or earlier: over HTTP, and over a stream. Their
+ * `details` do not tell them from an invalid prefix. Later nodes use the code ERR_FEATURE_LEVEL.
+ */
 const UNKNOWN_CONDITION = /"if\[\d+\]\.prefix" is unknown|^target /u;
 
 export interface Conflict {

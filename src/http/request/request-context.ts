@@ -26,7 +26,7 @@ import { STATUS_HUNG_UP } from '../metrics.ts';
 import { REPLAYED } from './idempotency.ts';
 import { MAX_JSON_BYTES } from '../options.ts';
 import { Pass, type ServedRoute } from './pass.ts';
-import { PROBLEM_TYPE, problemOf, reportable } from '../problem.ts';
+import { PROBLEM_TYPE, problemOf, reportable, unknownPath } from '../problem.ts';
 import { parseQuery, timeoutIn } from './query.ts';
 import type { QueryOf, QuerySpec } from './query.ts';
 import { withNamelessCertificate } from '../tls/refused-certificate.ts';
@@ -230,7 +230,7 @@ export class RequestContext implements BodyReader, Applicant {
     const target = this.#target;
     if (!target.startsWith(KEY_PREFIX)) {
       // The router decodes the path, so /v1/%6Bv/a also gets here. Such prefixes are not supported.
-      throw new KvorumError('ERR_NOT_FOUND', 'no such resource');
+      throw unknownPath();
     }
     const end = target.indexOf('?', KEY_PREFIX.length);
     return keyOfPath(target.slice(KEY_PREFIX.length, end === -1 ? target.length : end), encoding);
@@ -240,7 +240,7 @@ export class RequestContext implements BodyReader, Applicant {
   segment(prefix: string): string {
     const target = this.#target;
     // As in `key`.
-    if (!target.startsWith(prefix)) throw new KvorumError('ERR_NOT_FOUND', 'no such resource');
+    if (!target.startsWith(prefix)) throw unknownPath();
     const rest = target.slice(prefix.length);
     const end = rest.search(/[/?]/u);
     return end === -1 ? rest : rest.slice(0, end);

@@ -119,7 +119,10 @@ export function restoredError(error: StoredError, original?: unknown): Error {
   return restored;
 }
 
-/** Older versions have stored the status of an HTTP response only in the message. */
+/**
+ * Older versions have stored the status of an HTTP response only in the message. Today it is in the
+ * `details` of the stored cause, which takes precedence.
+ */
 function causeOf({ type, message }: StoredError): StoredError | undefined {
   const status = /^the answer to \S+ \S+ has status (\d{3})\b/u.exec(message)?.[1];
   if (type !== 'nonRetryable' || status === undefined) return undefined;

@@ -22,7 +22,7 @@ import { needsOf, needsOfGrant, needsOfLease } from '../../machine/access/needs.
 import { encodePrincipal, type Need } from '../../machine/access/policy.ts';
 import { encodeProposal, featureLevelOf, featureNameOf, isKeepAlive } from '../../machine/command.ts';
 import { featureLevelMessage } from '../../machine/feature-level.ts';
-import { COUNTERS_FULL } from '../../machine/limits.ts';
+import { fieldsOfRefusal } from '../../machine/refusal-texts.ts';
 import type { Machine } from '../../machine/machine.ts';
 import type { Command, CommandResult, Once, Operation } from '../../machine/types.ts';
 import { currentCaller, runAs } from '../platform/caller.ts';
@@ -144,9 +144,8 @@ function refused(result: CommandResult & { ok: false }): KvorumError {
   const { code, message, details } = result;
   // The results of this session are no longer known.
   const outcome = code === 'ERR_SESSION_EXPIRED' ? 'unknown' : 'none';
-  // The state machine knows no load, only full tables. All but the counters empty by themselves.
-  const full = code === 'ERR_OVERLOADED' && { isFull: true, ...(message === COUNTERS_FULL && { isLasting: true }) };
-  return new KvorumError(code, message, { outcome, details: { ...readableHolder(details), ...full, ...replayed } });
+  const fields = fieldsOfRefusal(result);
+  return new KvorumError(code, message, { outcome, details: { ...readableHolder(details), ...fields, ...replayed } });
 }
 
 function readableHolder(details: Readonly<Record<string, unknown>> = {}): Readonly<Record<string, unknown>> {

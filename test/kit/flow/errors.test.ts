@@ -76,6 +76,15 @@ test('an error with many long causes stays short', () => {
   expect(JSON.stringify(storedError(error)).length).toBeLessThan(7000);
 });
 
+test.each(['other words', 'the answer to POST http://bank/charges has status 404'])(
+  'the stored status of a response counts, and not the message %j',
+  (message) => {
+    const cause = new KvorumError('ERR_HTTP_RESPONSE', message, { details: { status: 402 } });
+    const restored = restoredError(storedError(new NonRetryableError(message, { cause })));
+    expect(restored.cause).toMatchObject({ code: 'ERR_HTTP_RESPONSE', details: { status: 402 } });
+  },
+);
+
 test('errors in the journals of other versions are readable', () => {
   const stored = { name: 'KvorumError', message: 'too long', type: 'kvorum' } as const;
   const codes = [undefined, 'ERR_OF_TOMORROW' as ErrorCode];
