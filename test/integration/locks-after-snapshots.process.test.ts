@@ -64,7 +64,7 @@ describe('PostgreSQL', needs('postgres'), () => {
       const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => undefined);
       const db = driver.open(server.url, level);
       try {
-        for (let round = 0; round < 2; round++) await runFenced(db, { name, token: 1 }, work, detectsWriters);
+        for (let round = 0; round < 2; round++) await runFenced(db, { name, token: 1 }, work, { detectsWriters });
         return warn.mock.calls.map(([text]) => text);
       } finally {
         warn.mockRestore();

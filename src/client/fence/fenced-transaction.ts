@@ -2,7 +2,7 @@
 import { invalidOption, KvorumError } from '../../errors.ts';
 import type { Work } from './connection-handle.ts';
 import { hasMethod, isSqlite } from './sql-drivers.ts';
-import { FencedWork } from './fenced-work.ts';
+import { FencedWork, type FenceSettings } from './fenced-work.ts';
 import { inPg, type PgConnection } from './pg-transaction.ts';
 import { inPostgresJs, type Sql } from './postgres-js-transaction.ts';
 import { inSqlite, type Sqlite } from './sqlite-transaction.ts';
@@ -17,19 +17,8 @@ interface Pool {
 /** End of the last task that has asked for its turn, by connection. */
 const lastTurns = new WeakMap<object, Promise<unknown>>();
 
-/**
- * `detectsWriters`: a write fails with SQLSTATE 40001 if its row has changed since the begin.
- * `onResult` is called for each statement that succeeds, before `work` gets its result.
- */
-export async function runFenced(
-  db: object,
-  holder: unknown,
-  work: Work,
-  detectsWriters = false,
-  onResult?: (hasRows: boolean) => void,
-): Promise<unknown> {
-  const fenced = new FencedWork(db, holder, detectsWriters);
-  fenced.onResult = onResult;
+export async function runFenced(db: object, holder: unknown, work: Work, settings?: FenceSettings): Promise<unknown> {
+  const fenced = new FencedWork(db, holder, settings);
   if (typeof work !== 'function') throw invalidOption('work', 'must be a function');
   fenced.guard();
   const has = (method: string): boolean => hasMethod(db, method);

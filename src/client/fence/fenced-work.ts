@@ -3,7 +3,7 @@ import { mayLock, statementsOf, takesLock } from '../../base/sql-statements.ts';
 import { warn } from '../../base/warning.ts';
 import { invalidOption, KvorumError } from '../../errors.ts';
 import type { HandleOwner } from './connection-handle.ts';
-import { checkFence, claimInSqlite, CLAIMS, type TokenHolder } from './fence.ts';
+import { checkFence, CHECKS, claimInSqlite, CLAIMS, MARKED_CHECK, valuesOf, type TokenHolder } from './fence.ts';
 import { withDeadline } from './late-answers.ts';
 import { claimInPostgres } from './postgres-claim.ts';
 import { isInTransaction, type PostgresDatabase, type SqliteDatabase } from './sql-drivers.ts';
@@ -43,16 +43,33 @@ const defaultLevels = new WeakMap<object, unknown>();
 /** Databases for which `LOCK_AFTER_SNAPSHOT` was emitted. */
 const warned = new WeakSet<object>();
 
+/** The needs of entities, which `withFence` does not have. */
+export interface FenceSettings {
+  /** A write fails with SQLSTATE 40001 if its row has changed since the begin. */
+  readonly detectsWriters?: boolean;
+  /** The check of the fence has no parameters, which saves a round trip on either driver. */
+  readonly inlinesCheck?: boolean;
+  /** Called for each statement that succeeds, before the function gets its result. */
+  readonly onResult?: (hasRows: boolean) => void;
+}
+
 export class FencedWork implements HandleOwner {
   readonly holder: object;
-  onResult: ((hasRows: boolean) => void) | undefined;
+  readonly onResult: FenceSettings['onResult'];
   readonly #db: object;
   readonly #holders: readonly TokenHolder[];
   readonly #detectsWriters: boolean;
+  readonly #inlinesCheck: boolean;
   /** The transaction has one snapshot only because of `#detectsWriters`. */
   #hasRaisedLevel = false;
 
-  constructor(db: object, holder: unknown, detectsWriters = false) {
+  constructor(
+    db: object,
+    holder: unknown,
+    { detectsWriters = false, inlinesCheck = false, onResult }: FenceSettings = {},
+  ) {
+    this.onResult = onResult;
+    this.#inlinesCheck = inlinesCheck;
     this.#db = db;
     this.#detectsWriters = detectsWriters;
     this.#holders = holdersOf(holder);
@@ -95,6 +112,19 @@ export class FencedWork implements HandleOwner {
     return `isolation level ${level}`;
   }
 
+  /**
+   * Returns the check with its values in its text. Null unless the claim has shown a real server,
+   * because a mock may know only the statements with parameters.
+   */
+  inlineCheck(): string | null {
+    const [holder] = this.#holders as [TokenHolder];
+    if (!this.#inlinesCheck || this.#holders.length > 1 || CHECKS.known.get(holder) !== MARKED_CHECK) return null;
+    const values = valuesOf(holder).map((value) =>
+      typeof value === 'string' ? `E'${value.replaceAll(/['\\]/gu, '$&$&')}'` : String(value),
+    );
+    return MARKED_CHECK.replaceAll(/\$(\d)/gu, (_, position: string) => values[Number(position) - 1]!);
+  }
+
   /** Warns once for each database of a lock that protects later reads only at the default level. */
   noteStatement(text: string): void {
     if (!this.#hasRaisedLevel || !mayLock(text) || warned.has(this.#db)) return;
@@ -115,10 +145,15 @@ export class FencedWork implements HandleOwner {
     }
   }
 
-  /** Checks the fences and calls `work`. Resolves if the transaction may be committed. */
-  async run(connection: PostgresDatabase, gate: StatementGate, work: () => unknown): Promise<unknown> {
+  /** Checks the fences, unless `isChecked`, and calls `work`. Resolves if a commit may follow. */
+  async run(
+    connection: PostgresDatabase,
+    gate: StatementGate,
+    work: () => unknown,
+    isChecked = false,
+  ): Promise<unknown> {
     try {
-      for (const holder of this.#holders) {
+      for (const holder of isChecked ? [] : this.#holders) {
         await checkFence(connection, holder).catch((error: unknown) => this.#checkFailed(error));
       }
       const result = await work();

@@ -57,9 +57,9 @@ export async function inPg(
     let isCommitOpen = false;
     try {
       await fenced.claim(connection);
-      const modes = await fenced.modes(async (text) => (await connection.query(text)).rows);
-      await connection.query(`begin ${modes}`.trimEnd());
-      const result = await fenced.run(connection, gate, () => withHandle(connection, fenced, gate, wrap, work));
+      const isChecked = await begin(connection, fenced);
+      const call = (): unknown => withHandle(connection, fenced, gate, wrap, work);
+      const result = await fenced.run(connection, gate, call, isChecked);
       isCommitOpen = breaks.length === 0;
       if ((await connection.query('commit')).command !== 'ROLLBACK') return result;
       isCommitOpen = false;
@@ -87,6 +87,14 @@ export async function inPg(
     if (!isBroken) connection.off?.('error', noteBreak);
     release?.(isBroken || isInTransaction(connection) === true);
   }
+}
+
+/** Resolves with true if the fence has been checked too. A second check explains a refusal. */
+async function begin(connection: PgConnection, fenced: FencedWork): Promise<boolean> {
+  const text = `begin ${await fenced.modes(async (show) => (await connection.query(show)).rows)}`.trimEnd();
+  const check = fenced.inlineCheck();
+  const results: unknown = await connection.query(check === null ? text : `${text}; ${check}`);
+  return check !== null && (results as readonly { readonly rows: readonly unknown[] }[])[1]?.rows.length === 1;
 }
 
 /**

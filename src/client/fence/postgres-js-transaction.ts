@@ -88,7 +88,9 @@ async function inTransaction(
     return await begin(async (scope) => {
       try {
         const handle = scopeHandle(scope, gate);
-        const result = await fenced.run(handle, gate, () => awaitAll(work(handle as never)));
+        const check = fenced.inlineCheck();
+        const isChecked = check !== null && (await handle.unsafe(check)).length === 1;
+        const result = await fenced.run(handle, gate, () => awaitAll(work(handle as never)), isChecked);
         isCommitOpen = true;
         return result;
       } catch (error) {

@@ -29,7 +29,7 @@ const REACTION_TURNS = 100;
 export interface Committer {
   /** Throws if the holder knows that it has lost its lock or shard. */
   guard(): void;
-  onResult?: ((hasRows: boolean) => void) | undefined;
+  readonly onResult?: ((hasRows: boolean) => void) | undefined;
   commitFailed(error: unknown): void;
   /** Gets the text of each statement on PostgreSQL. */
   noteStatement(text: string): void;

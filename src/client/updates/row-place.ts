@@ -202,8 +202,9 @@ export class RowPlace implements ValuePlace {
       const message = `the database has not answered for ${JSON.stringify(this.#id)} within ${SILENCE_MS} ms`;
       silence.reject(new KvorumError('ERR_TIMEOUT', message, { outcome: 'unknown' }));
     });
+    const inlinesCheck = this.store.soleWriter === true;
     const onResult = (hasRows: boolean): void => void (this.#hasRows ||= hasRows);
-    const result = runFenced(this.store.db, this.#shard, work, detectsWriters, onResult);
+    const result = runFenced(this.store.db, this.#shard, work, { detectsWriters, inlinesCheck, onResult });
     return (await Promise.race([result, silence.promise]).finally(cancel)) as T;
   }
 }

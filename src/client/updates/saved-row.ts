@@ -29,9 +29,12 @@ export async function rowToSave(
   bytes: Uint8Array,
   mayBeOutput = true,
 ): Promise<unknown> {
-  const next: unknown = JSON.parse(textOf(bytes)!);
-  if (!hasSchema(codec) && isPlainData(loaded)) return next;
+  const text = textOf(bytes)!;
+  const next: unknown = JSON.parse(text);
+  const isPlain = isPlainData(loaded);
+  if (!hasSchema(codec) && isPlain) return next;
   const output = await decoded(codec, bytes, id);
+  if (isPlain && isPlainData(output) && JSON.stringify(output) === text) return output;
   const parts = collect(new Map(), loaded, '');
   const meant: unknown = JSON.parse(comparableText(output));
   // A schema that turns euros into cents would do so again with a saved output.

@@ -243,6 +243,33 @@ describe('entities in PostgreSQL', needs('postgres'), () => {
     expect(warnings()).toEqual([[expect.stringContaining('soleWriter: true'), 'KvorumWarning']]);
   });
 
+  test('a sole writer needs three round trips of pg for an update', async () => {
+    const db = new pg.Pool({ connectionString: server.url, max: 1 });
+    onTestFinished(() => db.end());
+    const lists = (await join()).entities({ ...tableIn(db), soleWriter: true });
+    await lists.update('1', () => [1]);
+    const connection = await db.connect();
+    const query = vi.spyOn(connection, 'query');
+    connection.release();
+    await lists.update('1', () => [2]);
+    expect(query).toHaveBeenCalledTimes(3);
+  });
+
+  test.for(['pg', 'postgres'])(
+    'on %s, a newer claim refuses a sole writer, whatever its space is called',
+    async (driver) => {
+      const client = node.client().scoped(String.raw`o'neil\$2/`);
+      onTestFinished(() => client.close());
+      const instance = await client.shards(driver).join({ shards: 16 });
+      await expect.poll(() => instance.owned).toHaveLength(16);
+      const lists = instance.entities({ ...(driver === 'pg' ? tableIn(pool) : tableOfPostgresJs()), soleWriter: true });
+      await lists.update('1', () => [1]);
+      await pool.query('update kvorum_fence set token = token + 1');
+      await expect(lists.update('1', () => [2])).rejects.toMatchObject({ code: 'ERR_SHARD_LOST' });
+      expect(await stored('1')).toEqual([1]);
+    },
+  );
+
   test('a sole writer answers a read from memory while its database is away', async () => {
     await pool.query(SAVE, [1, [7]]);
     const db = new pg.Pool({ connectionString: server.url });

@@ -118,8 +118,8 @@ export const updates = inArea('shards', [
     name: 'entity-overwrites-a-row',
     file: 'src/client/updates/row-place.ts',
     about: 'The save of a row detects other writers.',
-    find: 'work, detectsWriters,',
-    replace: 'work, false,',
+    find: '{ detectsWriters,',
+    replace: '{ detectsWriters: false,',
   },
   {
     name: 'entity-never-grows-old',
