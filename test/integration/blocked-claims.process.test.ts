@@ -10,7 +10,7 @@ import pg from 'pg';
 import Cursor from 'pg-cursor';
 import postgres from 'postgres';
 import postgres3 from 'postgres-3';
-import { afterAll, beforeAll, describe, expect, test, type TestContext } from 'vitest';
+import { afterAll, beforeAll, describe, expect, test, vi, type TestContext } from 'vitest';
 
 import { CHECKS } from '../../src/client/fence/fence.ts';
 import { checkFence, claimFence, FENCE_SQL, withFence, type TokenHolder } from '../../src/client/index.ts';
@@ -97,11 +97,25 @@ describe('PostgreSQL', needs('postgres'), () => {
       return rows.length;
     };
     const [usual, strict] = [await client(context), await client(context, { user: 'blue', database: 'strict' })];
-    for (let round = 0; round < 2; round++) expect([await marksOf(usual), await marksOf(strict)]).toEqual([2, 0]);
     const texts: string[] = [];
     const mock = { query: async (text: string) => (texts.push(text), { rows: [{ token: 1 }] }) };
     await checkFence(mock, { name: 'checked', token: 1 });
     expect(texts).toEqual([FENCE_SQL.postgres.check]);
+    for (let round = 0; round < 2; round++) expect([await marksOf(strict), await marksOf(usual)]).toEqual([0, 2]);
+    const next = await client(context);
+    const query = vi.spyOn(next, 'query');
+    expect([await marksOf(next), query.mock.calls.length]).toEqual([2, 5]);
+  });
+
+  test('an imitation of PostgreSQL that lacks the functions of the marks can claim and check', async () => {
+    CHECKS.last = FENCE_SQL.postgres.check;
+    const plain: readonly string[] = Object.values(FENCE_SQL.postgres);
+    const query = async (text: string): Promise<{ rows: object[] }> => {
+      if (!plain.includes(text)) throw new Error('function hashtextextended(text,integer) does not exist');
+      return { rows: [{ set_config: '5000' }] };
+    };
+    await expect(checkFence({ query }, { name: 'imitated', token: 1 })).resolves.toBeUndefined();
+    await expect(claimFence({ query }, { name: 'imitated', token: 1 })).resolves.toBeUndefined();
   });
 
   describe.concurrent('a claim', () => {
@@ -177,13 +191,16 @@ describe('PostgreSQL', needs('postgres'), () => {
       expect([await countOf('unmarked'), await isCommitted]).toEqual([1, true]);
     });
 
-    test('names a forgotten session, even if a holder waits behind it', async (context) => {
+    test('names a forgotten session, even if a holder waits behind it and another fence is busy', async (context) => {
       await admin.query('create database forgotten');
       const open = (): Promise<pg.Client> => client(context, { database: 'forgotten' });
       const [forgotten, earlier, next] = [await open(), await open(), await open()];
       await forgotten.query(FENCE_SQL.table);
       await forgotten.query(FENCE_SQL.postgres.claim, ['forgotten', -1, 33]);
-      await forgotten.query('begin; select from kvorum_fence for update');
+      const busy = await open();
+      await busy.query('create table book (name text)');
+      await hold(busy, 'busy', 100);
+      await forgotten.query("begin; select from kvorum_fence where space = 'forgotten' for update");
       const check = earlier.query(FENCE_SQL.postgres.check, ['forgotten', -1, 33]);
       await expect(claimFence(next, { name: 'forgotten', token: 34 })).rejects.toMatchObject({ code: 'ERR_TIMEOUT' });
       await forgotten.query('rollback');
@@ -224,6 +241,24 @@ describe('PostgreSQL', needs('postgres'), () => {
         await expect.poll(() => db.getTransactionStatus(), { timeout: LIMIT_MS + SLACK_MS }).toBe('I');
         await claimFence(db, { name, token: 34 });
         expect(await countOf(name)).toBe(0);
+      });
+
+      test('is closed if the server does not respond to the rollback itself', async (context) => {
+        const db = await client(context);
+        const ended = new Promise((resolve) => db.once('end', () => resolve('ended')));
+        await fail(db, 'silent', async () => void db.connection.stream.cork());
+        db.connection.stream.uncork();
+        expect(await ended).toBe('ended');
+      });
+
+      test('rolls back once, and so leaves the next transaction of its program alone', async (context) => {
+        const db = await client(context);
+        // A spy would be reset by the concurrent tests.
+        const [send, sent] = [db.query.bind(db) as (...args: unknown[]) => unknown, [] as string[]];
+        db.query = ((...args: unknown[]) => (sent.push(JSON.stringify(args[0])), send(...args))) as never;
+        await fail(db, 'once', startSleep);
+        await claimFence(db, { name: 'once', token: 34 });
+        expect(sent.filter((text) => text.includes('rollback'))).toHaveLength(1);
       });
 
       test('has its connection if a cursor was still being read', async (context) => {

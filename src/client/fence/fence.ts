@@ -4,7 +4,7 @@
  */
 import { invalidOption, KvorumError } from '../../errors.ts';
 import { connectionOfOrm } from './orm-connection.ts';
-import { hasMethod, isInTransaction, isSqlite } from './sql-drivers.ts';
+import { hasMethod, isInTransaction, isSqlite, isUnknownSql } from './sql-drivers.ts';
 import type { PostgresDatabase, SqliteDatabase } from './sql-drivers.ts';
 
 /**
@@ -67,7 +67,7 @@ export const MARKS = `pg_try_advisory_xact_lock_shared(~hashtextextended('kvorum
 export const MARKED_CHECK = FENCE_SQL.postgres.check.replace('\n  from', `,\n    ${MARKS}\n  from`);
 const MAY_MARK = "select 1 as one where has_function_privilege('pg_try_advisory_xact_lock_shared(bigint)', 'execute')";
 
-/** The check that the database permits, by holder or connection. `last`: of the last claim. */
+/** The check that the database permits, by holder or connection. `last`: the newest one. */
 export const CHECKS = { known: new WeakMap<object, string>(), last: FENCE_SQL.postgres.check as string };
 
 /** The token with which a holder has claimed its fence, by database. */
@@ -132,9 +132,13 @@ async function checkInPostgres(given: object, holder: TokenHolder): Promise<void
  * statement would abort the caller's transaction.
  */
 async function markIfPermitted(db: PostgresDatabase, values: unknown[]): Promise<void> {
-  const mayMark = (await rowInPostgres(db, MAY_MARK, [])) !== undefined;
+  const unlessUnknown = (error: Error): unknown => (isUnknownSql(error) ? undefined : Promise.reject(error));
+  const mayMark = (await rowInPostgres(db, MAY_MARK, []).catch(unlessUnknown)) !== undefined;
   CHECKS.known.set(db, mayMark ? MARKED_CHECK : FENCE_SQL.postgres.check);
-  if (mayMark) await rowInPostgres(db, MARKED_CHECK, values);
+  if (!mayMark) return;
+  // An ORM has a new object for each transaction, and should not ask each time.
+  CHECKS.last = MARKED_CHECK;
+  await rowInPostgres(db, MARKED_CHECK, values);
 }
 
 /**

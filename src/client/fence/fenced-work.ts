@@ -49,8 +49,8 @@ export interface FenceSettings {
   readonly detectsWriters?: boolean;
   /** The check of the fence has no parameters, which saves a round trip on either driver. */
   readonly inlinesCheck?: boolean;
-  /** Called for each statement that succeeds, before the function gets its result. */
-  readonly onResult?: (hasRows: boolean) => void;
+  /** Gets the rows of each statement before the function does. SQLite's `get` gives no list. */
+  readonly onResult?: (rows: unknown) => void;
 }
 
 export class FencedWork implements HandleOwner {

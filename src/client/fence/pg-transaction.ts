@@ -69,15 +69,17 @@ export async function inPg(
       isCommitOpen &&= !isIdleTimeout(error);
       if (isCommitOpen) fenced.commitFailed(error);
       // After a failed claim, the statement only shows whether the connection still works.
+      const written = connection.connection?.stream?.bytesWritten;
       const isDropped = connection.query('rollback').then(
         () => false,
         (cause: unknown) => (noteBreak(cause), isQueryTimeout(cause)),
       );
+      const isQueued = written !== undefined && written === connection.connection?.stream?.bytesWritten;
       const isSilent = watchTraffic(connection);
       const isLate = await withDeadline(isDropped, ROLLBACK_MS, () => true);
       // A pool destroys the connection when it is released, and the server rolls back.
       if (isPooled) isAbandoned = isLate;
-      else if (isLate) rollBackLater(connection, gate, isSilent);
+      else if (isLate) rollBackLater(connection, isDropped, () => isSilent() && (!isQueued || gate.streams.size > 0));
       if (breaks.length > 0 && !isCommitOpen) fenced.explainBreak(breaks.find(isIdleTimeout) ?? error);
       throw error;
     }
@@ -100,23 +102,22 @@ async function begin(connection: PgConnection, fenced: FencedWork): Promise<bool
 /**
  * Leaves a rollback in the queue of the program's own connection, ahead of its next statements.
  *
- * A slow statement ends sooner or later, but a cursor or stream that nobody reads blocks the
- * connection permanently. So the connection is closed if one is open and no byte has moved for
- * `ROLLBACK_MS`. `isSilent` tells that.
+ * A slow statement ends sooner or later. But the connection is closed if `isStuck`: no byte has
+ * moved for `ROLLBACK_MS`, although the rollback was sent, or while a cursor or stream is open.
  */
-function rollBackLater(connection: PgConnection, gate: StatementGate, isSilent: () => boolean): void {
+function rollBackLater(connection: PgConnection, isDropped: PromiseLike<boolean>, isStuck: () => boolean): void {
   const closeIfStuck = (): void => {
-    if (isSilent() && gate.streams.size > 0) void connection.end?.();
+    if (isStuck()) void connection.end?.();
   };
   const timer = setInterval(closeIfStuck, ROLLBACK_MS);
   const stop = (): void => (clearInterval(timer), void ROLLING_BACK.delete(connection));
   // A successor may end the session meanwhile.
   connection.on?.('error', stop);
   ROLLING_BACK.add(connection);
-  // After its `query_timeout`, `pg` drops the first rollback without having sent it. This one fails
+  // After its `query_timeout`, `pg` drops a rollback without having sent it. The second one fails
   // only on a broken connection, whose next statement reports that.
-  void connection
-    .query({ text: 'rollback', query_timeout: NO_TIMEOUT_MS })
+  void isDropped
+    .then((isNeeded) => (isNeeded ? connection.query({ text: 'rollback', query_timeout: NO_TIMEOUT_MS }) : null))
     .then(() => (stop(), connection.off?.('error', stop)), stop);
   closeIfStuck();
 }
@@ -174,7 +175,7 @@ function query(gate: StatementGate | null, send: Call, [first, ...rest]: unknown
     else send(...args, (error: Error | null, rows: unknown) => (error ? reject(error) : resolve(rows)));
   });
   // The caller must see the refusal of a late statement, even as an unhandled rejection.
-  if (gate?.hasEnded === false) gate.track(result, (done) => gate.noteRows(rowsOf(done)));
+  if (gate?.hasEnded === false) gate.track(result, (done) => gate.committer.onResult?.(rowsOf(done)));
   return callback === undefined ? result : void result.then((rows) => callback(null, rows), callback);
 }
 

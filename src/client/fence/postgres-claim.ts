@@ -14,7 +14,7 @@ import { KvorumError } from '../../errors.ts';
 import { claimInTransaction, connectionOf, FENCE_SQL, nameOf, newestInPostgres, noteClaim } from './fence.ts';
 import { CHECKS, MARKED_CHECK, MARKS, refusal, rowInPostgres, valuesOf, type TokenHolder } from './fence.ts';
 import { rollbackEnded, withDeadline } from './late-answers.ts';
-import { hasSqlState, isInTransaction, isQueryTimeout, type PostgresDatabase } from './sql-drivers.ts';
+import { hasSqlState, isInTransaction, isQueryTimeout, isUnknownSql, type PostgresDatabase } from './sql-drivers.ts';
 
 /** Sends a statement with the parameters space, shard and token, and resolves with its row. */
 type Ask = (text: string) => Promise<unknown>;
@@ -51,7 +51,7 @@ const LOCKS = `with locks as (
     select pid, mode from locks join pg_class on pg_class.oid = relation
     where granted and reltype = pg_typeof((select fence from kvorum_fence fence limit 1))
   ), claim as (select hashtextextended('kvorum ' || $1::text, $2::int) as fence, $3::bigint as token),
-  marks as (select pid, key from locks where locktype = 'advisory' and objsubid = 1),
+  marks as (select pid, key, mode from locks where locktype = 'advisory' and objsubid = 1),
   earlier as (
     select pid from marks, claim where key = ~fence
     intersect select pid from marks, claim where (key # fence) between 0 and token - 1
@@ -61,9 +61,13 @@ const PIDS = "string_agg(distinct pid::text, ', ')";
 const WAIT_BEGAN = `now() - interval '${CLAIM_WAIT_MS} ms'`;
 /** The server hides the age of another login's transaction. */
 const OLD = `where pid not in (select pid from pg_stat_activity where xact_start > ${WAIT_BEGAN})`;
-/** Long transactions that have checked a fence, and are not stuck on their client or a lock. */
+/**
+ * Long transactions that may have checked this fence, and are not stuck on their client or a lock.
+ * A session with the marks of another fence does not block the claim.
+ */
 const WORKING = `select ${PIDS} from users join pg_stat_activity using (pid)
   where mode = 'RowShareLock' and xact_start <= ${WAIT_BEGAN}
+    and pid not in (select pid from marks where marks.mode = 'ShareLock' except select pid from marks, claim where key = ~fence)
     and (coalesce(wait_event_type, '') not in ('Client', 'Lock') or state_change > ${WAIT_BEGAN})`;
 
 export async function claimInPostgres(given: object, holder: TokenHolder): Promise<void> {
@@ -83,7 +87,7 @@ export async function claimInPostgres(given: object, holder: TokenHolder): Promi
     try {
       if ((await ask(isMarked ? MARKED_CLAIM : FENCE_SQL.postgres.claim)) !== undefined) return note();
     } catch (error) {
-      if (isMarked && hasSqlState(error, INSUFFICIENT_PRIVILEGE)) {
+      if (isMarked && (hasSqlState(error, INSUFFICIENT_PRIVILEGE) || isUnknownSql(error))) {
         isMarked = false;
         continue;
       }

@@ -49,7 +49,7 @@ class SocketGate extends StatementGate {
   watch(query: Promise<unknown>): void {
     void Promise.prototype.then.call(
       query,
-      (rows) => this.noteRows(rows),
+      (rows) => this.committer.onResult?.(rows),
       (error: Error) => this.failed(error),
     );
   }

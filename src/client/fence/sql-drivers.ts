@@ -52,6 +52,11 @@ export function isQueryTimeout(error: unknown): boolean {
   return hasCause(error, ({ message }) => String(message).endsWith('Query read timeout'));
 }
 
+/** Whether an imitation of PostgreSQL, such as pg-mem, lacks a function or a part of the syntax. */
+export function isUnknownSql(error: unknown): boolean {
+  return hasCause(error, ({ message }) => /function \S+ does not exist|failed to parse/u.test(String(message)));
+}
+
 /** Tests an error, and the errors that an ORM has wrapped in it. */
 function hasCause(error: unknown, test: (fields: Readonly<Record<string, unknown>>) => boolean, depth = 4): boolean {
   if (depth === 0 || typeof error !== 'object' || error === null) return false;

@@ -72,14 +72,12 @@ function sqliteHandle(db: Sqlite, gateOf: GateOf): never {
     const onCall: Intercept = (name, method, args) => {
       if (!EXECUTING.has(name)) return method(...args);
       const text = prepared ?? (args[0] as readonly string[]).join('?');
+      if (prepared !== null && !Object.hasOwn(statement as object, name)) refuseShift(statement as object, args[0]);
       const gate = gateOf();
       // A late branch may still read.
       const admitted = gate === null || (gate.hasEnded && onlyReads(text)) ? text : gate.admit(text);
-      const result =
-        admitted === text
-          ? method(...args.map(bindable))
-          : (db.prepare(admitted) as Record<PropertyKey, Call>)[name]!();
-      gate?.noteRows(result);
+      const result = admitted === text ? method(...args) : (db.prepare(admitted) as Record<PropertyKey, Call>)[name]!();
+      gate?.committer.onResult?.(result);
       return name === 'iterate' ? rowsHandle(result as Iterator<unknown>, text, handle) : result;
     };
     const parent = { name: prepared === null ? 'db' : 'database', handle: connection };
@@ -100,11 +98,16 @@ function sqliteHandle(db: Sqlite, gateOf: GateOf): never {
 }
 
 /**
- * No driver binds a Date. As the first value, `node:sqlite` even takes it for an object of named
- * values, and silently shifts the others.
+ * `node:sqlite` refuses to bind an object such as a Date, except as the first value. It takes that
+ * for an object of named values, and silently shifts the others, so an update finds no row.
  */
-function bindable(value: unknown): unknown {
-  return value instanceof Date ? value.toISOString() : value;
+function refuseShift(statement: object, first: unknown): void {
+  const { toJSON } = (typeof first === 'object' && !ArrayBuffer.isView(first) ? (first ?? {}) : {}) as {
+    toJSON?: Call;
+  };
+  if (typeof toJSON !== 'function' || statement.constructor.name !== 'StatementSync') return;
+  if (typeof toJSON.call(first) === 'object') return;
+  throw new TypeError('SQLite cannot bind the object that is the first value of the statement: pass its text');
 }
 
 function onlyReads(text: string): boolean {

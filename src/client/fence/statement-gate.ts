@@ -29,7 +29,7 @@ const REACTION_TURNS = 100;
 export interface Committer {
   /** Throws if the holder knows that it has lost its lock or shard. */
   guard(): void;
-  readonly onResult?: ((hasRows: boolean) => void) | undefined;
+  readonly onResult?: ((rows: unknown) => void) | undefined;
   commitFailed(error: unknown): void;
   /** Gets the text of each statement on PostgreSQL. */
   noteStatement(text: string): void;
@@ -95,11 +95,6 @@ export class StatementGate {
     if (!this.#hasEnded && mayControl(text) && statementsOf(text, this.#dialect).some(isControl))
       this.#refuse('a cursor, stream or batch cannot begin or end a transaction');
     this.admit(text);
-  }
-
-  /** Reports the rows of a statement. A result that is no list may be a row, or stand for rows. */
-  noteRows(rows: unknown): void {
-    this.committer.onResult?.(Array.isArray(rows) ? rows.length > 0 : rows !== undefined && rows !== null);
   }
 
   /** Makes `settle` wait for an admitted statement. */

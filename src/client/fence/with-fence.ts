@@ -49,8 +49,8 @@ export function claimFence(db: object, holder: TokenHolder): void | Promise<void
  * - A `commit` or `rollback` without a `begin` must be the last statement. It takes effect at once,
  *   and stands even if the call then rejects.
  * - A rollback waits 5 s for running statements, cursors and COPY. A pool of `pg` then replaces
- *   the connection. A single client rolls back later, and is closed only if a cursor or stream is
- *   open and silent. After a return, cursors and COPY have 30 s to end.
+ *   the connection. A single client rolls back later, and is closed only if it is silent without
+ *   a running statement. After a return, cursors and COPY have 30 s to end.
  *
  * Rejects with ERR_LOCK_LOST or ERR_SHARD_LOST, or with ERR_TIMEOUT if the claim is blocked or
  * PostgreSQL has ended an idle transaction. It has then written nothing, unless `work` has

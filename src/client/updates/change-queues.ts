@@ -34,8 +34,8 @@ export interface ChangeRequest {
   readonly codec: Codec<unknown, never>;
   /** Null only reads. */
   readonly change: ((value: never) => unknown) | null;
-  /** The option `replace`. */
-  readonly isReplacing?: boolean;
+  /** The option of `update`. */
+  readonly replace?: boolean | undefined;
   readonly timeoutMs: number;
   readonly signal?: AbortSignal | undefined;
 }
@@ -43,6 +43,8 @@ export interface ChangeRequest {
 type Answer = { readonly value: unknown } | { readonly error: unknown };
 
 interface Call extends ChangeRequest {
+  /** The change as the user has given it. */
+  readonly original: ChangeRequest['change'];
   readonly deadline: number;
   /** The call is part of a commit that has no outcome yet. */
   isTaken: boolean;
@@ -72,6 +74,7 @@ export class ChangeQueues {
     const call: Call = {
       ...request,
       change: inContextOfCaller(request.change),
+      original: request.change,
       deadline: this.#environment.now() + timeoutMs,
       isTaken: false,
       answer: (answer) => {
@@ -204,7 +207,7 @@ async function applyAll(
     if (!queue.has(call)) continue;
     if (bytes !== undefined) {
       if (next !== null && size >= LARGE_BYTES && (bytes?.length ?? 0) < size) break;
-      isChanged ||= call.isReplacing === true || !isEqual(bytes, before.bytes);
+      isChanged ||= call.replace === true || !isEqual(bytes, before.bytes);
       next = { bytes, contentType: call.codec.contentType, lease: bytes && before.lease, isChanged };
     }
     call.isTaken = true;
@@ -215,7 +218,7 @@ async function applyAll(
 }
 
 async function apply(
-  { change, codec, key, isReplacing }: Call,
+  { change, codec, key, replace, original }: Call,
   before: Uint8Array | null,
 ): Promise<{ readonly answer: Answer; readonly bytes?: Uint8Array | null }> {
   try {
@@ -223,7 +226,7 @@ async function apply(
     if (change === null) return { answer: { value } };
     const checked = (given: unknown): unknown => checkResult(change(given as never));
     const bytes = await (isJsonCodec(codec)
-      ? changeJson({ key, codec, change: checked, isReplacing }, before, value)
+      ? changeJson({ key, codec, change: checked, replace, original }, before, value)
       : bytesOf(codec, checked(value)));
     return { answer: { value: await copyOf(codec, bytes, key) }, bytes };
   } catch (error) {

@@ -18,7 +18,8 @@ export interface UpdateOptions extends Omit<CallOptions, 'once'> {
   /**
    * Stores exactly the result of the function, with the defaults of the schema that are in it. This
    * erases the stored fields that the schema does not know. An entity in a database is saved even
-   * if nothing has changed. Default: false.
+   * if nothing has changed. By default, the unknown fields stay, with one process warning if the
+   * function returns a new object instead of a copy. `false` keeps them without that warning.
    */
   readonly replace?: boolean | undefined;
 }

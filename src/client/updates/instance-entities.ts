@@ -20,7 +20,7 @@ import { OwnWrites } from './own-writes.ts';
 import { RowPlace } from './row-place.ts';
 import { ValueCache, type Freshness } from './value-cache.ts';
 
-type Limits = Pick<ChangeRequest, 'timeoutMs' | 'signal' | 'isReplacing'>;
+type Limits = Pick<ChangeRequest, 'timeoutMs' | 'signal' | 'replace'>;
 
 /** Runs `call` at the owner of `id`, as `ShardInstance.run` does. */
 type RunAtOwner = (id: string, call: (shard: Ownership) => Promise<unknown>, limits: Limits) => Promise<unknown>;

@@ -33,12 +33,19 @@ import {
   readingOf,
 } from './json-values.ts';
 import { elementsOf, hiddenFields, hidesData, matchElements, originAt, type Origin } from './value-origins.ts';
-import { WatchedObject } from './watched-object.ts';
+
+/** The usual ways to copy an object, also after a compiler. They decide only about a warning. */
+const COPYING = /\.\.\.|spread|clone|assign/iu;
 
 let hasWarned = false;
 
 /** Parts of a result that the function has not touched: all of it, or some of its fields. */
 type Untouched = true | Readonly<Record<string, unknown>> | readonly unknown[] | undefined;
+
+interface StoredList {
+  readonly elements: readonly Origin[];
+  readonly hasMarks: boolean;
+}
 
 interface Merged {
   readonly value: unknown;
@@ -49,35 +56,48 @@ export interface JsonChange {
   readonly key: string;
   readonly codec: Codec<unknown, never>;
   readonly change: (value: unknown) => unknown;
-  readonly isReplacing?: boolean | undefined;
+  /** The option of `update`. */
+  readonly replace?: boolean | undefined;
+  /** The user's function, which `change` calls. */
+  readonly original?: object | null | undefined;
 }
 
 /** Calls the change with `value`, which is `before` decoded. Gives the bytes to store. */
 export function changeJson(
-  { key, codec, change, isReplacing = false }: JsonChange,
+  request: JsonChange,
   before: Uint8Array | null,
   value: unknown,
-): Uint8Array | null | Promise<Uint8Array> {
-  const origin = before && originOf(codec, before, value);
-  const merge = origin && new Merge(origin, isReplacing);
-  const result = merge === null ? change(value) : merge.call(change, value);
-  if (result === null) return null;
-  if (!isPlainData(result)) refuseLostData(`the next value of ${JSON.stringify(key)}`, result);
-  if (merge === null) return encoded(codec, result as never) as Promise<Uint8Array>;
-  if (isReplacing || !isSame(result, origin!.seen)) return mergedBytes(key, codec, merge, result);
-  if (!hasWarned) merge.of(origin!.seen).minimal();
-  warnOfKept(key, [...merge.doubtfulNames]);
-  return before;
+): Uint8Array | null | Promise<Uint8Array | null> {
+  const origin = before && originOf(request.codec, before, value);
+  if (origin !== null) return changeMerging(request, before!, value, origin);
+  const result = resultOf(request, value);
+  return result === null ? null : (encoded(request.codec, result as never) as Promise<Uint8Array>);
 }
 
-async function mergedBytes(
-  key: string,
-  codec: Codec<unknown, never>,
-  merge: Merge,
-  result: unknown,
-): Promise<Uint8Array> {
+function resultOf({ key, change }: JsonChange, value: unknown): unknown {
+  const result = change(value);
+  if (!isPlainData(result)) refuseLostData(`the next value of ${JSON.stringify(key)}`, result);
+  return result;
+}
+
+async function changeMerging(
+  request: JsonChange,
+  before: Uint8Array,
+  value: unknown,
+  origin: Origin,
+): Promise<Uint8Array | null> {
+  const { key, codec, replace = false } = request;
+  const { stored, seen } = origin;
+  const isStable = isSameInAnyOrder(stored, seen) || isSame(await readingOf(codec, seen), seen);
+  const merge = new Merge(origin, replace, isStable);
+  const result = resultOf(request, merge.traced(value));
+  if (result === null) return null;
+  if (!replace && isSame(result, seen)) {
+    if (!hasWarned) warnOfKept(request, merge.of(result, seen), null);
+    return before;
+  }
   const bytes = (await encoded(codec, result as never)) as Uint8Array;
-  const next = await faithful(codec, merge.of(JSON.parse(textOf(bytes)!)));
+  const next = await faithful(codec, merge.of(result, JSON.parse(textOf(bytes)!)));
   if (next === undefined) {
     throw new KvorumError(
       'ERR_INVALID_ARGUMENT',
@@ -86,21 +106,27 @@ async function mergedBytes(
       { details: { key } },
     );
   }
-  warnOfKept(
-    key,
-    [...merge.doubtfulNames].filter((name) => next.kept.has(name)),
-  );
+  warnOfKept(request, merge, next.kept);
   return utf8(JSON.stringify(next.value));
 }
 
-/** Nothing tells a function that erases fields from one that does not know them. */
-function warnOfKept(key: string, names: readonly string[]): void {
-  if (names.length === 0 || hasWarned) return;
+/**
+ * Warns of unknown fields that stay in an object which is not known to be a copy. A mark would tell
+ * each copy, but `isDeepStrictEqual` sees it. So an object also counts as a copy if it has all its
+ * former fields, and the function contains a spread or a clone. `kept` is null for all fields.
+ */
+function warnOfKept(request: JsonChange, merge: Merge, kept: ReadonlySet<string> | null): void {
+  const { key, change, replace, original } = request;
+  if (hasWarned || replace !== undefined) return;
+  if (kept === null) merge.minimal();
+  const copies = (): boolean => COPYING.test(Function.prototype.toString.call(original ?? change));
+  const names = [...merge.doubts].filter(([name, isAlike]) => kept?.has(name) !== false && !(isAlike && copies()));
+  if (names.length === 0) return;
   hasWarned = true;
   warn(
     `the update of ${JSON.stringify(key)} has returned a new object, and keeps the stored fields that its schema ` +
-      `does not know: ${JSON.stringify(names.slice(0, 5))}. To erase them, pass { replace: true }. ` +
-      'To keep them without this warning, return { ...value }',
+      `does not know: ${JSON.stringify(names.slice(0, 5).map(([name]) => name))}. To erase them, pass ` +
+      '{ replace: true }. To keep them without this warning, pass { replace: false }',
   );
 }
 
@@ -180,63 +206,66 @@ function partsAt({ result, value, untouched, alone, merged }: Parts, name: strin
 class Merge {
   /** Names of the stored fields that the function has not seen. `minimal` collects them. */
   readonly hiddenNames = new Set<string>();
-  /** Those of them whose object in the result is not known to be a copy of the seen object. */
-  readonly doubtfulNames = new Set<string>();
+  /** Those of them in a new object, each with whether that has all the fields of the old object. */
+  readonly doubts = new Map<string, boolean>();
   readonly isReplacing: boolean;
   /** The result as JSON. */
   result: unknown;
   readonly #origin: Origin;
+  readonly #isStable: boolean;
   /** Property with the origin of a list's element. `{ ...item }` copies it, and JSON does not. */
   readonly #mark = Symbol('stored element');
-  /** Origins of the elements of lists that the function has got. */
+  /** Origins of the objects that the function has got. */
   readonly #origins = new Map<unknown, Origin>();
-  /** Objects that the function has got, by `Origin.seen`. */
-  readonly #given = new Map<unknown, Pick<WatchedObject, 'wasCopied' | 'wasRead'> & { readonly value: unknown }>();
-  readonly #call = { isRunning: true };
+  /** By `Origin.seen`. */
+  readonly #lists = new Map<unknown, StoredList>();
   #returned: unknown;
 
-  constructor(origin: Origin, isReplacing: boolean) {
+  /** `isStable`: the schema reads its own output unchanged, so a stored default would do no harm. */
+  constructor(origin: Origin, isReplacing: boolean, isStable: boolean) {
     this.#origin = origin;
     this.isReplacing = isReplacing;
+    this.#isStable = isStable;
   }
 
-  /** Calls the function, and returns its result. */
-  call(change: JsonChange['change'], value: unknown): unknown {
-    this.#returned = change(this.#traced(value, this.#origin));
-    this.#call.isRunning = false;
-    return this.#returned;
+  /** Returns the value for the function, which may filter, sort and copy the elements of a list. */
+  traced(value: unknown, origin = this.#origin): unknown {
+    if (typeof value !== 'object' || value === null || isSameInAnyOrder(origin.stored, origin.seen)) return value;
+    if (Array.isArray(value)) {
+      const { elements: origins, hasMarks } = this.#listOf(origin);
+      return value.map((element, at) => {
+        const copy = this.traced(element, origins[at] ?? {});
+        if (!isObject(copy)) return copy;
+        const given = hasMarks ? { ...copy, [this.#mark]: origins[at] } : { ...copy };
+        this.#origins.set(given, origins[at] ?? {});
+        return given;
+      });
+    }
+    const given = isObject(value)
+      ? Object.fromEntries(
+          Object.entries(value).map(([name, field]) => [name, this.traced(field, originAt(origin, name))]),
+        )
+      : value;
+    this.#origins.set(given, origin);
+    return given;
   }
 
   /**
-   * Returns the value for the function. The function may filter, sort and copy the elements of a
-   * list, so they are traced. A mark makes an element unequal to the same element from `get`, so only
-   * a list with hidden data has marks. All its elements get one, or the copy of a plain element
-   * could be taken for a dropped element, and get the hidden data of that.
+   * A mark makes an element unequal to the same element from `get`, so only a list with hidden data
+   * has marks. All its elements get one. Otherwise the copy of a plain element could be taken for a
+   * dropped element, and get the hidden data of that.
    */
-  #traced(value: unknown, origin: Origin, list?: { readonly hasMarks: boolean }): unknown {
-    if (typeof value !== 'object' || value === null) return value;
-    if (list === undefined && isSameInAnyOrder(origin.stored, origin.seen)) return value;
-    if (Array.isArray(value)) {
-      const origins = elementsOf(origin);
-      const hasMarks = origins.some((each) => hidesData(each, !this.isReplacing));
-      return value.map((element, at) => this.#traced(element, origins[at] ?? {}, { hasMarks }));
-    }
-    if (!isObject(value)) {
-      this.#given.set(origin.seen, { value, wasCopied: false, wasRead: false });
-      return value;
-    }
-    const fields = Object.entries(value).map(
-      ([name, field]) => [name, this.#traced(field, originAt(origin, name))] as const,
-    );
-    if (list === undefined && hiddenFields(origin).length === 0) return Object.fromEntries(fields);
-    const watched = new WatchedObject(fields, this.#call);
-    this.#given.set(origin.seen, watched);
-    if (list !== undefined) this.#origins.set(watched.value, origin);
-    if (list?.hasMarks === true) watched.value[this.#mark] = origin;
-    return watched.value;
+  #listOf(origin: Origin): StoredList {
+    const known = this.#lists.get(origin.seen);
+    if (known !== undefined) return known;
+    const elements = elementsOf(origin);
+    const list = { elements, hasMarks: !this.#isStable || elements.some((each) => hidesData(each, !this.isReplacing)) };
+    this.#lists.set(origin.seen, list);
+    return list;
   }
 
-  of(result: unknown): this {
+  of(returned: unknown, result: unknown): this {
+    this.#returned = returned;
     this.result = result;
     return this;
   }
@@ -266,12 +295,15 @@ class Merge {
       ([name, field]) => [name, this.#merge(fieldOf(returned, name), field, originAt(origin, name), names)] as const,
     );
     const fields = parts.map(([name, { value }]) => [name, value]);
-    const given = this.#given.get(seen);
     for (const [name, field] of hiddenFields(origin)) {
       if (Object.hasOwn(result, name)) continue;
       this.hiddenNames.add(name);
-      const isMarked = (returned as Record<symbol, unknown> | undefined)?.[this.#mark] !== undefined;
-      if (given?.wasCopied === false && given.value !== returned && !isMarked) this.doubtfulNames.add(name);
+      if (this.#originOf(returned) === undefined && this.doubts.get(name) !== false) {
+        this.doubts.set(
+          name,
+          Object.keys(seen as object).every((each) => Object.hasOwn(result, each)),
+        );
+      }
       if (names?.has(name) !== false) fields.push([name, field]);
     }
     return {
@@ -281,10 +313,13 @@ class Merge {
   }
 
   #match(returned: unknown, result: readonly unknown[], origin: Origin): Origin[] {
-    const traced = result.map((_, at) => {
-      const element = fieldOf(returned, at) as Record<symbol, Origin> | undefined;
-      return this.#origins.get(element) ?? element?.[this.#mark];
-    });
-    return matchElements(elementsOf(origin), result, traced, ({ seen }) => this.#given.get(seen)?.wasRead === true);
+    const { elements, hasMarks } = this.#listOf(origin);
+    const traced = result.map((_, at) => this.#originOf(fieldOf(returned, at)));
+    return matchElements(elements, result, traced, !hasMarks);
+  }
+
+  /** Returns the origin of an object that the function has got, or of a copy with its mark. */
+  #originOf(returned: unknown): Origin | undefined {
+    return this.#origins.get(returned) ?? (returned as Record<symbol, Origin> | undefined)?.[this.#mark];
   }
 }

@@ -36,15 +36,15 @@ export function updateSettings(
   context: ClientContext,
   change: unknown,
   options: CallOptions & UpdateOptions,
-): Pick<ChangeRequest, 'timeoutMs' | 'signal' | 'isReplacing'> {
+): Pick<ChangeRequest, 'timeoutMs' | 'signal' | 'replace'> {
   enclosingTransaction.refuseWrite?.();
   if (typeof change !== 'function') throw invalidOption('change', 'must be a function');
   const { timeoutMs = context.caller.options.timeoutMs, signal, once } = runOptions(options);
   // Ignoring the key would let a repeated request take effect twice.
   if (once) throw invalidOption('once', 'cannot be given to update(): keep the idempotency key in the value');
-  const isReplacing = options.replace ?? false;
-  checkType('replace', isReplacing, 'boolean');
-  return { timeoutMs, signal, isReplacing };
+  const replace = options.replace ?? undefined;
+  checkType('replace', replace ?? false, 'boolean');
+  return { timeoutMs, signal, replace };
 }
 
 export class KeyPlace implements ValuePlace {

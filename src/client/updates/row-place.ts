@@ -18,7 +18,7 @@ import { isSqlite } from '../fence/sql-drivers.ts';
 import type { Ownership } from '../shards/ownership.ts';
 import type { Changes, StoredValue, ValuePlace, WriteResult } from './change.ts';
 import type { EntitiesInDatabase } from './entity-types.ts';
-import { fieldOf, isPlainData, isSame } from './json-values.ts';
+import { comparableText, fieldOf, isPlainData, isSame } from './json-values.ts';
 import { rowToSave } from './saved-row.ts';
 
 const JSON_CODEC = json();
@@ -36,8 +36,8 @@ let hasWarned = false;
 
 interface Loaded {
   readonly row: unknown;
-  /** `load` has sent statements, and none of them has returned a row. */
-  readonly hasNoRow: boolean;
+  /** Rows of each statement that `load` has sent on its connection. */
+  readonly results: readonly unknown[];
 }
 
 /** Calls `save`. */
@@ -52,8 +52,8 @@ export class RowPlace implements ValuePlace {
   readonly #codec: Codec<unknown, never>;
   readonly #id: string;
   readonly #shard: Ownership;
-  /** Whether a statement since the start of `load` has returned a row. Null before the first. */
-  #hasRows: boolean | null = null;
+  /** Rows of the statements of the running `load`. */
+  #results: unknown[] | null = null;
   #conflicts = 0;
 
   constructor(
@@ -86,7 +86,7 @@ export class RowPlace implements ValuePlace {
       Object.assign(state, { isSaving: true, isNew: !exists(before) });
       return async (mayBeOutput) => {
         const row = next.bytes && (await rowToSave(this.#codec, id, loaded, next.bytes, mayBeOutput));
-        const written = await this.#storedOf({ row, hasNoRow: false });
+        const written = await this.#storedOf({ row, results: [] });
         return (connection) => andThen(store.save(connection, id, row), () => ({ written }));
       };
     };
@@ -140,13 +140,14 @@ export class RowPlace implements ValuePlace {
   }
 
   /**
-   * Returns `save` behind a second `load`. If that differs from the first, a third `load` in the
-   * same transaction shows which parts are not stored, such as the random token of a new cart.
+   * Returns `save` behind a second `load`. If that makes another value of the same rows, a third
+   * `load` in the same transaction shows which parts are not stored, such as a random token.
    */
   #ifUnchanged(first: Loaded, save: Save): Save {
     return (connection) =>
       this.#load(connection, (second) => {
-        if ((first.hasNoRow && second.hasNoRow) || isSame(first.row, second.row)) return save(connection);
+        if (isSame(first.row, second.row)) return save(connection);
+        if (comparableText(first.results) !== comparableText(second.results)) return { conflict: null };
         return this.#load(connection, (third) =>
           hasSameStableParts(first.row, second.row, third.row) ? save(connection) : { conflict: null },
         );
@@ -172,16 +173,22 @@ export class RowPlace implements ValuePlace {
 
   /** Calls `load`, and then `next`: at once if `load` is synchronous. */
   #load(connection: unknown, next: (loaded: Loaded) => unknown): unknown {
-    this.#hasRows = null;
-    return andThen(this.store.load(connection, this.#id), (row = null) =>
-      next({ row, hasNoRow: this.#hasRows === false }),
-    );
+    const results = (this.#results = []);
+    return andThen(this.store.load(connection, this.#id), (row = null) => {
+      this.#results = null;
+      return next({ row, results });
+    });
   }
 
-  async #storedOf({ row, hasNoRow }: Loaded): Promise<StoredValue> {
+  async #storedOf(loaded: Loaded): Promise<StoredValue> {
+    const { row } = loaded;
     if (row === null) return { bytes: null };
     const bytes = (await encoded(JSON_CODEC, row)) as Uint8Array;
-    return { bytes, isFallback: hasNoRow, row: this.store.soleWriter === true && !isPlainData(row) ? row : undefined };
+    return {
+      bytes,
+      isFallback: isFallback(loaded),
+      row: this.store.soleWriter === true && !isPlainData(row) ? row : undefined,
+    };
   }
 
   /** A commit without an answer may still be under way. Only a new claim waits for it. */
@@ -203,7 +210,7 @@ export class RowPlace implements ValuePlace {
       silence.reject(new KvorumError('ERR_TIMEOUT', message, { outcome: 'unknown' }));
     });
     const inlinesCheck = this.store.soleWriter === true;
-    const onResult = (hasRows: boolean): void => void (this.#hasRows ||= hasRows);
+    const onResult = (rows: unknown): void => void this.#results?.push(rows);
     const result = runFenced(this.store.db, this.#shard, work, { detectsWriters, inlinesCheck, onResult });
     return (await Promise.race([result, silence.promise]).finally(cancel)) as T;
   }
@@ -215,8 +222,15 @@ function andThen(value: unknown, next: (value: unknown) => unknown): unknown {
   return isPromise ? Promise.resolve(value).then(next) : next(value);
 }
 
-function exists({ bytes, isFallback }: StoredValue): boolean {
-  return bytes !== null && isFallback !== true;
+/** Whether `load` has made up its value. An empty list may also be the rows of a child table. */
+function isFallback({ row, results }: Loaded): boolean {
+  const isEmptyList = (part: unknown): boolean => Array.isArray(part) && part.length === 0;
+  if (results.every(isEmptyList)) return results.length > 0 && !isEmptyList(row);
+  return results.every((rows) => rows === undefined || rows === null || isEmptyList(rows));
+}
+
+function exists(stored: StoredValue): boolean {
+  return stored.bytes !== null && stored.isFallback !== true;
 }
 
 /** Whether `first` equals `second` in all parts in which `second` equals `third`. */

@@ -69,7 +69,8 @@ export class ValueCache {
       const [askedAt, before] = [leaseNow(this.#environment), freshness.countOwnWrites?.()];
       return (value, isWritten = false) => {
         this.delete(name);
-        if (shard.signal.aborted) return value;
+        // After a deletion, `load` may give a fallback, which a sole writer would never see.
+        if (shard.signal.aborted || (isWritten && freshness.isSoleWriter && value.bytes === null)) return value;
         const ownWrites = before === undefined ? before : before + Number(isWritten);
         this.#add(name, { value, store, askedAt, ownWrites, siblings: this.#namesOf(shard) });
         return value;

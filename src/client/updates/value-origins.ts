@@ -12,13 +12,13 @@ export interface Origin {
 
 /**
  * Finds the origin of each element of `result` that is not `traced`: by its value, by its id, or as
- * a changed copy. `wasRead` tells whether the function has read all fields of an element.
+ * a changed copy, which only a list without marks needs.
  */
 export function matchElements(
   elements: readonly Origin[],
   result: readonly unknown[],
   traced: readonly (Origin | undefined)[],
-  wasRead: (element: Origin) => boolean,
+  isUnmarked: boolean,
 ): Origin[] {
   const taken = new Set(traced.map((origin) => origin?.seen));
   const free = new Set(elements.filter(({ seen }) => typeof seen !== 'object' || !seen || !taken.has(seen)));
@@ -36,7 +36,7 @@ export function matchElements(
     open.delete(at);
   };
   // An object that was rebuilt has lost its mark. Only an id shows which one it was.
-  const idName = idNameOf(elements);
+  const idName = idNameOf(elements, isUnmarked);
   const idsOf = (list: readonly unknown[]): (string | undefined)[] =>
     list.map((each) => JSON.stringify(isObject(each) ? fieldOf(each, idName) : undefined));
   const before = uniquePositions(idsOf(elements.map(({ seen }) => seen)));
@@ -46,10 +46,16 @@ export function matchElements(
     const position = isObject(result[at]) ? (after.has(ids[at]) ? before.get(ids[at]) : undefined) : at;
     pair(at, position === undefined ? undefined : elements[position]);
   }
-  // Without hidden data, a list has no marks, and an origin only keeps a default unstored. If there
-  // are more open objects than copies, some are new, and must store all their fields.
-  const copied = elements.some((each) => hidesData(each, true)) ? [] : [...free].filter(wasRead);
-  if (open.size <= copied.length) for (const element of copied) pair(mostAlike(element.seen, result, open), element);
+  // Here an origin only keeps a default unstored. A new object must store all its fields, so no
+  // object counts as a copy if some are certainly new, or if it has another id or name.
+  if (isUnmarked && open.size <= free.size) {
+    for (const element of free) {
+      const id = fieldOf(element.seen, idName);
+      const text = JSON.stringify(id);
+      const mayBeCopy = (at: number): boolean => (idName !== 'id' && typeof id !== 'string') || ids[at] === text;
+      if (isObject(element.seen)) pair(mostAlike(element.seen, result, open, mayBeCopy), element);
+    }
+  }
   return origins.map((found) => found ?? {});
 }
 
@@ -70,22 +76,32 @@ export function hidesData({ stored, seen }: Origin, countsUnknown: boolean): boo
 }
 
 /** Returns the position whose object has the most fields in common with `seen`. */
-function mostAlike(seen: unknown, list: readonly unknown[], positions: Iterable<number>): number | undefined {
-  const fields = Object.entries(seen as JsonObject);
+function mostAlike(
+  seen: JsonObject,
+  list: readonly unknown[],
+  positions: Iterable<number>,
+  mayBeCopy: (at: number) => boolean,
+): number | undefined {
+  const fields = Object.entries(seen);
   let best: { readonly at?: number; readonly common: number } = { common: -1 };
   let tried = 0;
   for (const at of positions) {
-    const common = fields.filter(([name, field]) => isSame(fieldOf(list[at], name), field)).length;
+    const common = mayBeCopy(at) ? fields.filter(([name, field]) => isSame(fieldOf(list[at], name), field)).length : -1;
     if (common > best.common) best = { at, common };
     if (++tried === MAX_CANDIDATES) break;
   }
   return best.at;
 }
 
-/** Returns the field that identifies the objects of a list: `id`, or else their first one. */
-function idNameOf(elements: readonly Origin[]): string {
-  const names = Object.keys(elements.map(({ seen }) => seen).find(isObject) ?? {});
-  return names.includes('id') ? 'id' : (names[0] ?? '');
+/**
+ * Returns the field that identifies the objects of a list: `id`, or else their first one. In a list
+ * without marks it must also find changed copies, so a first field such as a quantity is skipped.
+ */
+function idNameOf(elements: readonly Origin[], prefersText: boolean): string {
+  const first = elements.map(({ seen }) => seen).find(isObject) ?? {};
+  const names = Object.keys(first);
+  const textual = prefersText ? names.find((name) => typeof first[name] === 'string') : undefined;
+  return names.includes('id') ? 'id' : (textual ?? names[0] ?? '');
 }
 
 /** Returns the position of each text that occurs once. */

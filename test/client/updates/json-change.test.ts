@@ -69,12 +69,10 @@ async function update(
   codec: Codec<unknown, never>,
   text: string | null,
   change: (old: Any) => unknown,
-  isReplacing = false,
+  replace?: boolean,
 ): Promise<string> {
   const before = text === null ? null : utf8(text);
-  return textOf(
-    (await changeJson({ key: 'k', codec, change, isReplacing }, before, await copyOf(codec, before, 'k')))!,
-  )!;
+  return textOf((await changeJson({ key: 'k', codec, change, replace }, before, await copyOf(codec, before, 'k')))!)!;
 }
 
 /** Returns the paths of the objects and lists that the schema shows. */
@@ -163,7 +161,7 @@ describe('with generated schemas and values', () => {
 
   test('a function gets what `get` gives, unless a list has an object with hidden stored data', async () => {
     await fc.assert(
-      fc.asyncProperty(CASES, fc.boolean(), async ({ schema, text }, isReplacing) => {
+      fc.asyncProperty(CASES, fc.boolean(), async ({ schema, text }, replace) => {
         // The stored value has only what the schema gives, but lacks its defaults.
         const stored = JSON.stringify(schema.parse(JSON.parse(text)), (_, part) =>
           part === 'free' ? undefined : part,
@@ -171,7 +169,7 @@ describe('with generated schemas and values', () => {
         const read = schema.parse(JSON.parse(stored));
         fc.pre(JSON.stringify(read) === JSON.stringify(schema.parse(JSON.parse(text))));
         const check = (old: Any): unknown => (expect(isDeepStrictEqual(old, read)).toBe(true), old);
-        await update(schemaCodec(schema), stored, check, isReplacing);
+        await update(schemaCodec(schema), stored, check, replace);
       }),
       RUNS,
     );
@@ -273,13 +271,33 @@ describe('schemas that move or invent data', () => {
   });
 
   test('an untouched default in a list stays unstored, and that of a new element is stored', async () => {
-    const schema = z.array(z.object({ street: z.string(), country: z.string().default('DE') }));
-    const stored = [{ street: 'a' }, { street: 'b', country: 'FR' }];
-    const rename = (old: Any): unknown => old.map((each: Any) => ({ ...each, street: `${each.street}2` })).toReversed();
-    expect(await changed(schema, stored, rename)).toEqual([{ street: 'b2', country: 'FR' }, { street: 'a2' }]);
-    const added = { street: 'c', country: 'DE' };
-    const exchange = (old: Any): unknown => [...old.filter(({ street }: Any) => street !== 'a'), added];
-    expect(await changed(schema, stored, exchange)).toEqual([stored[1], added]);
+    const schema = z.array(z.object({ sku: z.string(), n: z.number(), isGift: z.boolean().default(false) }));
+    const stored = [
+      { sku: 'a', n: 1 },
+      { sku: 'a', n: 5, isGift: true },
+    ];
+    const addOne = (old: Any): unknown => old.map((each: Any) => ({ ...each, n: each.n + 1 })).toReversed();
+    expect(await changed(schema, stored, addOne)).toEqual([
+      { sku: 'a', n: 6, isGift: true },
+      { sku: 'a', n: 2 },
+    ]);
+    const added = { sku: 'b', n: 1, isGift: false };
+    expect(await changed(schema, stored, (old) => [old[1], added])).toEqual([stored[1], added]);
+  });
+
+  test('a default that the schema transforms is not transformed again in a copied element', async () => {
+    const schema = z.array(
+      z.object({
+        name: z.string(),
+        fee: z
+          .number()
+          .default(5)
+          .transform((euros) => euros * 100),
+      }),
+    );
+    const duplicate = (old: Any): unknown => [...old, { ...old[0], name: 'b' }];
+    expect(await changed(schema, [{ name: 'a' }], duplicate)).toEqual([{ name: 'a' }, { name: 'b' }]);
+    await expect(update(schemaCodec(schema), '[{"name":"a"}]', duplicate, true)).rejects.toThrow('has not touched');
   });
 
   test('an element does not get the unknown fields of an equal one that was dropped', async () => {
@@ -337,11 +355,15 @@ test('a method is left out as by put, and a function in a list is refused', asyn
 
 describe('the warning of kept fields', () => {
   const codec = schemaCodec(
-    z.object({ id: z.number(), isErased: z.boolean(), lines: z.array(z.object({ id: z.number() })) }),
+    z.object({
+      id: z.number(),
+      isErased: z.boolean(),
+      lines: z.array(z.object({ id: z.number(), note: z.string().optional() })),
+    }),
   );
 
   /** Resolves with the warnings of two updates in a process that has not warned yet. */
-  async function warningsOf(stored: object, change: (old: Any) => unknown, isReplacing = false): Promise<unknown[]> {
+  async function warningsOf(stored: object, change: (old: Any) => unknown, replace?: boolean): Promise<unknown[]> {
     vi.resetModules();
     const fresh = await import('../../../src/client/updates/json-change.ts');
     const warn = vi.spyOn(process, 'emitWarning').mockReturnValue();
@@ -349,7 +371,7 @@ describe('the warning of kept fields', () => {
     warn.mockClear();
     const before = utf8(JSON.stringify({ id: 7, isErased: false, lines: [], ...stored }));
     for (const key of ['a', 'b'])
-      await fresh.changeJson({ key, codec, change, isReplacing }, before, await copyOf(codec, before, key));
+      await fresh.changeJson({ key, codec, change, replace }, before, await copyOf(codec, before, key));
     return warn.mock.calls.map(([text]) => text);
   }
 
@@ -364,8 +386,8 @@ describe('the warning of kept fields', () => {
         old.isErased ? old : { id: old.id, isErased: true, lines: old.lines },
       ),
     ).toEqual(WARNING);
-    const rebuild = (old: Any): unknown => ({ ...old, isErased: true, lines: [{ id: 1 }] });
-    expect(await warningsOf({ lines: [{ id: 1, email: 'e' }] }, rebuild)).toEqual(WARNING);
+    const dropLines = ({ lines: _, ...rest }: Any): unknown => ({ ...rest, lines: [{ id: 1 }] });
+    expect(await warningsOf({ lines: [{ id: 1, note: 'n', email: 'e' }] }, dropLines)).toEqual(WARNING);
   });
 
   test('a copy, a change in place, replace, and a value without unknown fields cause none', async () => {
@@ -379,6 +401,7 @@ describe('the warning of kept fields', () => {
     ];
     for (const change of changes) expect(await warningsOf(stored, change)).toEqual([]);
     expect(await warningsOf(stored, erase, true)).toEqual([]);
+    expect(await warningsOf(stored, erase, false)).toEqual([]);
     expect(await warningsOf({}, erase)).toEqual([]);
   });
 });

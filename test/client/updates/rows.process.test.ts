@@ -201,10 +201,11 @@ describe('entities in PostgreSQL', needs('postgres'), () => {
   test.for(['pg', 'postgres'])('on %s, an update to the fallback of load creates the row once', async (driver) => {
     const table = (driver === 'pg' ? tableIn(pool) : tableOfPostgresJs()) as Extract<Lists, { db: object }>;
     const save = vi.spyOn(table, 'save');
-    const load = async (connection: unknown, id: string): Promise<number[]> => (await table.load(connection, id)) ?? [];
+    const load = async (connection: unknown, id: string): Promise<number[]> =>
+      (await table.load(connection, id)) ?? [0];
     const lists = (await join()).entities({ ...table, load });
-    for (let left = 2; left > 0; left--) await lists.update('1', () => []);
-    expect([await stored('1'), save.mock.calls.length]).toEqual([[], 1]);
+    for (let left = 2; left > 0; left--) await lists.update('1', () => [0]);
+    expect([await stored('1'), save.mock.calls.length]).toEqual([[0], 1]);
   });
 
   test('with soleWriter, a save that locks a row and counts does not overbook', async () => {

@@ -349,6 +349,34 @@ describe('entities', () => {
     },
   );
 
+  test.for(['another statement', 'a clock'])('another writer is noticed if load also uses %s', async (kind) => {
+    const db = cartsDatabase();
+    db.prepare(SAVE_CART).run('a', '', 10);
+    let ticks = 0;
+    const carts = instance.entities<{ n: number }>({
+      db,
+      load(own: DatabaseSync, id) {
+        own.prepare('select 1 where false').all();
+        const { n } = (kind === 'a clock' ? own : db).prepare(LOAD_CART).get(id) as { n: number };
+        return { n: kind === 'a clock' ? n + ++ticks / 1000 : n };
+      },
+      save: (own: DatabaseSync, id, cart) => own.prepare(SAVE_CART).run(id, '', Math.round(cart!.n)),
+    });
+    await all(carts.update('a', (cart) => (db.exec('update carts set n = 110 where n = 10'), addItem(cart))));
+    expect(db.prepare(LOAD_CART).get('a')).toMatchObject({ n: 111 });
+  });
+
+  test('an empty list of child rows is no fallback, and a sole writer gets the fallback after a deletion', async () => {
+    const db = cartsDatabase();
+    const save = vi.fn<() => void>();
+    const load = (own: DatabaseSync, id: string): unknown[] => own.prepare(LOAD_CART).all(id);
+    await all(instance.entities({ db, load, save }).update('a', () => []));
+    expect(save).not.toHaveBeenCalled();
+    const counts = instance.entities<number>({ db, soleWriter: true, load: () => 0, save });
+    await all(counts.update('a', () => null));
+    expect(await all(counts.get('a'))).toEqual([0]);
+  });
+
   test('a sole writer loads a row once, and save still gets its untouched bytes', async () => {
     const db = cartsDatabase();
     const seal = Buffer.from('ok');
