@@ -241,12 +241,12 @@ async function repairSeveral(cells: KitCells, service: string, values: RepairVal
   }
   let waitMs = values.timeout;
   let code: ExitCode = EXIT.ok;
-  const outcomes = await inParallel(runs, async ({ client, flow, id, hasFailed, startedAt, reason }) => {
+  const outcomes = await inParallel(runs, async ({ client, flow, id, hasFailed, startedAt }) => {
     try {
       // A run that has failed since the list must keep its undo.
       const listed = what.action === 'settle' ? { ...what, isUndo: hasFailed } : what;
       // Since the list, the run may have become stuck at another step, which is not safe to repeat.
-      const seen = { startedAt, ...(values.keyless !== undefined && { reason }) };
+      const seen = { startedAt, keylessStep: values.keyless };
       const result = await repairRun(client, { service, flow, id }, listed, { author: localUser(), waitMs, ...seen });
       // Probably no instance runs, and each further request would wait as long.
       if (!result.isApplied) waitMs = 0;

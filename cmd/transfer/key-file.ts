@@ -66,7 +66,11 @@ export function parseKeyFile(bytes: Uint8Array): KeyFile {
   if (Array.isArray(root)) {
     const keys = readAll(root, ofConsul);
     const flagged = root.filter((entry: Fields) => (entry['flags'] ?? 0) !== 0).length;
-    return { keys, flagged, mayBePlainText: mayBePlainText(root as readonly Fields[]), mayLackValues: false };
+    const isDoubtful = mayBePlainText(root as readonly Fields[]);
+    if (isDoubtful && root.some(({ value, flags }: Fields) => typeof flags !== 'number' && isTypedGarbage(value))) {
+      throw new Error(`has values that are probably plain text. ${ADD_FLAGS}`);
+    }
+    return { keys, flagged, mayBePlainText: isDoubtful, mayLackValues: false };
   }
   const { entries, nextCursor = null, header, kvs = [], more, count } = isObject(root) ? root : ({} as Fields);
   if (Array.isArray(entries)) {
@@ -145,6 +149,11 @@ function mayBePlainText(entries: readonly Fields[]): boolean {
   const mayBeTyped = (value: string): boolean =>
     TYPED.test(value) || (!value.endsWith('=') && CONTROL.test(Buffer.from(value, 'base64').toString()));
   return values.length > 0 && values.every(mayBeTyped);
+}
+
+/** Whether a value looks typed, like "WARN", and would be decoded to control characters. */
+function isTypedGarbage(value: unknown): boolean {
+  return typeof value === 'string' && TYPED.test(value) && CONTROL.test(Buffer.from(value, 'base64').toString());
 }
 
 function isBase64OfText(value: string): boolean {

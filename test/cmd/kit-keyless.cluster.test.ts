@@ -54,6 +54,15 @@ test('one command continues the runs of a step with a key of its own, and no oth
   calls.length = 0;
   expect(await kit('retry shop --keyless charge --yes')).toMatchObject({ code: 2 });
   const line = 'retry shop --flow checkout --keyless charge --since 23h --timeout 20s --yes';
+  // The request of a second operator is stored only when its run has reached the next step.
+  const [hasLooked, mayStore] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  const slow = node.client();
+  onTestFinished(() => slow.close());
+  const txn = slow.txn.bind(slow);
+  slow.txn = async (...args) => (hasLooked.resolve(), await mayStore.promise, txn(...args));
+  const listed = { service: 'shop', flow: 'checkout', id: 'next step' };
+  const late = repairRun(slow, listed, { action: 'retry' }, { author: 'clerk', keylessStep: 'charge', waitMs: 30_000 });
+  await hasLooked.promise;
   expect(await kit(line)).toMatchObject({ code: 0 });
   await expect.poll(() => statesOf(ORDERS), POLL).toEqual(ORDERS.map(() => 'finished'));
   await expect.poll(() => reasonOf('two steps'), POLL).toContain('the step tip has');
@@ -61,10 +70,11 @@ test('one command continues the runs of a step with a key of its own, and no oth
 
   // Neither the command nor an older list of it reaches the steps at which these runs are now.
   expect(await kit(line)).toMatchObject({ code: 3 });
-  const listed = { service: 'shop', flow: 'checkout', id: 'next step' };
-  await expect(repairRun(cluster, listed, { action: 'retry' }, { author: 'clerk', reason })).rejects.toThrow(
-    'it has changed meanwhile',
-  );
+  mayStore.resolve();
+  await expect(late).rejects.toThrow('it is no longer at the step charge');
+  await expect(
+    repairRun(cluster, listed, { action: 'retry' }, { author: 'clerk', keylessStep: 'charge' }),
+  ).rejects.toThrow('it has changed meanwhile');
   expect(calls.toSorted()).toEqual([...chosen.map((id) => `charge ${id}`), 'payout next step'].toSorted());
   expect(await statesOf(['held', 'other step'])).toEqual(['held', 'stuck']);
   expect(await shop.run(refund, 'other flow')).toMatchObject({ state: 'stuck' });

@@ -100,9 +100,11 @@ test('a list without flags that may be plain text is imported as base64, with a 
 test('a file of Consul needs no flags, unless a value is not the base64 of a text', () => {
   const parse = (entry: object): unknown => parseKeyFile(Buffer.from(JSON.stringify([{ key: 'a', ...entry }])));
   expect(parse({ value: 'bmV3' })).toMatchObject({ keys: [{ value: 'bmV3' }], flagged: 0, mayBePlainText: false });
-  expect(() => parse({ value: 'true' })).toThrow('add "flags": 0');
-  expect(parse({ value: 'true', flags: 0 })).toMatchObject({ keys: [{ value: 'true' }] });
-  for (const value of ['WARN', 'TRUE', 'UTF8', 'RUNS', 'ABcd']) {
+  for (const value of ['true', 'WARN', 'TRUE']) {
+    expect(() => parse({ value }), value).toThrow('add "flags": 0');
+    expect(parse({ value, flags: 0 })).toMatchObject({ keys: [{ value }] });
+  }
+  for (const value of ['UTF8', 'RUNS', 'ABcd']) {
     expect(parse({ value }), value).toMatchObject({ keys: [{ value }], mayBePlainText: true });
     expect(parse({ value, flags: 0 })).toMatchObject({ keys: [{ value }], mayBePlainText: false });
   }

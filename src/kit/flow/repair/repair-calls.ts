@@ -14,7 +14,7 @@ import { KvorumError } from '../../../errors.ts';
 import { checkPart, ServiceKeys, shardOf } from '../../keys.ts';
 import { readRun, readWholeInput } from '../record/read-run.ts';
 import type { RunReader, ServiceRun } from '../record/read-run.ts';
-import { asJson, bytesOf, restartsOf, RUN_FORMAT, startFields } from '../records.ts';
+import { asJson, bytesOf, isKeylessDoubtOf, restartsOf, RUN_FORMAT, startFields } from '../records.ts';
 import type { FinishedRun, RunRecord } from '../records.ts';
 import { refusalKey, requestsKey } from './repair-request.ts';
 import type { Repair, RepairRefusal, RepairRequest } from './repair-request.ts';
@@ -44,8 +44,8 @@ export interface RepairSettings {
   readonly waitMs?: number | undefined;
   /** `startedAt` of the run that the operator has looked at. Another run of the id is refused. */
   readonly startedAt?: number | null | undefined;
-  /** `reason` for which the operator has chosen the run. A run with another reason is refused. */
-  readonly reason?: string | null | undefined;
+  /** A retry only of this step, while the run is stuck because the step has used no key. */
+  readonly keylessStep?: string | undefined;
   readonly environment?: ClientEnvironment | undefined;
 }
 
@@ -85,7 +85,7 @@ export async function repairRun(
   client: RepairClient,
   run: ServiceRun,
   repair: Repair,
-  { author, startedAt, reason, waitMs = WAIT_MS, environment = REAL_ENVIRONMENT }: RepairSettings,
+  { author, startedAt, keylessStep, waitMs = WAIT_MS, environment = REAL_ENVIRONMENT }: RepairSettings,
 ): Promise<RepairResult> {
   const { action } = repair;
   const keys = new ServiceKeys(checkPart('service', run.service));
@@ -100,7 +100,7 @@ export async function repairRun(
     const description = await readRun(client, run);
     if (description === null) throw refuse({ code: 'ERR_NOT_FOUND', message: `${run.service} has no such run` });
     if (startedAt !== undefined && startedAt !== description.startedAt) break;
-    if (reason !== undefined && reason !== description.reason) break;
+    if (keylessStep !== undefined && !isKeylessDoubtOf(keylessStep, description.reason)) break;
     if (action === 'cancel' && description.repairs.some((each) => each.action === 'cancel')) return { isApplied: true };
     const refusal = refusalOf(description, action, fields.step);
     if (refusal !== null) throw refuse(refusal);
@@ -114,6 +114,7 @@ export async function repairRun(
     const request: RepairRequest = {
       ...fields,
       ...target,
+      ...(keylessStep !== undefined && { step: keylessStep }),
       run: (JSON.parse(entry.value) as RunRecord | FinishedRun).run,
       ...(action !== 'restart' && { createRevision: entry.createRevision }),
     };

@@ -39,7 +39,7 @@ export interface RepairRequest {
   readonly createRevision?: number;
   /** `RunRecord.run` as the caller has seen it. It changes when the run continues as new. */
   readonly run: string;
-  /** Name in the journal, without `encodeURIComponent`. */
+  /** Name in the journal, without `encodeURIComponent`. A retry with it repeats no other step. */
   readonly step?: string;
   /** The run had failed, so `settle` concerns the undo of the step. */
   readonly isUndo?: boolean;

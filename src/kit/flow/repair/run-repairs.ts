@@ -143,7 +143,7 @@ export class RunRepairs {
   dropInvalidMessage(): boolean {
     const { journal } = this.#run;
     const wait = heldWait(journal);
-    const requests = this.#requests.waiting.filter(({ action }) => action === 'retry');
+    const requests = this.#requests.waiting.filter(({ action, step }) => action === 'retry' && step === undefined);
     if (wait === null || requests.length === 0) return false;
     dropMessage(journal, wait);
     for (const request of requests) this.#apply(request);
@@ -165,7 +165,7 @@ export class RunRepairs {
     const { journal } = this.#run;
     const name = heldStep(journal);
     if (name === null) return false;
-    if (action === 'retry') return !hasLaterSteps(journal, name);
+    if (action === 'retry') return step === '' && !hasLaterSteps(journal, name);
     return action === 'settle' && joined(step) === name && run === journal.record.run;
   }
 
@@ -239,7 +239,7 @@ export class RunRepairs {
         if (isAtRest || this.#run.journal.record.failure !== undefined) this.#cancel(request);
         return;
       case 'retry':
-        return this.#retry(request, isAtRest);
+        return request.step === undefined ? this.#retry(request, isAtRest) : this.#retryStep(request, isAtRest);
       case 'settle':
         return this.#settle(request, isAtRest);
       case 'restart':
@@ -280,6 +280,15 @@ export class RunRepairs {
     } else if (isAtRest && this.#run.openSteps.length === 0 && !this.#run.machine.isDecided) {
       this.#refuse(request, conflict('none of its steps is being tried'));
     }
+  }
+
+  /** The run may have reached a later step meanwhile, which is not safe to repeat. */
+  #retryStep(request: ReceivedRequest, isAtRest: boolean): void {
+    const control = this.#controls.get(joined(request.step!));
+    if (control !== undefined) {
+      control.retry();
+      this.#apply(request);
+    } else if (isAtRest) this.#refuse(request, conflict(`it is no longer at the step ${request.step!}`));
   }
 
   #settle(request: ReceivedRequest, isAtRest: boolean): void {
