@@ -3,11 +3,11 @@
  *
  * A drain waits for their handlers, and not for their sockets. A customer may close the page while
  * the handler awaits the bank, and the handler must still mark the bill as paid. It also waits for
- * a stream, which may be an answer of two seconds. But a browser may keep a stream open for hours,
- * so the drain gives up on streams before its deadline, and closes them with the handoff.
+ * a young stream, which may be an answer of two seconds. An old stream is a subscription, which a
+ * browser may keep open for hours. It is closed with the handoff, and its browser reconnects.
  *
- * A long wait must not stall the shard. So while a drain waits for a long request, it admits each
- * further request that can be expected to end in time. Other requests wait for the next owner.
+ * A long wait must not stall the shard. So while a drain waits for a long request, it admits others
+ * for as long as they have most of their usual time. Later requests wait for the next owner.
  *
  * Node.js has no event for the start of a stream, nor for the end of a response whose caller has
  * hung up. So the requests are polled, but only from the start of the drain on.
@@ -23,8 +23,8 @@ const POLL_MS = 20;
 const ABANDONED_PART = 0.75;
 /** Longest time of a short request, unless that is more than a quarter of the drain timeout. */
 const SHORT_MS = 1000;
-/** Part of the client's timeout for which a drain may keep requests waiting as a precaution. */
-const WAITING_PART = 0.75;
+/** Age from which a stream counts as a subscription, even if it is not that of a GET. */
+const MAX_ANSWER_MS = 60_000;
 
 export interface AdmittedRequest {
   readonly method: string;
@@ -41,25 +41,45 @@ export interface AdmittedRequest {
 export interface AdmissionOptions {
   readonly environment: ClientEnvironment;
   readonly drainTimeoutMs: number;
-  /** Timeout of the client: how long a request waits for an owner. */
-  readonly timeoutMs: number;
   /** Durations of answered requests, by their method. Shared by all ownerships of the instance. */
   readonly requestDurations: RecentDurations;
 }
 
+/** The times of a drain. All are 0 or less when they have passed. */
+export interface DrainTimes {
+  /** Time for which further requests may be admitted. */
+  admitMs(): number;
+  /** Time that an admitted request has. */
+  leftMs(): number;
+  /** Time for which the drain still waits for a young stream with this method. */
+  streamMs(method: string): number;
+}
+
+interface Awaited {
+  readonly since: number;
+  readonly onHandled: () => void;
+}
+
 export class Admissions {
   readonly #options: AdmissionOptions;
-  readonly #leftMs: (method?: string) => number;
+  readonly #times: DrainTimes;
   readonly #requests = new Set<AdmittedRequest>();
   /** Requests that a drain waits for, each with the function that ends this wait. */
-  readonly #awaited = new Map<AdmittedRequest, { readonly since: number; readonly onHandled: () => void }>();
+  readonly #awaited = new Map<AdmittedRequest, Awaited>();
+  /** Those of them that were admitted during the drain. */
+  readonly #late = new Set<AdmittedRequest>();
+  #isDraining = false;
   #isLost = false;
   #isPolling = false;
 
-  /** `leftMs` returns the time that the drain has left for new requests, or for a stream. */
-  constructor(options: AdmissionOptions, leftMs: (method?: string) => number) {
+  constructor(options: AdmissionOptions, times: DrainTimes) {
     this.#options = options;
-    this.#leftMs = leftMs;
+    this.#times = times;
+  }
+
+  /** Whether a handler runs that was admitted during the drain. */
+  get hasLate(): boolean {
+    return this.#late.size > 0;
   }
 
   /** Whether a handler or a stream may be using the shard. */
@@ -82,12 +102,13 @@ export class Admissions {
    * `isAwaited`, so the work on the shard has not begun to end.
    */
   admitsInDrain(method?: string): boolean {
-    const { environment, drainTimeoutMs, timeoutMs, requestDurations } = this.#options;
-    const maxWaitMs = WAITING_PART * timeoutMs;
-    const shortMs = Math.min(SHORT_MS, drainTimeoutMs / 4, maxWaitMs);
-    if (this.#leftMs() <= Math.min(shortMs + requestDurations.longest(method), maxWaitMs)) return false;
+    const { environment, drainTimeoutMs, requestDurations } = this.#options;
+    const shortMs = Math.min(SHORT_MS, drainTimeoutMs / 4);
+    if (this.#times.admitMs() <= 0 || this.#times.leftMs() <= shortMs + requestDurations.longest(method)) return false;
     const longSince = environment.now() - shortMs;
     for (const [request, { since }] of this.#awaited) {
+      // Otherwise a flow of slow requests would prolong each drain.
+      if (this.#late.has(request)) continue;
       const state = request.state();
       if (state === 'streaming' || (state === 'running' && (since <= longSince || request.ended.aborted))) return true;
     }
@@ -99,6 +120,7 @@ export class Admissions {
     const { environment, drainTimeoutMs, requestDurations } = this.#options;
     const since = environment.now();
     this.#requests.add(request);
+    if (this.#isDraining) this.#late.add(request);
     this.#awaited.set(request, { since, onHandled });
     request.ended.addEventListener('abort', () => {
       const ms = environment.now() - since;
@@ -111,6 +133,7 @@ export class Admissions {
 
   /** The drain has begun. */
   drain(): void {
+    this.#isDraining = true;
     if (!this.#isPolling) this.#poll();
   }
 
@@ -132,8 +155,16 @@ export class Admissions {
       const state = request.state();
       if (state === 'streaming' && this.#isLost) request.close();
       if (state === 'done' || (state === 'streaming' && this.#isLost)) this.#remove(request);
-      else if ((state === 'streaming' && this.#leftMs(request.method) <= 0) || this.#isLost) this.#endWait(request);
+      else if ((state === 'streaming' && !this.#awaitsStream(request)) || this.#isLost) this.#endWait(request);
     }
+  }
+
+  /** An `EventSource` and a WebSocket use GET, so such a stream counts as old much sooner. */
+  #awaitsStream(request: AdmittedRequest): boolean {
+    const { environment, drainTimeoutMs } = this.#options;
+    const ageMs = environment.now() - (this.#awaited.get(request)?.since ?? -Infinity);
+    const maxAgeMs = request.method === 'GET' ? drainTimeoutMs : Math.max(MAX_ANSWER_MS, drainTimeoutMs);
+    return ageMs < maxAgeMs && this.#times.streamMs(request.method) > 0;
   }
 
   #remove(request: AdmittedRequest): void {
@@ -144,6 +175,7 @@ export class Admissions {
   #endWait(request: AdmittedRequest): void {
     const awaited = this.#awaited.get(request);
     this.#awaited.delete(request);
+    this.#late.delete(request);
     awaited?.onHandled();
   }
 }

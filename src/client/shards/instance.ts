@@ -95,12 +95,10 @@ export interface ShardInstance extends AsyncDisposable {
    * lease, the drain timeout or a commit without an answer ends the ownership earlier.
    *
    * If the caller hangs up, the handler has three quarters of the drain timeout to end the
-   * response. A handoff waits for an event stream (`text/event-stream`) or a WebSocket until
-   * shortly before the drain timeout. It then closes their connections, so that the browser
-   * reconnects. While a handoff waits for a long request, the owner admits other requests that can
-   * be expected to end in time. Work of your own on the shard comes first: a handoff waits less for
-   * streams if `onAcquire` has returned a function, and admits nothing if there is a `worker`, or
-   * if you use `shard.draining`.
+   * response. For a limited time, a handoff also waits for an event stream (`text/event-stream`) or
+   * a WebSocket that has begun recently. It then closes their connections, so that the browser
+   * reconnects. While a handoff waits for a long request, the owner admits other requests in the
+   * first half of the drain timeout, unless there is a `worker`, or you use `shard.draining`.
    *
    * A request makes one hop, and is repeated only if it had no effect. The owner authenticates it
    * again, and finds the caller's address in `X-Forwarded-For`. If a peer with a private address,

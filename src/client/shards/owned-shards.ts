@@ -25,7 +25,7 @@ export class OwnedShards {
 
   /** Ownerships that accept calls, in the order of their shards. */
   get open(): readonly Ownership[] {
-    return [...this.#ownerships.values()].filter(({ isOpen }) => isOpen).toSorted((a, b) => a.number - b.number);
+    return [...this.#ownerships.values()].filter(({ isListed }) => isListed).toSorted((a, b) => a.number - b.number);
   }
 
   /** Ownerships that do not drain, also those that are being acquired. */

@@ -37,6 +37,8 @@ export interface OwnershipOptions extends ShardFunctions, AdmissionOptions {
   isLeaseAlive(): boolean;
   /** Shared by all ownerships of the instance. */
   readonly gate: AcquireGate;
+  /** Timeout of the client: how long a request waits for an owner. */
+  readonly timeoutMs: number;
   /** Measures the load of the shards. */
   readonly meter: RateMeter;
   /** Durations of the calls that ran alongside an admitted request. */
@@ -49,9 +51,12 @@ export interface OwnershipOptions extends ShardFunctions, AdmissionOptions {
 
 const BACKOFF = { baseMs: 100, maxMs: 10_000 };
 /**
- * Part of the drain timeout that streams leave to the function returned by `onAcquire`. The stream
- * of a GET gets only this part, and leaves the rest.
+ * Part of the drain timeout in which requests may be admitted, so that even a rare slow request has
+ * the rest. The stream of a GET gets the same part, because it may be endless, and must not stall
+ * the shard.
  */
+const ADMITTING_PART = 0.5;
+/** Part of the drain timeout that streams leave to the function returned by `onAcquire`. */
 const END_PART = 0.25;
 /** Time that streams leave to the last calls, unless that is more than 5 % of the drain timeout. */
 const LAST_CALLS_MS = 250;
@@ -89,7 +94,11 @@ export class Ownership implements Shard {
   /** `earlier`: end of the previous ownership of the shard in this instance, null for none. */
   constructor(options: OwnershipOptions, { shard, token }: ShardOwnership, earlier: Promise<void> | null) {
     this.#options = options;
-    this.#admissions = new Admissions(options, (method) => this.#timeForRequests(method));
+    this.#admissions = new Admissions(options, {
+      admitMs: () => (this.#isWatched ? 0 : this.#untilPart(ADMITTING_PART)),
+      leftMs: () => this.#timeForRequests(),
+      streamMs: (method) => this.#timeForStream(method),
+    });
     this.space = options.space;
     this.scope = options.scope;
     this.number = shard;
@@ -131,6 +140,11 @@ export class Ownership implements Shard {
     return this.#isOpen;
   }
 
+  /** Like `isOpen`, but also while a handler runs that the drain has admitted. */
+  get isListed(): boolean {
+    return this.isOpen || this.#admissions.hasLate;
+  }
+
   /** Like `isOpen`, but also during a drain that waits for an admitted request. */
   get isServing(): boolean {
     return this.isOpen || (this.#admissions.isAwaited && !this.#isDistrusted);
@@ -164,7 +178,7 @@ export class Ownership implements Shard {
 
   /** Whether a request with this method, or with any method, is admitted now. */
   admits(method?: string): boolean {
-    return this.isOpen || (!this.#isWatched && this.#admissions.admitsInDrain(method));
+    return this.isOpen || this.#admissions.admitsInDrain(method);
   }
 
   /** Makes a drain wait for the handler of a request. Only while `admits` is true. */
@@ -225,22 +239,29 @@ export class Ownership implements Shard {
     this.#stopWork();
   }
 
-  /**
-   * Returns the time that the drain has left for new requests, or for a stream with this method.
-   * The stream of a GET is usually endless, so it must not use up the time of the user's own work.
-   */
-  #timeForRequests(method?: string): number {
+  /** Returns the time until this part of the drain timeout has passed. */
+  #untilPart(part: number): number {
+    const { environment, drainTimeoutMs } = this.#options;
+    return part === 0 ? 0 : this.#deadline - safePart(drainTimeoutMs) + part * drainTimeoutMs - leaseNow(environment);
+  }
+
+  /** Returns the time that the drain has left for streams and new requests. */
+  #timeForRequests(): number {
     if (this.#isUnwanted || this.#isDistrusted) return 0;
-    const { environment, drainTimeoutMs, timeoutMs, callDurations } = this.#options;
-    const leftMs = this.#deadline - leaseNow(environment);
-    const passedMs = safePart(drainTimeoutMs) - leftMs;
+    const { environment, drainTimeoutMs, callDurations } = this.#options;
     const endMs = END_PART * drainTimeoutMs;
     // Calls are accepted for as long as the drain waits for a stream.
     const callsMs = Math.min(LAST_CALLS_MS, drainTimeoutMs / 20) + 2 * callDurations.longest();
-    const mostMs = leftMs - (this.#hasUsersEnd ? endMs : Math.min(callsMs, endMs));
-    // New requests wait meanwhile, and must not time out.
-    if (this.#isWatched) return method === 'GET' ? 0 : Math.min(mostMs, timeoutMs / 2 - passedMs);
-    return this.#hasUsersEnd && method === 'GET' ? endMs - passedMs : mostMs;
+    return this.#deadline - leaseNow(environment) - (this.#hasUsersEnd ? endMs : Math.min(callsMs, endMs));
+  }
+
+  #timeForStream(method: string): number {
+    const { drainTimeoutMs, timeoutMs } = this.#options;
+    // The stream of a GET is usually endless, so it must not use up the time of the user's work.
+    const partOfGet = this.#isWatched || this.#hasUsersEnd ? 0 : ADMITTING_PART;
+    // A watched shard admits nothing meanwhile, and the waiting requests must not time out.
+    const part = this.#isWatched ? timeoutMs / 2 / drainTimeoutMs : 1;
+    return Math.min(this.#timeForRequests(), this.#untilPart(method === 'GET' ? partOfGet : part));
   }
 
   #stopWork(): void {

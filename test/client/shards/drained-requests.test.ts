@@ -151,11 +151,12 @@ test('a drain cuts off no request that ends in time, serves the others meanwhile
     const { time, send, flow } = made;
     const [short, everyMs] = [{ ms: shortPart * unit, method: 'PUT' }, everyPart * unit];
     const before = await flow(short, everyMs, short.ms + everyMs);
+    const socketPart = hasEnd ? 0 : 470;
     const plans = longs.map(({ kind, part }): Plan => {
       const isAbandoned = kind.startsWith('abandoned');
       // An ordinary request without an end exceeds the drain timeout.
-      const isEndless = part === Infinity && kind !== 'plain';
-      const limit = hasEnd && kind === 'websocket' ? 220 : hasEnd || isAbandoned ? 700 : 900;
+      const isEndless = (part === Infinity && kind !== 'plain') || (hasEnd && kind === 'websocket');
+      const limit = kind === 'websocket' ? socketPart : hasEnd || isAbandoned ? 700 : 900;
       return {
         kind: kind === 'websocket' ? kind : kind.endsWith('events') ? 'events' : 'plain',
         ms: isEndless ? Infinity : Math.min(part, limit) * unit,
@@ -179,18 +180,18 @@ test('a drain cuts off no request that ends in time, serves the others meanwhile
       else expect([kind, response.destroyed]).toEqual([kind, true]);
     }
     expect([...before, ...during].filter(({ outcome }) => outcome !== 'served' && outcome !== 'refused')).toEqual([]);
-    // A request waits only until a request counts as long, and near the end of the drain.
+    // A request waits only until a request counts as long, and in the second half of the drain.
     const shortMs = Math.min(1000, drainMs / 4);
-    const awaited = plans.map(({ ms, kind }) => (hasEnd && kind === 'websocket' ? Math.min(ms, 220 * unit) : ms));
-    const lastMs = Math.min(Math.max(...awaited), 730 * unit - shortMs - short.ms);
+    const awaited = plans.map(({ ms, kind }) => (kind === 'websocket' ? Math.min(ms, socketPart * unit) : ms));
+    const lastMs = Math.min(Math.max(...awaited), 480 * unit, 730 * unit - shortMs - short.ms);
     const due = during.filter(({ at }) => at - began > shortMs && at - began < lastMs);
     expect(due.filter(({ outcome }) => outcome !== 'served')).toEqual([]);
   });
   await fc.assert(property, { numRuns: IS_THOROUGH ? 1000 : 60 });
 });
 
-test('beside an endless subscription, the end of the work has most of the drain timeout', async () => {
-  const { send, rebalance, time, state, errors } = await owner(10_000, 7000);
+test('beside an endless subscription, the end of the work has the whole drain timeout', async () => {
+  const { send, rebalance, time, state, errors } = await owner(10_000, 9500);
   send({ ms: Infinity, kind: 'events', method: 'GET' });
   await time.pass(0);
   rebalance();
@@ -225,7 +226,7 @@ test('short requests alone do not prolong a drain', async () => {
   expect(time.now() - began).toBeLessThanOrEqual(300);
 });
 
-test.for([2000, 4000, 6000, 7000])('a steady flow of requests of %i ms loses none in a drain', async (ms) => {
+test.for([2000, 4000, 6000, 7000, 9000])('a steady flow of requests of %i ms loses none in a drain', async (ms) => {
   const { flow, rebalance, time, isInGoodOrder } = await owner();
   const sent = await flow({ ms }, 200, 10_000);
   rebalance();
@@ -235,22 +236,49 @@ test.for([2000, 4000, 6000, 7000])('a steady flow of requests of %i ms loses non
 });
 
 test.for([
-  { history: 'no slow request', slow: null, maxMs: 1400 },
-  { history: 'a slow request with another method', slow: { method: 'GET', agoMs: 0 }, maxMs: 1400 },
-  { history: 'a slow request long ago', slow: { method: 'POST', agoMs: 120_000 }, maxMs: 1400 },
-  { history: 'a slow request', slow: { method: 'POST', agoMs: 0 }, maxMs: 0.8 * TIMEOUT_MS },
-])('after $history, an endless stream keeps requests waiting for at most $maxMs ms', async ({ slow, maxMs }) => {
-  const { send, flow, rebalance, time } = await owner(30_000);
-  if (slow !== null) {
-    send({ ms: 20_000, method: slow.method });
-    await time.pass(20_000 + slow.agoMs);
-  }
-  send({ ms: Infinity, kind: 'events' });
+  { method: 'GET', ageMs: 10_000 },
+  { method: 'POST', ageMs: 60_000 },
+])('a $method stream that is $ageMs ms old is a subscription, and delays no handoff', async ({ method, ageMs }) => {
+  const { send, rebalance, time, isInGoodOrder } = await owner();
+  const { response } = send({ ms: Infinity, kind: 'events', method });
+  await time.pass(ageMs);
+  rebalance();
+  await time.pass(0);
+  expect([isInGoodOrder(), response.destroyed]).toEqual([true, true]);
+});
+
+test.for([
+  { method: 'GET', maxMs: 100 },
+  { method: 'POST', maxMs: TIMEOUT_MS / 2 },
+])('a young endless $method stream keeps requests waiting for at most $maxMs ms', async ({ method, maxMs }) => {
+  const { send, flow, rebalance, time } = await owner();
+  send({ ms: Infinity, kind: 'events', method });
   await time.pass(0);
   rebalance();
   const sent = await flow({ ms: 10 }, 100);
-  expect(outcomes(sent)).toEqual(['served', 'refused']);
-  expect(time.now() - sent.find(({ outcome }) => outcome === 'refused')!.at).toBeLessThanOrEqual(maxMs);
+  expect(sent[0]!.outcome).toBe('served');
+  expect(time.now() - sent.findLast(({ outcome }) => outcome === 'served')!.at).toBeLessThanOrEqual(maxMs + 100);
+});
+
+test('a rare slow request that a drain admits has nearly half of the drain timeout', async () => {
+  const { send, flow, rebalance, time, instance, shard, isInGoodOrder } = await owner();
+  send({ ms: Infinity, kind: 'events' });
+  await time.pass(0);
+  rebalance();
+  await time.pass(0);
+  expect(instance.owned).toEqual([]);
+  const sent = await flow({ ms: 4500, method: 'PUT' }, 100, 4000);
+  expect(instance.owned).toEqual([shard]);
+  sent.push(...(await flow({ ms: 4500, method: 'PUT' }, 100)));
+  expect([outcomes(sent), isInGoodOrder()]).toEqual([['served', 'refused'], true]);
+});
+
+test('requests that a drain has admitted do not prolong the admission', async () => {
+  const { flow, rebalance, state, errors } = await owner(10_000, 7000);
+  await flow({ ms: 1200 }, 50, 3000);
+  rebalance();
+  await flow({ ms: 1200 }, 50);
+  expect([state.hasEnded, errors]).toEqual([true, []]);
 });
 
 test('calls outside of requests finish before an endless stream is closed', async () => {

@@ -20,6 +20,9 @@ beforeAll(async () => {
 });
 afterAll(() => node.close());
 
+/** A caller that has a connection with TLS. */
+const TLS_PEER = '203.0.113.7';
+
 interface View {
   readonly caller: { readonly ip: string; readonly ips?: readonly string[] };
   readonly headers: Readonly<Record<string, string>>;
@@ -33,16 +36,21 @@ async function start(trustProxy: FastifyServerOptions['trustProxy'], secrets: re
   const space = client.shards(`space-${++spaces}`);
   await space.create({ shards: 16, stabilizationTime: 1 });
   await space.pause();
+  const served: IncomingMessage[] = [];
   const join = async (forwardSecret: string | undefined) => {
     const app = Fastify({ trustProxy: trustProxy ?? false, forceCloseConnections: true });
     // The caller's address is a header of the test, because only Linux has many loopback addresses.
     app.addHook('onRequest', async ({ raw }, reply) => {
       const { peer, via } = raw.headers;
       if (via === undefined) Object.defineProperty(raw.socket, 'remoteAddress', { value: peer });
+      if (via === undefined && peer === TLS_PEER) Object.assign(raw.socket, { encrypted: true });
       if (await instance.forward('42', raw, reply.raw)) reply.hijack();
     });
-    app.post('/', ({ ip, ips, headers, body, raw }) => {
+    app.post('/', ({ ip, ips, protocol, headers, body, raw }, reply) => {
+      served.push(raw);
       const caller = {
+        protocol,
+        isSameSocket: raw.socket === reply.raw.socket,
         ip,
         ips,
         peer: raw.socket.remoteAddress,
@@ -62,7 +70,7 @@ async function start(trustProxy: FastifyServerOptions['trustProxy'], secrets: re
   };
   const owner = await join(secrets[0]);
   await expect.poll(() => owner.instance.owned).toHaveLength(16);
-  return { owner, other: await join(secrets[1]) };
+  return { owner, other: await join(secrets[1]), served };
 }
 
 const hops = (count: number) => (_: string, hop: number) => hop < count;
@@ -91,6 +99,13 @@ test.for([
     }
   },
 );
+
+test('with forwardSecret, an ended request keeps its caller while its connection serves the next', async () => {
+  const { other, served } = await start(false, [SECRET, SECRET]);
+  const peers = ['10.0.0.8', '10.0.0.9'];
+  for (const peer of peers) await other.ask(peer);
+  expect(served.map(({ socket }) => socket.remoteAddress)).toEqual(peers);
+});
 
 test('with forwardSecret, a large body arrives', async () => {
   const { other } = await start(false, [SECRET, SECRET]);

@@ -62,7 +62,7 @@ export class Forwarder {
     const obstacle = obstacleOf(request);
     if (obstacle !== null) this.#warnOnce(obstacle);
     const { secret } = this.#instance;
-    if (secret !== undefined && !restoreCaller(request, secret, this.#instance.lease()))
+    if (secret !== undefined && !restoreCaller(request, response, secret, this.#instance.lease()))
       this.#warnOnce(WRONG_SIGNATURE);
     const exchange = { request, response, ended: endOf(request, response) };
     try {

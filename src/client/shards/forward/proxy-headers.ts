@@ -85,7 +85,7 @@ export function headersForOwner(
   if (host !== undefined) headers.set('host', host);
   if (bodyBytes > 0) headers.set('content-length', String(bodyBytes));
   if (!headers.has('x-forwarded-proto'))
-    headers.set('x-forwarded-proto', 'encrypted' in request.socket ? 'https' : 'http');
+    headers.set('x-forwarded-proto', Reflect.get(request.socket, 'encrypted') === true ? 'https' : 'http');
   const peer = request.socket.remoteAddress;
   // An owner that trusts one proxy would take a further address, the proxy's own, for the caller.
   const isProxied = headers.has('x-forwarded-for') && (peer === undefined || PRIVATE.test(peer));
