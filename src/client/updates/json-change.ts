@@ -221,7 +221,9 @@ class Merge {
   readonly #lists = new Map<unknown, StoredList>();
   #returned: unknown;
 
-  /** `isStable`: the schema reads its own output unchanged, so a stored default would do no harm. */
+  /**
+   * `isStable`: the schema reads its own output unchanged, so a stored default would do no harm.
+   */
   constructor(origin: Origin, isReplacing: boolean, isStable: boolean) {
     this.#origin = origin;
     this.isReplacing = isReplacing;

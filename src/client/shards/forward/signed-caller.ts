@@ -3,8 +3,9 @@
  *
  * A framework finds the caller from the socket's address, `X-Forwarded-For` and its own list of
  * trusted proxies. No value of that header suits all lists: one without the instances ignores the
- * header of a hop. So the owner restores these inputs, and those of the protocol. Any caller can send any header, and may have
- * the address of an instance, so the first instance signs them with a secret of the instances.
+ * header of a hop. So the owner restores these inputs, and those of the protocol. Any caller can
+ * send any header, and may have the address of an instance, so the first instance signs them with a
+ * secret of the instances.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
