@@ -10,6 +10,8 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 
+import { textOf, utf8 } from '../../../base/utf8.ts';
+import { base64url, bytesOfBase64 } from '../../bytes.ts';
 import { builtin } from '../../transport/builtin.ts';
 import { replaceHeader } from './proxy-headers.ts';
 
@@ -28,7 +30,7 @@ export function signCaller({ socket, headers }: IncomingMessage, secret: string,
     ...PEER.map((name): [string, unknown] => [name, Reflect.get(socket, name)]),
     ...HEADERS.map((name): [string, unknown] => [name, headers[name]?.toString()]),
   ]);
-  const encoded = builtin('node:buffer')!.Buffer.from(JSON.stringify(caller)).toString('base64url');
+  const encoded = base64url(utf8(JSON.stringify(caller)));
   return `${lease}.${encoded}.${signatureOf(secret, lease, encoded)}`;
 }
 
@@ -42,10 +44,9 @@ export function restoreCaller(
   const [addressee, encoded = '', signature = ''] = request.headers[CALLER_HEADER]?.toString().split('.') ?? [];
   // The header may be meant for another shard space of this process.
   if (addressee !== lease) return true;
-  const { Buffer } = builtin('node:buffer')!;
-  const [given, expected] = [Buffer.from(signature), Buffer.from(signatureOf(secret, lease, encoded))];
+  const [given, expected] = [utf8(signature), utf8(signatureOf(secret, lease, encoded))];
   if (given.length !== expected.length || !builtin('node:crypto')!.timingSafeEqual(given, expected)) return false;
-  const caller = JSON.parse(Buffer.from(encoded, 'base64url').toString()) as Caller;
+  const caller = JSON.parse(textOf(bytesOfBase64(encoded))!) as Caller;
   replaceHeader(request, CALLER_HEADER, undefined);
   for (const name of HEADERS) replaceHeader(request, name, caller[name] as string | undefined);
   showPeer(request, response, caller);
