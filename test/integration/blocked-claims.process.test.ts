@@ -246,7 +246,7 @@ describe('PostgreSQL', needs('postgres'), () => {
       test('is closed if the server does not respond to the rollback itself', async (context) => {
         const db = await client(context);
         const ended = new Promise((resolve) => db.once('end', () => resolve('ended')));
-        await fail(db, 'silent', async () => void db.connection.stream.cork());
+        await fail(db, 'silent', async () => db.connection.stream.cork());
         db.connection.stream.uncork();
         expect(await ended).toBe('ended');
       });

@@ -386,7 +386,7 @@ describe('the warning of kept fields', () => {
         old.isErased ? old : { id: old.id, isErased: true, lines: old.lines },
       ),
     ).toEqual(WARNING);
-    const dropLines = ({ lines: _, ...rest }: Any): unknown => ({ ...rest, lines: [{ id: 1 }] });
+    const dropLines = (old: Any): unknown => ({ ...old, lines: [{ id: 1 }] });
     expect(await warningsOf({ lines: [{ id: 1, note: 'n', email: 'e' }] }, dropLines)).toEqual(WARNING);
   });
 
