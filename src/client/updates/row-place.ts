@@ -36,8 +36,15 @@ let hasWarned = false;
 
 interface Loaded {
   readonly row: unknown;
-  /** Rows of each statement that `load` has sent on its connection. */
-  readonly results: readonly unknown[];
+  /** Of each statement that `load` has sent on its connection, before `load` could change them. */
+  readonly results: readonly Rows[];
+}
+
+interface Rows {
+  /** `missing`: SQLite's `get` has found no row. */
+  readonly kind: 'some' | 'empty' | 'missing';
+  /** The rows as JSON. Only SQLite compares them. */
+  readonly text: string;
 }
 
 /** Calls `save`. */
@@ -53,7 +60,7 @@ export class RowPlace implements ValuePlace {
   readonly #id: string;
   readonly #shard: Ownership;
   /** Rows of the statements of the running `load`. */
-  #results: unknown[] | null = null;
+  #results: Rows[] | null = null;
   #conflicts = 0;
 
   constructor(
@@ -140,17 +147,22 @@ export class RowPlace implements ValuePlace {
   }
 
   /**
-   * Returns `save` behind a second `load`. If that makes another value of the same rows, a third
+   * Returns `save` behind a second `load`. If that makes another value, a third
    * `load` in the same transaction shows which parts are not stored, such as a random token.
    */
   #ifUnchanged(first: Loaded, save: Save): Save {
     return (connection) =>
       this.#load(connection, (second) => {
         if (isSame(first.row, second.row)) return save(connection);
-        if (comparableText(first.results) !== comparableText(second.results)) return { conflict: null };
-        return this.#load(connection, (third) =>
-          hasSameStableParts(first.row, second.row, third.row) ? save(connection) : { conflict: null },
-        );
+        return this.#load(connection, (third) => {
+          const loads = [first, second, third] as const;
+          const [one, two, three] = loads.map(({ results }) => results.map(({ text }): unknown => JSON.parse(text)));
+          // Without its rows, a varying number may be a stored one plus the time.
+          const hasRows = second.results.length > 0;
+          const isSameRow =
+            hasSameStableParts(one, two, three, true) && hasSameStableParts(first.row, second.row, third.row, hasRows);
+          return isSameRow ? save(connection) : { conflict: null };
+        });
       });
   }
 
@@ -210,7 +222,7 @@ export class RowPlace implements ValuePlace {
       silence.reject(new KvorumError('ERR_TIMEOUT', message, { outcome: 'unknown' }));
     });
     const inlinesCheck = this.store.soleWriter === true;
-    const onResult = (rows: unknown): void => void this.#results?.push(rows);
+    const onResult = (rows: unknown): void => void this.#results?.push(rowsOf(rows, isSqlite(this.store.db)));
     const result = runFenced(this.store.db, this.#shard, work, { detectsWriters, inlinesCheck, onResult });
     return (await Promise.race([result, silence.promise]).finally(cancel)) as T;
   }
@@ -224,9 +236,14 @@ function andThen(value: unknown, next: (value: unknown) => unknown): unknown {
 
 /** Whether `load` has made up its value. An empty list may also be the rows of a child table. */
 function isFallback({ row, results }: Loaded): boolean {
-  const isEmptyList = (part: unknown): boolean => Array.isArray(part) && part.length === 0;
-  if (results.every(isEmptyList)) return results.length > 0 && !isEmptyList(row);
-  return results.every((rows) => rows === undefined || rows === null || isEmptyList(rows));
+  if (results.length === 0 || results.some(({ kind }) => kind === 'some')) return false;
+  return !Array.isArray(row) || row.length > 0 || results.some(({ kind }) => kind === 'missing');
+}
+
+function rowsOf(rows: unknown, needsText: boolean): Rows {
+  const kind =
+    rows === undefined || rows === null ? 'missing' : Array.isArray(rows) && rows.length === 0 ? 'empty' : 'some';
+  return { kind, text: needsText ? comparableText(rows) : 'null' };
 }
 
 function exists(stored: StoredValue): boolean {
@@ -234,12 +251,12 @@ function exists(stored: StoredValue): boolean {
 }
 
 /** Whether `first` equals `second` in all parts in which `second` equals `third`. */
-function hasSameStableParts(first: unknown, second: unknown, third: unknown): boolean {
+function hasSameStableParts(first: unknown, second: unknown, third: unknown, numbersMayVary: boolean): boolean {
   if (isSame(second, third)) return isSame(first, second);
   const hasFields = (part: unknown): boolean => typeof part === 'object' && part !== null && !('toJSON' in part);
-  if (!hasFields(second) || ArrayBuffer.isView(second)) return true;
+  if (!hasFields(second) || ArrayBuffer.isView(second)) return numbersMayVary || typeof second !== 'number';
   const isStable = (name: string): boolean =>
-    hasSameStableParts(fieldOf(first, name), fieldOf(second, name), fieldOf(third, name));
+    hasSameStableParts(fieldOf(first, name), fieldOf(second, name), fieldOf(third, name), numbersMayVary);
   return hasFields(first) && Object.keys({ ...(first as object), ...(second as object) }).every(isStable);
 }
 

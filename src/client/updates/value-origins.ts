@@ -36,7 +36,7 @@ export function matchElements(
     open.delete(at);
   };
   // An object that was rebuilt has lost its mark. Only an id shows which one it was.
-  const idName = idNameOf(elements, isUnmarked);
+  const idName = idNameOf(elements);
   const idsOf = (list: readonly unknown[]): (string | undefined)[] =>
     list.map((each) => JSON.stringify(isObject(each) ? fieldOf(each, idName) : undefined));
   const before = uniquePositions(idsOf(elements.map(({ seen }) => seen)));
@@ -46,14 +46,15 @@ export function matchElements(
     const position = isObject(result[at]) ? (after.has(ids[at]) ? before.get(ids[at]) : undefined) : at;
     pair(at, position === undefined ? undefined : elements[position]);
   }
-  // Here an origin only keeps a default unstored. A new object must store all its fields, so no
-  // object counts as a copy if some are certainly new, or if it has another id or name.
+  // Here an origin only keeps a default unstored. A new object must store all its fields, so a copy
+  // has the same id or name, and the same position unless all elements were replaced.
   if (isUnmarked && open.size <= free.size) {
-    for (const element of free) {
+    const isMapped = traced.every((origin) => origin === undefined);
+    for (const [position, element] of elements.entries()) {
+      if (!free.has(element) || !isObject(element.seen)) continue;
       const id = fieldOf(element.seen, idName);
-      const text = JSON.stringify(id);
-      const mayBeCopy = (at: number): boolean => (idName !== 'id' && typeof id !== 'string') || ids[at] === text;
-      if (isObject(element.seen)) pair(mostAlike(element.seen, result, open, mayBeCopy), element);
+      const fixed = idName === 'id' || typeof id === 'string' ? idName : null;
+      pair(findCopy(element.seen, fixed, result, isMapped ? open : [position].filter((at) => open.has(at))), element);
     }
   }
   return origins.map((found) => found ?? {});
@@ -75,33 +76,26 @@ export function hidesData({ stored, seen }: Origin, countsUnknown: boolean): boo
   return namesOf(stored, seen)?.some(hides) ?? !isSame(stored, seen);
 }
 
-/** Returns the position whose object has the most fields in common with `seen`. */
-function mostAlike(
+/** Returns the position of an object that differs from `seen` in one field, other than `fixed`. */
+function findCopy(
   seen: JsonObject,
+  fixed: string | null,
   list: readonly unknown[],
   positions: Iterable<number>,
-  mayBeCopy: (at: number) => boolean,
 ): number | undefined {
-  const fields = Object.entries(seen);
-  let best: { readonly at?: number; readonly common: number } = { common: -1 };
   let tried = 0;
   for (const at of positions) {
-    const common = mayBeCopy(at) ? fields.filter(([name, field]) => isSame(fieldOf(list[at], name), field)).length : -1;
-    if (common > best.common) best = { at, common };
+    const differs = (name: string): boolean => !isSame(fieldOf(list[at], name), fieldOf(seen, name));
+    if ((fixed === null || !differs(fixed)) && namesOf(seen, list[at])?.filter(differs).length === 1) return at;
     if (++tried === MAX_CANDIDATES) break;
   }
-  return best.at;
+  return undefined;
 }
 
-/**
- * Returns the field that identifies the objects of a list: `id`, or else their first one. In a list
- * without marks it must also find changed copies, so a first field such as a quantity is skipped.
- */
-function idNameOf(elements: readonly Origin[], prefersText: boolean): string {
-  const first = elements.map(({ seen }) => seen).find(isObject) ?? {};
-  const names = Object.keys(first);
-  const textual = prefersText ? names.find((name) => typeof first[name] === 'string') : undefined;
-  return names.includes('id') ? 'id' : (textual ?? names[0] ?? '');
+/** Returns the field that identifies the objects of a list: `id`, or else their first one. */
+function idNameOf(elements: readonly Origin[]): string {
+  const names = Object.keys(elements.map(({ seen }) => seen).find(isObject) ?? {});
+  return names.includes('id') ? 'id' : (names[0] ?? '');
 }
 
 /** Returns the position of each text that occurs once. */

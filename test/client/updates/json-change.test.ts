@@ -281,6 +281,8 @@ describe('schemas that move or invent data', () => {
       { sku: 'a', n: 6, isGift: true },
       { sku: 'a', n: 2 },
     ]);
+    const newest = { sku: 'a', n: 9, isGift: false };
+    expect(await changed(schema, stored, (old) => [...old.slice(1), newest])).toEqual([stored[1], newest]);
     const added = { sku: 'b', n: 1, isGift: false };
     expect(await changed(schema, stored, (old) => [old[1], added])).toEqual([stored[1], added]);
   });

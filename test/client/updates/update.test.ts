@@ -366,6 +366,22 @@ describe('entities', () => {
     expect(db.prepare(LOAD_CART).get('a')).toMatchObject({ n: 111 });
   });
 
+  test('a load that changes the rows it has read, or whose SQL is random, is no fallback and no conflict', async () => {
+    const db = cartsDatabase();
+    db.exec("insert into carts values ('a', null, 0)");
+    const loads: ((own: DatabaseSync) => unknown)[] = [
+      (own) => own.prepare('select n from carts').all().pop(),
+      (own) => Object.assign(own.prepare('select n from carts').get()!, { opened: crypto.randomUUID() }),
+      (own) => own.prepare('select n, hex(randomblob(8)) as opened from carts').get(),
+    ];
+    for (const load of loads) {
+      const save = vi.fn<() => void>();
+      const carts = instance.entities<{ n: number }>({ db, load: load as never, save });
+      await all(carts.update('a', (old) => old));
+      expect([await all(carts.update('a', addItem)), save.mock.calls.length]).toMatchObject([[{ n: 1 }], 1]);
+    }
+  });
+
   test('an empty list of child rows is no fallback, and a sole writer gets the fallback after a deletion', async () => {
     const db = cartsDatabase();
     const save = vi.fn<() => void>();
