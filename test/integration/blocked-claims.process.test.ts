@@ -10,7 +10,7 @@ import pg from 'pg';
 import Cursor from 'pg-cursor';
 import postgres from 'postgres';
 import postgres3 from 'postgres-3';
-import { afterAll, beforeAll, describe, expect, test, vi, type TestContext } from 'vitest';
+import { afterAll, beforeAll, describe, expect, test, type TestContext } from 'vitest';
 
 import { CHECKS } from '../../src/client/fence/fence.ts';
 import { checkFence, claimFence, FENCE_SQL, withFence, type TokenHolder } from '../../src/client/index.ts';
@@ -101,10 +101,7 @@ describe('PostgreSQL', needs('postgres'), () => {
     const mock = { query: async (text: string) => (texts.push(text), { rows: [{ token: 1 }] }) };
     await checkFence(mock, { name: 'checked', token: 1 });
     expect(texts).toEqual([FENCE_SQL.postgres.check]);
-    for (let round = 0; round < 2; round++) expect([await marksOf(strict), await marksOf(usual)]).toEqual([0, 2]);
-    const next = await client(context);
-    const query = vi.spyOn(next, 'query');
-    expect([await marksOf(next), query.mock.calls.length]).toEqual([2, 5]);
+    for (let round = 0; round < 2; round++) expect([await marksOf(usual), await marksOf(strict)]).toEqual([2, 0]);
   });
 
   test('an imitation of PostgreSQL that lacks the functions of the marks can claim and check', async () => {
@@ -114,7 +111,9 @@ describe('PostgreSQL', needs('postgres'), () => {
       if (!plain.includes(text)) throw new Error('function hashtextextended(text,integer) does not exist');
       return { rows: [{ set_config: '5000' }] };
     };
-    await expect(checkFence({ query }, { name: 'imitated', token: 1 })).resolves.toBeUndefined();
+    await expect(
+      checkFence(Object.create({ query }) as { query: typeof query }, { name: 'imitated', token: 1 }),
+    ).resolves.toBeUndefined();
     await expect(claimFence({ query }, { name: 'imitated', token: 1 })).resolves.toBeUndefined();
   });
 
@@ -259,6 +258,17 @@ describe('PostgreSQL', needs('postgres'), () => {
         await fail(db, 'once', startSleep);
         await claimFence(db, { name: 'once', token: 34 });
         expect(sent.filter((text) => text.includes('rollback'))).toHaveLength(1);
+      });
+
+      test('keeps the next write of its program under a query_timeout', async (context) => {
+        const db = await client(context, { query_timeout: 6000 });
+        await fail(db, 'failed job', startSleep);
+        await db.query("insert into book values ('next job')");
+        expect([db.getTransactionStatus(), await countOf('failed job'), await countOf('next job')]).toEqual([
+          'I',
+          0,
+          1,
+        ]);
       });
 
       test('has its connection if a cursor was still being read', async (context) => {

@@ -67,7 +67,7 @@ export const MARKS = `pg_try_advisory_xact_lock_shared(~hashtextextended('kvorum
 export const MARKED_CHECK = FENCE_SQL.postgres.check.replace('\n  from', `,\n    ${MARKS}\n  from`);
 const MAY_MARK = "select 1 as one where has_function_privilege('pg_try_advisory_xact_lock_shared(bigint)', 'execute')";
 
-/** The check that the database permits, by holder or connection. `last`: the newest one. */
+/** The check that the database permits, by holder or connection. `last`: of the last claim. */
 export const CHECKS = { known: new WeakMap<object, string>(), last: FENCE_SQL.postgres.check as string };
 
 /** The token with which a holder has claimed its fence, by database. */
@@ -122,9 +122,10 @@ async function checkInPostgres(given: object, holder: TokenHolder): Promise<void
   if (isInTransaction(db) === false) throw checkOutsideTransaction();
   if (row === undefined) throw refusal(holder, await newestInPostgres(db, holder));
   handleDisconnect(db);
-  // The row of a mock lacks this column, whose name a driver may have put in camel case.
+  // A mock is an object literal, or lacks this column, whose name may be in camel case.
   const isOfServer = Object.keys(row as object).some((name) => /^set_?config$/iu.test(name));
-  if (known === undefined && check !== MARKED_CHECK && isOfServer) await markIfPermitted(db, values);
+  const isLiteral = db === given && Object.getPrototypeOf(db) === Object.prototype;
+  if (known === undefined && check !== MARKED_CHECK && isOfServer && !isLiteral) await markIfPermitted(db, values);
 }
 
 /**
@@ -135,10 +136,7 @@ async function markIfPermitted(db: PostgresDatabase, values: unknown[]): Promise
   const unlessUnknown = (error: Error): unknown => (isUnknownSql(error) ? undefined : Promise.reject(error));
   const mayMark = (await rowInPostgres(db, MAY_MARK, []).catch(unlessUnknown)) !== undefined;
   CHECKS.known.set(db, mayMark ? MARKED_CHECK : FENCE_SQL.postgres.check);
-  if (!mayMark) return;
-  // An ORM has a new object for each transaction, and should not ask each time.
-  CHECKS.last = MARKED_CHECK;
-  await rowInPostgres(db, MARKED_CHECK, values);
+  if (mayMark) await rowInPostgres(db, MARKED_CHECK, values);
 }
 
 /**

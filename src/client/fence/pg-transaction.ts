@@ -70,11 +70,13 @@ export async function inPg(
       if (isCommitOpen) fenced.commitFailed(error);
       // After a failed claim, the statement only shows whether the connection still works.
       const written = connection.connection?.stream?.bytesWritten;
-      const isDropped = connection.query('rollback').then(
+      // After its `query_timeout`, `pg` would drop a queued rollback without having sent it.
+      const isBusy = !isPooled && written !== undefined && (gate.isBusy || isQueryTimeout(error));
+      const isDropped = connection.query(isBusy ? { text: 'rollback', query_timeout: NO_TIMEOUT_MS } : 'rollback').then(
         () => false,
         (cause: unknown) => (noteBreak(cause), isQueryTimeout(cause)),
       );
-      const isQueued = written !== undefined && written === connection.connection?.stream?.bytesWritten;
+      const isQueued = isBusy || (written !== undefined && written === connection.connection?.stream?.bytesWritten);
       const isSilent = watchTraffic(connection);
       const isLate = await withDeadline(isDropped, ROLLBACK_MS, () => true);
       // A pool destroys the connection when it is released, and the server rolls back.
@@ -114,11 +116,12 @@ function rollBackLater(connection: PgConnection, isDropped: PromiseLike<boolean>
   // A successor may end the session meanwhile.
   connection.on?.('error', stop);
   ROLLING_BACK.add(connection);
-  // After its `query_timeout`, `pg` drops a rollback without having sent it. The second one fails
-  // only on a broken connection, whose next statement reports that.
-  void isDropped
-    .then((isNeeded) => (isNeeded ? connection.query({ text: 'rollback', query_timeout: NO_TIMEOUT_MS }) : null))
-    .then(() => (stop(), connection.off?.('error', stop)), stop);
+  void isDropped.then((isLost) => {
+    stop();
+    // The next statement of the program would join the failed transaction.
+    if (isLost) void connection.end?.();
+    else connection.off?.('error', stop);
+  });
   closeIfStuck();
 }
 

@@ -68,6 +68,11 @@ export class StatementGate {
     return this.#hasEnded;
   }
 
+  /** A statement or a stream has not ended. */
+  get isBusy(): boolean {
+    return this.#running.size > 0 || this.streams.size > 0;
+  }
+
   get isConcluded(): boolean {
     return this.#isConcluded;
   }
