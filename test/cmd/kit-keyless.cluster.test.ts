@@ -55,14 +55,23 @@ test('one command continues the runs of a step with a key of its own, and no oth
   expect(await kit('retry shop --keyless charge --yes')).toMatchObject({ code: 2 });
   const line = 'retry shop --flow checkout --keyless charge --since 23h --timeout 20s --yes';
   // The request of a second operator is stored only when its run has reached the next step.
-  const [hasLooked, mayStore] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
-  const slow = node.client();
-  onTestFinished(() => slow.close());
-  const txn = slow.txn.bind(slow);
-  slow.txn = async (...args) => (hasLooked.resolve(), await mayStore.promise, txn(...args));
+  const mayStore = Promise.withResolvers<void>();
   const listed = { service: 'shop', flow: 'checkout', id: 'next step' };
-  const late = repairRun(slow, listed, { action: 'retry' }, { author: 'clerk', keylessStep: 'charge', waitMs: 30_000 });
-  await hasLooked.promise;
+  const retryLate = async (isGuarded: boolean): Promise<{ readonly done: Promise<unknown> }> => {
+    const [slow, hasLooked] = [node.client(), Promise.withResolvers<void>()];
+    onTestFinished(() => slow.close());
+    const txn = slow.txn.bind(slow);
+    slow.txn = async (given) => (
+      hasLooked.resolve(),
+      await mayStore.promise,
+      txn(isGuarded ? given : { ...given, if: [] })
+    );
+    const settings = { author: 'clerk', keylessStep: 'charge', waitMs: 30_000 };
+    const done = repairRun(slow, listed, { action: 'retry' }, settings).catch(String);
+    await hasLooked.promise;
+    return { done };
+  };
+  const late = [await retryLate(true), await retryLate(false)];
   expect(await kit(line)).toMatchObject({ code: 0 });
   await expect.poll(() => statesOf(ORDERS), POLL).toEqual(ORDERS.map(() => 'finished'));
   await expect.poll(() => reasonOf('two steps'), POLL).toContain('the step tip has');
@@ -71,7 +80,10 @@ test('one command continues the runs of a step with a key of its own, and no oth
   // Neither the command nor an older list of it reaches the steps at which these runs are now.
   expect(await kit(line)).toMatchObject({ code: 3 });
   mayStore.resolve();
-  await expect(late).rejects.toThrow('it is no longer at the step charge');
+  expect(await Promise.all(late.map(({ done }) => done))).toEqual([
+    expect.stringContaining('it has changed meanwhile'),
+    expect.stringContaining('it is no longer at the step charge'),
+  ]);
   await expect(
     repairRun(cluster, listed, { action: 'retry' }, { author: 'clerk', keylessStep: 'charge' }),
   ).rejects.toThrow('it has changed meanwhile');

@@ -118,11 +118,15 @@ export async function repairRun(
       run: (JSON.parse(entry.value) as RunRecord | FinishedRun).run,
       ...(action !== 'restart' && { createRevision: entry.createRevision }),
     };
+    // An owner of 0.8.0 ignores the step of a retry, so the run must still be as it was read.
+    const isUnchanged =
+      keylessStep === undefined ? [] : [modRevision(keys.run(run.flow, run.id)).is(entry.modRevision)];
     const commit =
       action === 'restart'
         ? await restartCommit(client, run, entry, { input, at: environment.wallNow?.() ?? Date.now() })
-        : { if: [createRevision(keys.run(run.flow, run.id)).is(entry.createRevision)], then: [] };
+        : { if: [createRevision(keys.run(run.flow, run.id)).is(entry.createRevision), ...isUnchanged], then: [] };
     const { succeeded } = await client.txn({ ...commit, then: [putJson(key, request), ...commit.then] });
+    if (!succeeded && keylessStep !== undefined) continue;
     if (!succeeded && action === 'restart') throw refuse(conflict('it was restarted meanwhile'));
     if (!succeeded) throw refuse({ code: 'ERR_RUN_FINISHED', message: 'it has ended meanwhile' });
     if (!(await isAnswered(client, key, waitMs, environment))) return { isApplied: false, ...target };
