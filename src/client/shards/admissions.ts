@@ -28,6 +28,10 @@ const MAX_ANSWER_MS = 60_000;
 
 export interface AdmittedRequest {
   readonly method: string;
+  /**
+   * The caller asks for an event stream or a WebSocket, which it should get from the next owner.
+   */
+  readonly asksForStream: boolean;
   /** Aborts when the response has been sent, or the caller has hung up. */
   readonly ended: AbortSignal;
   /** Whether the handler has ended the response. */
@@ -45,10 +49,17 @@ export interface AdmissionOptions {
   readonly requestDurations: RecentDurations;
 }
 
+/** An `EventSource` and a WebSocket use GET, so such a stream counts as old much sooner. */
+export function maxStreamAgeMs(method: string, drainTimeoutMs: number): number {
+  return method === 'GET' ? drainTimeoutMs : Math.max(MAX_ANSWER_MS, drainTimeoutMs);
+}
+
 /** The times of a drain. All are 0 or less when they have passed. */
 export interface DrainTimes {
   /** Time for which further requests may be admitted. */
   admitMs(): number;
+  /** The user's own work follows, and must not be put off for requests that merely take long. */
+  hasOwnEnd(): boolean;
   /** Time that an admitted request has. */
   leftMs(): number;
   /** Time for which the drain still waits for a young stream with this method. */
@@ -110,7 +121,9 @@ export class Admissions {
       // Otherwise a flow of slow requests would prolong each drain.
       if (this.#late.has(request)) continue;
       const state = request.state();
-      if (state === 'streaming' || (state === 'running' && (since <= longSince || request.ended.aborted))) return true;
+      if (state === 'running' && request.ended.aborted) return true;
+      const isLong = state === 'streaming' || (state === 'running' && since <= longSince);
+      if (isLong && !this.#times.hasOwnEnd()) return true;
     }
     return false;
   }
@@ -159,12 +172,11 @@ export class Admissions {
     }
   }
 
-  /** An `EventSource` and a WebSocket use GET, so such a stream counts as old much sooner. */
   #awaitsStream(request: AdmittedRequest): boolean {
+    if (this.#late.has(request)) return this.#times.leftMs() > 0;
     const { environment, drainTimeoutMs } = this.#options;
     const ageMs = environment.now() - (this.#awaited.get(request)?.since ?? -Infinity);
-    const maxAgeMs = request.method === 'GET' ? drainTimeoutMs : Math.max(MAX_ANSWER_MS, drainTimeoutMs);
-    return ageMs < maxAgeMs && this.#times.streamMs(request.method) > 0;
+    return ageMs < maxStreamAgeMs(request.method, drainTimeoutMs) && this.#times.streamMs(request.method) > 0;
   }
 
   #remove(request: AdmittedRequest): void {

@@ -98,7 +98,7 @@ export interface ShardInstance extends AsyncDisposable {
    * response. For a limited time, a handoff also waits for an event stream (`text/event-stream`) or
    * a WebSocket that has begun recently. It then closes their connections, so that the browser
    * reconnects. While a handoff waits for a long request, the owner admits other requests in the
-   * first half of the drain timeout, unless there is a `worker`, or you use `shard.draining`.
+   * first half of the drain timeout, unless it has work of its own to finish, such as a `worker`.
    *
    * A request makes one hop, and is repeated only if it had no effect. The owner authenticates it
    * again, and finds the caller's address in `X-Forwarded-For`. If a peer with a private address,
@@ -131,8 +131,8 @@ export interface ShardInstance extends AsyncDisposable {
    * `Lease.close`.
    *
    * Close your server afterwards. An instance that uses `forward` waits a further second, in which
-   * the others learn that it has left. Event streams that it passes on to other owners are closed
-   * when the drain timeout has passed since this call.
+   * the others learn that it has left. It then closes the event streams that it passes on. As in a
+   * handoff, a stream that has begun recently gets some more time.
    */
   close(): Promise<void>;
   /**
@@ -177,6 +177,7 @@ export class InstanceHandle implements ShardInstance {
   readonly #trials: TrialShards;
   readonly #clash: SpaceClash;
   readonly #turns: KeyTurns | null;
+  readonly #watch = { isWatched: false };
   #entities: InstanceEntities | null = null;
   #hasWarnedOfEntities = false;
   #forwarder: Forwarder | null = null;
@@ -313,7 +314,7 @@ export class InstanceHandle implements ShardInstance {
       // No shard drains: the lease ends with all ownerships, and the next owners wait for that.
       await this.#lease?.revoke('the instance was abandoned');
     } finally {
-      this.#forwarder?.closeStreams();
+      this.#forwarder?.closeStreams(0, 0);
       this.#forget();
     }
   }
@@ -334,6 +335,7 @@ export class InstanceHandle implements ShardInstance {
       scope: this.#context.scope,
       drainTimeoutMs: answer.drainTimeoutMs,
       timeoutMs: this.#context.caller.options.timeoutMs,
+      watch: this.#watch,
       requestDurations: new RecentDurations(environment),
       callDurations: new RecentDurations(environment),
       meter: this.#meter,
@@ -439,7 +441,8 @@ export class InstanceHandle implements ShardInstance {
     const shard = shardOfKey(key, this.#shardCount);
     if (this.#isAcquiring(shard)) await this.#awaitShard(shard, {});
     const ownership = this.#shards.get(shard);
-    if (ownership?.admits(request.method) !== true) return false;
+    if (ownership === undefined || !(request.asksForStream ? ownership.isOpen : ownership.admits(request.method)))
+      return false;
     ownership.admit(request, admittingShards(this.#context.root));
     return true;
   }
@@ -554,7 +557,7 @@ export class InstanceHandle implements ShardInstance {
     const { environment } = this.#context.caller;
     const lease = this.#lease;
     const isLeaving = this.#beginLeaving();
-    const streamsEnd = environment.now() + (lease?.drainTimeoutMs ?? 0);
+    const began = environment.now();
     this.#stop('the instance was closed');
     try {
       if (this.#joining !== null) await within(environment, JOIN_GRACE_MS, this.#joining);
@@ -566,10 +569,7 @@ export class InstanceHandle implements ShardInstance {
       const hasOthers = this.#feed.map?.instances.some((other) => other.lease !== this.lease) === true;
       if (this.#forwarder !== null && hasOthers) await sleep(environment, LINGER_MS);
     } finally {
-      const forwarder = this.#forwarder;
-      if (forwarder?.isRouting === true) {
-        environment.after(Math.max(0, streamsEnd - environment.now()), () => forwarder.closeStreams(), true);
-      }
+      this.#forwarder?.closeStreams(began, lease?.drainTimeoutMs ?? 0);
       this.#forget();
     }
   }

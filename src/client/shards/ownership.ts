@@ -39,6 +39,11 @@ export interface OwnershipOptions extends ShardFunctions, AdmissionOptions {
   readonly gate: AcquireGate;
   /** Timeout of the client: how long a request waits for an owner. */
   readonly timeoutMs: number;
+  /**
+   * True once a worker or other code of the instance has read a signal `draining`. It may store its
+   * last work at the abort, so the work of a later request would be lost.
+   */
+  readonly watch: { isWatched: boolean };
   /** Measures the load of the shards. */
   readonly meter: RateMeter;
   /** Durations of the calls that ran alongside an admitted request. */
@@ -56,7 +61,10 @@ const BACKOFF = { baseMs: 100, maxMs: 10_000 };
  * the shard.
  */
 const ADMITTING_PART = 0.5;
-/** Part of the drain timeout that streams leave to the function returned by `onAcquire`. */
+/**
+ * Part of the drain timeout that admitted requests leave to the function returned by `onAcquire`.
+ * Streams get only this part, and leave it the rest.
+ */
 const END_PART = 0.25;
 /** Time that streams leave to the last calls, unless that is more than 5 % of the drain timeout. */
 const LAST_CALLS_MS = 250;
@@ -82,11 +90,6 @@ export class Ownership implements Shard {
   /** True after `release`: the owner itself wants to stop. */
   #isUnwanted = false;
   #hasUsersEnd = false;
-  /**
-   * A worker or other code has the signal `draining`. It may store its last work at the abort, so
-   * the work of a later request would be lost.
-   */
-  #isWatched = false;
   readonly #admissions: Admissions;
   #calls = 0;
   #onIdle: (() => void) | null = null;
@@ -95,7 +98,8 @@ export class Ownership implements Shard {
   constructor(options: OwnershipOptions, { shard, token }: ShardOwnership, earlier: Promise<void> | null) {
     this.#options = options;
     this.#admissions = new Admissions(options, {
-      admitMs: () => (this.#isWatched ? 0 : this.#untilPart(ADMITTING_PART)),
+      admitMs: () => (this.#options.watch.isWatched ? 0 : this.#untilPart(ADMITTING_PART)),
+      hasOwnEnd: () => this.#hasUsersEnd,
       leftMs: () => this.#timeForRequests(),
       streamMs: (method) => this.#timeForStream(method),
     });
@@ -107,7 +111,7 @@ export class Ownership implements Shard {
   }
 
   get draining(): AbortSignal {
-    this.#isWatched = true;
+    this.#options.watch.isWatched = true;
     return this.#draining.signal;
   }
 
@@ -258,10 +262,11 @@ export class Ownership implements Shard {
   #timeForStream(method: string): number {
     const { drainTimeoutMs, timeoutMs } = this.#options;
     // The stream of a GET is usually endless, so it must not use up the time of the user's work.
-    const partOfGet = this.#isWatched || this.#hasUsersEnd ? 0 : ADMITTING_PART;
+    const partOfGet = this.#options.watch.isWatched || this.#hasUsersEnd ? 0 : ADMITTING_PART;
     // A watched shard admits nothing meanwhile, and the waiting requests must not time out.
-    const part = this.#isWatched ? timeoutMs / 2 / drainTimeoutMs : 1;
-    return Math.min(this.#timeForRequests(), this.#untilPart(method === 'GET' ? partOfGet : part));
+    const part = this.#options.watch.isWatched ? timeoutMs / 2 / drainTimeoutMs : 1;
+    const mostPart = Math.min(part, this.#hasUsersEnd ? END_PART : 1);
+    return Math.min(this.#timeForRequests(), this.#untilPart(method === 'GET' ? partOfGet : mostPart));
   }
 
   #stopWork(): void {

@@ -40,11 +40,14 @@ export const ROUTE_BACKOFF = { baseMs: 50, maxMs: 1000 };
 /** Time in which the map stream should deliver a known version. Otherwise its node lags. */
 const LAG_MS = 500;
 
-/**
- * Time for which a call waits for a handoff before it considers the drain: the draining owner may
- * serve the call, or the call may block the drain of its caller. Most handoffs end sooner.
- */
-export const DRAIN_LOOK_MS = 100;
+/** Interval at which a waiting call looks whether it blocks the drain of its caller. */
+const DRAIN_LOOK_MS = 250;
+
+/** Time for which calls only wait for a handoff. Most handoffs end sooner, and admit nothing. */
+const SHORT_DRAIN_MS = 1000;
+
+/** When a call has first met the drain of an ownership, by map and shard. */
+const drains = new WeakMap<MapFeed, Map<number, { readonly token: number; readonly at: number }>>();
 
 /** Remaining time below which the owner is not called again. */
 const MIN_CALL_MS = 10;
@@ -85,15 +88,15 @@ export class Lookup {
   }
 
   /**
-   * Like `owner(true)`, but after `patienceMs` also finds a draining owner that can be called. It
-   * may admit the request: see admissions.ts.
+   * Like `owner(true)`, but in a long drain also finds the draining owner. It may admit the
+   * request: see admissions.ts.
    */
-  async ownerForRequest(patienceMs: number, cause: unknown): Promise<ShardOwner> {
-    const owner =
-      (await this.until((map) => this.#ownerIn(map, true), patienceMs)) ??
-      (await this.until((map) => this.#ownerIn(map, true) ?? this.#callableIn(map)));
-    if (owner !== null) return owner;
-    throw this.noOwner(cause);
+  async ownerForRequest(cause: unknown): Promise<ShardOwner> {
+    while (this.leftMs > DRAIN_LOOK_MS) {
+      const owner = await this.until((map) => this.#ownerIn(map, true) ?? this.#callableIn(map), DRAIN_LOOK_MS);
+      if (owner !== null) return owner;
+    }
+    return this.owner(true, cause);
   }
 
   /**
@@ -139,7 +142,11 @@ export class Lookup {
 
   #callableIn(map: ShardMap): ShardOwner | null {
     const owner = this.#ownerIn(map, false);
-    return owner?.address === null ? null : owner;
+    if (owner === null || owner.address === null) return null;
+    const now = this.#context.caller.environment.now();
+    const met = drains.get(this.feed) ?? drains.set(this.feed, new Map()).get(this.feed)!;
+    if (met.get(owner.shard)?.token !== owner.token) met.set(owner.shard, { token: owner.token, at: now });
+    return now - met.get(owner.shard)!.at >= SHORT_DRAIN_MS ? owner : null;
   }
 
   noOwner(cause?: unknown): KvorumError {

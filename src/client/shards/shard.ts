@@ -13,7 +13,7 @@ export interface Shard {
   readonly token: number;
   /**
    * Aborts when the owner should finish its work on the shard, and if the ownership is lost. Once
-   * you have read this property, `forward` admits no request for the shard after the abort.
+   * you have read this property, `forward` admits no request for a draining shard of the instance.
    */
   readonly draining: AbortSignal;
   /** @internal `draining.aborted`, without counting as a use of that signal. */

@@ -156,7 +156,8 @@ test('a drain cuts off no request that ends in time, serves the others meanwhile
       const isAbandoned = kind.startsWith('abandoned');
       // An ordinary request without an end exceeds the drain timeout.
       const isEndless = (part === Infinity && kind !== 'plain') || (hasEnd && kind === 'websocket');
-      const limit = kind === 'websocket' ? socketPart : hasEnd || isAbandoned ? 700 : 900;
+      const limit =
+        kind === 'websocket' ? socketPart : hasEnd && kind.endsWith('events') ? 220 : hasEnd || isAbandoned ? 700 : 900;
       return {
         kind: kind === 'websocket' ? kind : kind.endsWith('events') ? 'events' : 'plain',
         ms: isEndless ? Infinity : Math.min(part, limit) * unit,
@@ -182,7 +183,10 @@ test('a drain cuts off no request that ends in time, serves the others meanwhile
     expect([...before, ...during].filter(({ outcome }) => outcome !== 'served' && outcome !== 'refused')).toEqual([]);
     // A request waits only until a request counts as long, and in the second half of the drain.
     const shortMs = Math.min(1000, drainMs / 4);
-    const awaited = plans.map(({ ms, kind }) => (kind === 'websocket' ? Math.min(ms, socketPart * unit) : ms));
+    const awaited = plans.map(({ ms, kind, hangsUpMs }) => {
+      if (hasEnd) return kind === 'plain' && hangsUpMs !== null ? ms : 0;
+      return kind === 'websocket' ? Math.min(ms, socketPart * unit) : ms;
+    });
     const lastMs = Math.min(Math.max(...awaited), 480 * unit, 730 * unit - shortMs - short.ms);
     const due = during.filter(({ at }) => at - began > shortMs && at - began < lastMs);
     expect(due.filter(({ outcome }) => outcome !== 'served')).toEqual([]);
@@ -274,11 +278,31 @@ test('a rare slow request that a drain admits has nearly half of the drain timeo
 });
 
 test('requests that a drain has admitted do not prolong the admission', async () => {
-  const { flow, rebalance, state, errors } = await owner(10_000, 7000);
+  const { flow, rebalance, time } = await owner();
   await flow({ ms: 1200 }, 50, 3000);
   rebalance();
+  const began = time.now();
   await flow({ ms: 1200 }, 50);
+  expect(time.now() - began).toBeLessThanOrEqual(2400);
+});
+
+test('slow requests take no more time from the end of the work than without admission', async () => {
+  const { flow, rebalance, state, errors } = await owner(10_000, 6000);
+  await flow({ ms: 3500 }, 50, 5000);
+  rebalance();
+  await flow({ ms: 3500 }, 50);
   expect([state.hasEnded, errors]).toEqual([true, []]);
+});
+
+test('a drain admits no subscription, and lets the stream of an admitted request finish', async () => {
+  const { send, rebalance, time } = await owner();
+  send({ ms: Infinity, kind: 'events', method: 'GET' });
+  await time.pass(0);
+  rebalance();
+  await time.pass(4000);
+  const sent = [send({ ms: 0, kind: 'websocket' }), send({ ms: 3000, kind: 'events', method: 'GET' })];
+  await time.pass(4000);
+  expect(outcomes(sent)).toEqual(['refused', 'served']);
 });
 
 test('calls outside of requests finish before an endless stream is closed', async () => {

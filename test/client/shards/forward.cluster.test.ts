@@ -286,6 +286,16 @@ test('an endless event stream is closed, and only when its own shard moves', asy
   await Promise.all([other.instance.close(), expect(text(staying)).rejects.toThrow('aborted')]);
 });
 
+test('an old subscription that passes through an instance is closed with that instance', async () => {
+  const { other } = await start((_, response) => response.writeHead(200, STREAM).write(':\n\n'), '', 3000);
+  const passing = once(other.server, 'request');
+  (await headOf(other.open({}, '/', 'GET').end())).on('error', () => undefined);
+  const [[, response], openedAt] = [(await passing) as [unknown, ServerResponse], performance.now()];
+  await expect.poll(() => performance.now() - openedAt, { timeout: 10_000 }).toBeGreaterThan(3000);
+  await other.instance.close();
+  expect(response.destroyed).toBe(true);
+});
+
 test('an endless WebSocket is closed with its handoff, even if its response has no socket', async () => {
   const warn = vi.spyOn(process, 'emitWarning').mockReturnValue();
   onTestFinished(() => warn.mockRestore());

@@ -17,6 +17,7 @@ export function admittedRequest({ request, response, ended }: Exchange): Admitte
   let isStream = isWebSocket(request);
   return {
     method,
+    asksForStream: isStream || request.headers.accept?.startsWith('text/event-stream') === true,
     ended,
     isAnswered: () => response.writableEnded,
     state() {

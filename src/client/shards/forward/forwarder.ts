@@ -12,9 +12,9 @@ import { warn } from '../../../base/warning.ts';
 import { invalidOption, KvorumError, messageOf } from '../../../errors.ts';
 import type { ClientContext } from '../../client-context.ts';
 import { checkId } from '../../updates/instance-entities.ts';
-import type { AdmittedRequest } from '../admissions.ts';
+import { maxStreamAgeMs, type AdmittedRequest } from '../admissions.ts';
 import { ADMITTED_HEADER, hintIn, OWNER_HEADER, ownerHeader, type NotOwnerError } from '../not-owner.ts';
-import { DRAIN_LOOK_MS, Lookup, nextOwner, ROUTE_BACKOFF, withoutAddress } from '../routing.ts';
+import { Lookup, nextOwner, ROUTE_BACKOFF, withoutAddress } from '../routing.ts';
 import { admittedRequest, isEventStream, obstacleOf } from './admitted-request.ts';
 import { CALLER_HEADER, restoreCaller, signCaller } from './signed-caller.ts';
 import { sendToOwner, type Exchange, type Refusal } from './owner-hop.ts';
@@ -43,7 +43,7 @@ export class Forwarder {
   readonly #instance: ForwardingInstance;
   readonly #bodies = new RequestBodies();
   /** Responses that another instance is giving. */
-  readonly #routed = new Set<ServerResponse>();
+  readonly #routed = new Map<ServerResponse, { readonly method: string; readonly since: number }>();
   readonly #warnings = new Set<string>();
 
   constructor(context: ClientContext, instance: ForwardingInstance) {
@@ -75,7 +75,7 @@ export class Forwarder {
       const admit = (): Promise<boolean> => this.#admit(key, exchange, admitted);
       if (await admit()) return false;
       if (isForwarded) throw this.#instance.refusalOf(key);
-      this.#routed.add(response);
+      this.#routed.set(response, { method: admitted.method, since: this.#context.caller.environment.now() });
       return await this.#route(key, exchange, admit).finally(() => this.#routed.delete(response));
     } catch (error) {
       if (!exchange.ended.aborted) answerWith(error, exchange);
@@ -83,14 +83,21 @@ export class Forwarder {
     }
   }
 
-  /** Whether requests are passing through this instance. */
-  get isRouting(): boolean {
-    return this.#routed.size > 0;
-  }
-
-  /** Closes the event streams that pass through this instance, which would keep its server open. */
-  closeStreams(): void {
-    for (const response of this.#routed) if (isEventStream(response)) response.destroy();
+  /**
+   * Closes the event streams that pass through this instance, which would keep its server open. A
+   * young stream may be an answer, and gets the time of a drain that `began` then.
+   */
+  closeStreams(began: number, drainTimeoutMs: number): void {
+    const { environment } = this.#context.caller;
+    for (const [response, { method, since }] of this.#routed) {
+      const endsAt = Math.min(
+        since + maxStreamAgeMs(method, drainTimeoutMs),
+        began + drainTimeoutMs / (method === 'GET' ? 2 : 1),
+      );
+      const close = (): void => void (this.#routed.has(response) && isEventStream(response) && response.destroy());
+      if (endsAt <= environment.now()) close();
+      else environment.after(endsAt - environment.now(), close, true);
+    }
   }
 
   #warnOnce(problem: string): void {
@@ -116,9 +123,9 @@ export class Forwarder {
     let refusal: Refusal | null = null;
     // A request that cannot make a hop works only if the shard comes to this instance.
     const canHop = obstacleOf(exchange.request) === null;
-    for (let patienceMs = DRAIN_LOOK_MS; ; patienceMs = 0) {
+    for (;;) {
       const cause: unknown = refusal?.cause;
-      const owner = await (canHop ? lookup.ownerForRequest(patienceMs, cause) : lookup.owner(true, cause));
+      const owner = await (canHop ? lookup.ownerForRequest(cause) : lookup.owner(true, cause));
       const { address } = owner;
       if (body === null && owner.lease === this.#instance.lease()) {
         if (await admit()) return false;
