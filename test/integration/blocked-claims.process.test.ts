@@ -271,6 +271,13 @@ describe('PostgreSQL', needs('postgres'), () => {
         ]);
       });
 
+      test('stays open if the function has replaced the error of a query_timeout', async (context) => {
+        const db = await client(context, { query_timeout: 1500 });
+        await fail(db, 'replaced', (handle) => handle.query('select pg_sleep(4)').catch(() => undefined));
+        await db.query('select 1');
+        expect([db.getTransactionStatus(), await countOf('replaced')]).toEqual(['I', 0]);
+      });
+
       test('has its connection if a cursor was still being read', async (context) => {
         const db = await client(context);
         const readSlowly = async (cursor: Cursor): Promise<number> => {

@@ -178,7 +178,10 @@ function query(gate: StatementGate | null, send: Call, [first, ...rest]: unknown
     else send(...args, (error: Error | null, rows: unknown) => (error ? reject(error) : resolve(rows)));
   });
   // The caller must see the refusal of a late statement, even as an unhandled rejection.
-  if (gate?.hasEnded === false) gate.track(result, (done) => gate.committer.onResult?.(rowsOf(done)));
+  if (gate?.hasEnded === false) {
+    gate.track(result, (done) => gate.committer.onResult?.(rowsOf(done)));
+    result.catch((error: unknown) => (gate.hasTimedOut ||= isQueryTimeout(error)));
+  }
   return callback === undefined ? result : void result.then((rows) => callback(null, rows), callback);
 }
 

@@ -40,6 +40,8 @@ export class StatementGate {
   readonly streams = new Set<() => unknown>();
   /** The call of `withFence` rejects, so branches of its function may still be running. */
   hasFailed = false;
+  /** The driver has given up on a statement, which the server may still be executing. */
+  hasTimedOut = false;
   readonly committer: Committer;
   readonly #dialect: SqlDialect;
   readonly #connection: object;
@@ -68,9 +70,9 @@ export class StatementGate {
     return this.#hasEnded;
   }
 
-  /** A statement or a stream has not ended. */
+  /** A statement or a stream may not have ended. */
   get isBusy(): boolean {
-    return this.#running.size > 0 || this.streams.size > 0;
+    return this.#running.size > 0 || this.streams.size > 0 || this.hasTimedOut;
   }
 
   get isConcluded(): boolean {

@@ -43,8 +43,8 @@ interface Loaded {
 interface Rows {
   /** `missing`: SQLite's `get` has found no row. */
   readonly kind: 'some' | 'empty' | 'missing';
-  /** The rows as JSON. Only SQLite compares them. */
-  readonly text: string;
+  /** A shallow copy. Only SQLite compares rows, and those of an iterator are unknown. */
+  readonly copy: unknown[] | null;
 }
 
 /** Calls `save`. */
@@ -155,12 +155,13 @@ export class RowPlace implements ValuePlace {
       this.#load(connection, (second) => {
         if (isSame(first.row, second.row)) return save(connection);
         return this.#load(connection, (third) => {
-          const loads = [first, second, third] as const;
-          const [one, two, three] = loads.map(({ results }) => results.map(({ text }): unknown => JSON.parse(text)));
-          // Without its rows, a varying number may be a stored one plus the time.
-          const hasRows = second.results.length > 0;
+          const [one, two, three] = [first, second, third].map(({ results }): unknown =>
+            JSON.parse(comparableText(results)),
+          );
+          // A varying number may be a stored one plus the time, unless the rows show otherwise.
+          const hasRows = second.results.length > 0 && second.results.every(({ copy }) => copy !== null);
           const isSameRow =
-            hasSameStableParts(one, two, three, true) && hasSameStableParts(first.row, second.row, third.row, hasRows);
+            hasSameStableParts(one, two, three, false) && hasSameStableParts(first.row, second.row, third.row, hasRows);
           return isSameRow ? save(connection) : { conflict: null };
         });
       });
@@ -240,10 +241,13 @@ function isFallback({ row, results }: Loaded): boolean {
   return !Array.isArray(row) || row.length > 0 || results.some(({ kind }) => kind === 'missing');
 }
 
-function rowsOf(rows: unknown, needsText: boolean): Rows {
+function rowsOf(rows: unknown, needsCopy: boolean): Rows {
   const kind =
     rows === undefined || rows === null ? 'missing' : Array.isArray(rows) && rows.length === 0 ? 'empty' : 'some';
-  return { kind, text: needsText ? comparableText(rows) : 'null' };
+  if (!needsCopy || typeof (rows as Partial<Iterator<unknown>> | null)?.next === 'function')
+    return { kind, copy: null };
+  const copyOf = (row: unknown): unknown => (typeof row === 'object' && !ArrayBuffer.isView(row) ? { ...row } : row);
+  return { kind, copy: [rows].flat().map(copyOf) };
 }
 
 function exists(stored: StoredValue): boolean {

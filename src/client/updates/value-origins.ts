@@ -42,8 +42,11 @@ export function matchElements(
   const before = uniquePositions(idsOf(elements.map(({ seen }) => seen)));
   const ids = idsOf(result);
   const after = uniquePositions(ids);
+  // In a list without marks, changed copies come here too, and their first field may be a quantity.
+  const isId = (at: number): boolean =>
+    !isUnmarked || idName === 'id' || typeof fieldOf(result[at], idName) === 'string';
   for (const at of open) {
-    const position = isObject(result[at]) ? (after.has(ids[at]) ? before.get(ids[at]) : undefined) : at;
+    const position = isObject(result[at]) ? (after.has(ids[at]) && isId(at) ? before.get(ids[at]) : undefined) : at;
     pair(at, position === undefined ? undefined : elements[position]);
   }
   // Here an origin only keeps a default unstored. A new object must store all its fields, so a copy
@@ -52,9 +55,10 @@ export function matchElements(
     const isMapped = traced.every((origin) => origin === undefined);
     for (const [position, element] of elements.entries()) {
       if (!free.has(element) || !isObject(element.seen)) continue;
-      const id = fieldOf(element.seen, idName);
-      const fixed = idName === 'id' || typeof id === 'string' ? idName : null;
-      pair(findCopy(element.seen, fixed, result, isMapped ? open : [position].filter((at) => open.has(at))), element);
+      const { seen } = element;
+      const fixed =
+        idName === 'id' ? idName : (Object.keys(seen).find((name) => typeof seen[name] === 'string') ?? null);
+      pair(findCopy(seen, fixed, result, isMapped ? open : [position].filter((at) => open.has(at))), element);
     }
   }
   return origins.map((found) => found ?? {});

@@ -287,6 +287,18 @@ describe('schemas that move or invent data', () => {
     expect(await changed(schema, stored, (old) => [old[1], added])).toEqual([stored[1], added]);
   });
 
+  test('a quantity as the first field of a list with defaults identifies no element', async () => {
+    const schema = z.array(z.object({ n: z.number(), sku: z.string(), vat: z.number().default(19) }));
+    const stored = [
+      { n: 1, sku: 'a' },
+      { n: 2, sku: 'b', vat: 19 },
+    ];
+    const takeOne = (old: Any): unknown => old.map((line: Any) => ({ ...line, n: line.n - 1 }));
+    expect(await changed(schema, stored, takeOne)).toEqual(takeOne(stored));
+    const added = { n: 1, sku: 'c', vat: 19 };
+    expect(await changed(schema, stored, (old) => old.with(0, added))).toEqual([added, stored[1]]);
+  });
+
   test('a default that the schema transforms is not transformed again in a copied element', async () => {
     const schema = z.array(
       z.object({

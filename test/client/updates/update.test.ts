@@ -382,6 +382,24 @@ describe('entities', () => {
     }
   });
 
+  test.for(['its SQL', 'an iterator'])('a number that varies by %s hides no other writer', async (kind) => {
+    const db = cartsDatabase();
+    db.prepare(SAVE_CART).run('a', '', 10);
+    let ticks = 0;
+    const carts = instance.entities<{ n: number }>({
+      db,
+      // After the first attempt, the clock stands still.
+      load(own: DatabaseSync) {
+        const time = Math.min(++ticks, 3) / 1000;
+        if (kind === 'its SQL') return own.prepare('select n + ? as n from carts').get(time) as { n: number };
+        return { n: Number([...own.prepare('select n from carts').iterate()][0]!['n']) + time };
+      },
+      save: (own: DatabaseSync, id, cart) => own.prepare(SAVE_CART).run(id, '', Math.round(cart!.n)),
+    });
+    await all(carts.update('a', (cart) => (db.exec('update carts set n = 110 where n = 10'), addItem(cart))));
+    expect(db.prepare(LOAD_CART).get('a')).toMatchObject({ n: 111 });
+  });
+
   test('an empty list of child rows is no fallback, and a sole writer gets the fallback after a deletion', async () => {
     const db = cartsDatabase();
     const save = vi.fn<() => void>();
