@@ -45,6 +45,8 @@ export interface AdmittedRequest {
 export interface AdmissionOptions {
   readonly environment: ClientEnvironment;
   readonly drainTimeoutMs: number;
+  /** Timeout of the client: how long a request waits for an owner. */
+  readonly timeoutMs: number;
   /** Durations of answered requests, by their method. Shared by all ownerships of the instance. */
   readonly requestDurations: RecentDurations;
 }
@@ -54,12 +56,18 @@ export function maxStreamAgeMs(method: string, drainTimeoutMs: number): number {
   return method === 'GET' ? drainTimeoutMs : Math.max(MAX_ANSWER_MS, drainTimeoutMs);
 }
 
+/**
+ * Longest wait for a stream that is probably endless. Some senders wait for the next owner all that
+ * time, and must not time out.
+ */
+export function streamWaitMs(drainTimeoutMs: number, timeoutMs: number): number {
+  return Math.min(drainTimeoutMs, timeoutMs) / 2;
+}
+
 /** The times of a drain. All are 0 or less when they have passed. */
 export interface DrainTimes {
   /** Time for which further requests may be admitted. */
   admitMs(): number;
-  /** The user's own work follows, and must not be put off for requests that merely take long. */
-  hasOwnEnd(): boolean;
   /** Time that an admitted request has. */
   leftMs(): number;
   /** Time for which the drain still waits for a young stream with this method. */
@@ -121,9 +129,7 @@ export class Admissions {
       // Otherwise a flow of slow requests would prolong each drain.
       if (this.#late.has(request)) continue;
       const state = request.state();
-      if (state === 'running' && request.ended.aborted) return true;
-      const isLong = state === 'streaming' || (state === 'running' && since <= longSince);
-      if (isLong && !this.#times.hasOwnEnd()) return true;
+      if (state === 'streaming' || (state === 'running' && (since <= longSince || request.ended.aborted))) return true;
     }
     return false;
   }
@@ -173,9 +179,11 @@ export class Admissions {
   }
 
   #awaitsStream(request: AdmittedRequest): boolean {
-    if (this.#late.has(request)) return this.#times.leftMs() > 0;
-    const { environment, drainTimeoutMs } = this.#options;
+    const { environment, drainTimeoutMs, timeoutMs } = this.#options;
     const ageMs = environment.now() - (this.#awaited.get(request)?.since ?? -Infinity);
+    if (this.#late.has(request)) {
+      return this.#times.leftMs() > 0 && (request.method !== 'GET' || ageMs < streamWaitMs(drainTimeoutMs, timeoutMs));
+    }
     return ageMs < maxStreamAgeMs(request.method, drainTimeoutMs) && this.#times.streamMs(request.method) > 0;
   }
 

@@ -441,8 +441,7 @@ export class InstanceHandle implements ShardInstance {
     const shard = shardOfKey(key, this.#shardCount);
     if (this.#isAcquiring(shard)) await this.#awaitShard(shard, {});
     const ownership = this.#shards.get(shard);
-    if (ownership === undefined || !(request.asksForStream ? ownership.isOpen : ownership.admits(request.method)))
-      return false;
+    if (ownership?.admitsRequest(request) !== true) return false;
     ownership.admit(request, admittingShards(this.#context.root));
     return true;
   }

@@ -18,7 +18,7 @@ import { KvorumError } from '../../errors.ts';
 import type { RateMeter } from '../calls/rate-meter.ts';
 import { safePart } from '../locks/keep-alive.ts';
 import type { AcquireGate } from './acquire-gate.ts';
-import { Admissions, type AdmissionOptions, type AdmittedRequest } from './admissions.ts';
+import { Admissions, streamWaitMs, type AdmissionOptions, type AdmittedRequest } from './admissions.ts';
 import type { ShardOwnership } from './messages.ts';
 import { afterEffect } from './not-owner.ts';
 import { invalid } from './options.ts';
@@ -37,8 +37,6 @@ export interface OwnershipOptions extends ShardFunctions, AdmissionOptions {
   isLeaseAlive(): boolean;
   /** Shared by all ownerships of the instance. */
   readonly gate: AcquireGate;
-  /** Timeout of the client: how long a request waits for an owner. */
-  readonly timeoutMs: number;
   /**
    * True once a worker or other code of the instance has read a signal `draining`. It may store its
    * last work at the abort, so the work of a later request would be lost.
@@ -55,17 +53,12 @@ export interface OwnershipOptions extends ShardFunctions, AdmissionOptions {
 }
 
 const BACKOFF = { baseMs: 100, maxMs: 10_000 };
-/**
- * Part of the drain timeout in which requests may be admitted, so that even a rare slow request has
- * the rest. The stream of a GET gets the same part, because it may be endless, and must not stall
- * the shard.
- */
+/** Part of the drain timeout in which requests are admitted. A rare slow request has the rest. */
 const ADMITTING_PART = 0.5;
 /**
- * Part of the drain timeout that admitted requests leave to the function returned by `onAcquire`.
- * Streams get only this part, and leave it the rest.
+ * Part of the drain timeout for streams, if the function returned by `onAcquire` needs the rest.
  */
-const END_PART = 0.25;
+const STREAM_PART = 0.25;
 /** Time that streams leave to the last calls, unless that is more than 5 % of the drain timeout. */
 const LAST_CALLS_MS = 250;
 
@@ -98,8 +91,7 @@ export class Ownership implements Shard {
   constructor(options: OwnershipOptions, { shard, token }: ShardOwnership, earlier: Promise<void> | null) {
     this.#options = options;
     this.#admissions = new Admissions(options, {
-      admitMs: () => (this.#options.watch.isWatched ? 0 : this.#untilPart(ADMITTING_PART)),
-      hasOwnEnd: () => this.#hasUsersEnd,
+      admitMs: () => (this.#hasOwnWork ? 0 : this.#until(ADMITTING_PART * options.drainTimeoutMs)),
       leftMs: () => this.#timeForRequests(),
       streamMs: (method) => this.#timeForStream(method),
     });
@@ -185,6 +177,12 @@ export class Ownership implements Shard {
     return this.isOpen || this.#admissions.admitsInDrain(method);
   }
 
+  /** Like `admits`. A subscription would prolong a drain, so it waits if it safely can. */
+  admitsRequest({ method, asksForStream }: AdmittedRequest): boolean {
+    const { drainTimeoutMs, timeoutMs } = this.#options;
+    return asksForStream && drainTimeoutMs <= timeoutMs ? this.isOpen : this.admits(method);
+  }
+
   /** Makes a drain wait for the handler of a request. Only while `admits` is true. */
   admit(request: AdmittedRequest, admitting: Set<object>): void {
     request.ended.throwIfAborted();
@@ -243,30 +241,38 @@ export class Ownership implements Shard {
     this.#stopWork();
   }
 
-  /** Returns the time until this part of the drain timeout has passed. */
-  #untilPart(part: number): number {
+  /** The user's code finishes work in a drain, which a late request would put off or miss. */
+  get #hasOwnWork(): boolean {
+    return this.#hasUsersEnd || this.#options.watch.isWatched;
+  }
+
+  /** Returns the time until the drain has lasted `ms`. */
+  #until(ms: number): number {
     const { environment, drainTimeoutMs } = this.#options;
-    return part === 0 ? 0 : this.#deadline - safePart(drainTimeoutMs) + part * drainTimeoutMs - leaseNow(environment);
+    return this.#deadline - safePart(drainTimeoutMs) + ms - leaseNow(environment);
   }
 
   /** Returns the time that the drain has left for streams and new requests. */
   #timeForRequests(): number {
     if (this.#isUnwanted || this.#isDistrusted) return 0;
     const { environment, drainTimeoutMs, callDurations } = this.#options;
-    const endMs = END_PART * drainTimeoutMs;
     // Calls are accepted for as long as the drain waits for a stream.
     const callsMs = Math.min(LAST_CALLS_MS, drainTimeoutMs / 20) + 2 * callDurations.longest();
-    return this.#deadline - leaseNow(environment) - (this.#hasUsersEnd ? endMs : Math.min(callsMs, endMs));
+    return this.#deadline - leaseNow(environment) - Math.min(callsMs, drainTimeoutMs / 4);
   }
 
   #timeForStream(method: string): number {
     const { drainTimeoutMs, timeoutMs } = this.#options;
+    const leftMs = this.#timeForRequests();
     // The stream of a GET is usually endless, so it must not use up the time of the user's work.
-    const partOfGet = this.#options.watch.isWatched || this.#hasUsersEnd ? 0 : ADMITTING_PART;
-    // A watched shard admits nothing meanwhile, and the waiting requests must not time out.
-    const part = this.#options.watch.isWatched ? timeoutMs / 2 / drainTimeoutMs : 1;
-    const mostPart = Math.min(part, this.#hasUsersEnd ? END_PART : 1);
-    return Math.min(this.#timeForRequests(), this.#untilPart(method === 'GET' ? partOfGet : mostPart));
+    if (method === 'GET')
+      return this.#hasOwnWork ? 0 : Math.min(leftMs, this.#until(streamWaitMs(drainTimeoutMs, timeoutMs)));
+    if (!this.#hasOwnWork) return leftMs;
+    // Nothing is admitted meanwhile, and the waiting requests must not time out.
+    return Math.min(
+      leftMs,
+      this.#until(Math.min(timeoutMs / 2, this.#hasUsersEnd ? STREAM_PART * drainTimeoutMs : Infinity)),
+    );
   }
 
   #stopWork(): void {

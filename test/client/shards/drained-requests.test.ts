@@ -151,13 +151,19 @@ test('a drain cuts off no request that ends in time, serves the others meanwhile
     const { time, send, flow } = made;
     const [short, everyMs] = [{ ms: shortPart * unit, method: 'PUT' }, everyPart * unit];
     const before = await flow(short, everyMs, short.ms + everyMs);
-    const socketPart = hasEnd ? 0 : 470;
+    const socketPart = hasEnd ? 0 : Math.min(470, (470 * TIMEOUT_MS) / drainMs);
     const plans = longs.map(({ kind, part }): Plan => {
       const isAbandoned = kind.startsWith('abandoned');
       // An ordinary request without an end exceeds the drain timeout.
       const isEndless = (part === Infinity && kind !== 'plain') || (hasEnd && kind === 'websocket');
       const limit =
-        kind === 'websocket' ? socketPart : hasEnd && kind.endsWith('events') ? 220 : hasEnd || isAbandoned ? 700 : 900;
+        kind === 'websocket'
+          ? socketPart
+          : hasEnd && kind.endsWith('events')
+            ? Math.min(220, (470 * TIMEOUT_MS) / drainMs)
+            : hasEnd || isAbandoned
+              ? 700
+              : 900;
       return {
         kind: kind === 'websocket' ? kind : kind.endsWith('events') ? 'events' : 'plain',
         ms: isEndless ? Infinity : Math.min(part, limit) * unit,
@@ -183,8 +189,8 @@ test('a drain cuts off no request that ends in time, serves the others meanwhile
     expect([...before, ...during].filter(({ outcome }) => outcome !== 'served' && outcome !== 'refused')).toEqual([]);
     // A request waits only until a request counts as long, and in the second half of the drain.
     const shortMs = Math.min(1000, drainMs / 4);
-    const awaited = plans.map(({ ms, kind, hangsUpMs }) => {
-      if (hasEnd) return kind === 'plain' && hangsUpMs !== null ? ms : 0;
+    const awaited = plans.map(({ ms, kind }) => {
+      if (hasEnd) return 0;
       return kind === 'websocket' ? Math.min(ms, socketPart * unit) : ms;
     });
     const lastMs = Math.min(Math.max(...awaited), 480 * unit, 730 * unit - shortMs - short.ms);
@@ -287,11 +293,24 @@ test('requests that a drain has admitted do not prolong the admission', async ()
 });
 
 test('slow requests take no more time from the end of the work than without admission', async () => {
-  const { flow, rebalance, state, errors } = await owner(10_000, 6000);
+  const { send, flow, rebalance, time, state, errors } = await owner(10_000, 6000);
   await flow({ ms: 3500 }, 50, 5000);
+  send({ ms: 3500, hangsUpMs: 0 });
+  await time.pass(0);
   rebalance();
   await flow({ ms: 3500 }, 50);
   expect([state.hasEnded, errors]).toEqual([true, []]);
+});
+
+test('subscriptions delay a handoff by half of the timeout of a client, whenever they have begun', async () => {
+  const { send, rebalance, time, isInGoodOrder } = await owner(30_000);
+  send({ ms: Infinity, kind: 'events', method: 'GET' });
+  await time.pass(0);
+  rebalance();
+  await time.pass(1000);
+  const { response } = send({ ms: Infinity, kind: 'websocket' });
+  await time.pass(TIMEOUT_MS / 2 + 100);
+  expect([isInGoodOrder(), response.destroyed]).toEqual([true, true]);
 });
 
 test('a drain admits no subscription, and lets the stream of an admitted request finish', async () => {

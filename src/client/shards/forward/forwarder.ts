@@ -85,14 +85,15 @@ export class Forwarder {
 
   /**
    * Closes the event streams that pass through this instance, which would keep its server open. A
-   * young stream may be an answer, and gets the time of a drain that `began` then.
+   * young stream may be an answer, and gets about as long as in a drain that `began` then. A
+   * supervisor may kill the process when the whole drain timeout has passed.
    */
   closeStreams(began: number, drainTimeoutMs: number): void {
     const { environment } = this.#context.caller;
     for (const [response, { method, since }] of this.#routed) {
       const endsAt = Math.min(
         since + maxStreamAgeMs(method, drainTimeoutMs),
-        began + drainTimeoutMs / (method === 'GET' ? 2 : 1),
+        began + drainTimeoutMs * (method === 'GET' ? 0.5 : 0.9),
       );
       const close = (): void => void (this.#routed.has(response) && isEventStream(response) && response.destroy());
       if (endsAt <= environment.now()) close();
