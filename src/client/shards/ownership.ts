@@ -177,10 +177,12 @@ export class Ownership implements Shard {
     return this.isOpen || this.#admissions.admitsInDrain(method);
   }
 
-  /** Like `admits`. A subscription would prolong a drain, so it waits if it safely can. */
+  /** Like `admits`. A stream would prolong a drain, so it is admitted only if it might time out. */
   admitsRequest({ method, asksForStream }: AdmittedRequest): boolean {
     const { drainTimeoutMs, timeoutMs } = this.#options;
-    return asksForStream && drainTimeoutMs <= timeoutMs ? this.isOpen : this.admits(method);
+    return asksForStream && this.#until(streamWaitMs(drainTimeoutMs, timeoutMs)) > 0
+      ? this.isOpen
+      : this.admits(method);
   }
 
   /** Makes a drain wait for the handler of a request. Only while `admits` is true. */

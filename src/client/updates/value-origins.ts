@@ -43,8 +43,8 @@ export function matchElements(
   const ids = idsOf(result);
   const after = uniquePositions(ids);
   // In a list without marks, changed copies come here too, and their first field may be a quantity.
-  const isId = (at: number): boolean =>
-    !isUnmarked || idName === 'id' || typeof fieldOf(result[at], idName) === 'string';
+  const isNamedId = /(?:^|_)id$|Id$/u.test(idName);
+  const isId = (at: number): boolean => !isUnmarked || isNamedId || typeof fieldOf(result[at], idName) === 'string';
   for (const at of open) {
     const position = isObject(result[at]) ? (after.has(ids[at]) && isId(at) ? before.get(ids[at]) : undefined) : at;
     pair(at, position === undefined ? undefined : elements[position]);
@@ -56,8 +56,7 @@ export function matchElements(
     for (const [position, element] of elements.entries()) {
       if (!free.has(element) || !isObject(element.seen)) continue;
       const { seen } = element;
-      const fixed =
-        idName === 'id' ? idName : (Object.keys(seen).find((name) => typeof seen[name] === 'string') ?? null);
+      const fixed = isNamedId ? idName : (Object.keys(seen).find((name) => typeof seen[name] === 'string') ?? null);
       pair(findCopy(seen, fixed, result, isMapped ? open : [position].filter((at) => open.has(at))), element);
     }
   }

@@ -302,15 +302,21 @@ test('slow requests take no more time from the end of the work than without admi
   expect([state.hasEnded, errors]).toEqual([true, []]);
 });
 
-test('subscriptions delay a handoff by half of the timeout of a client, whenever they have begun', async () => {
+test('in a long drain, a subscription first waits, and is then admitted for a limited time', async () => {
   const { send, rebalance, time, isInGoodOrder } = await owner(30_000);
-  send({ ms: Infinity, kind: 'events', method: 'GET' });
+  send({ ms: 7000, kind: 'events' });
   await time.pass(0);
   rebalance();
   await time.pass(1000);
-  const { response } = send({ ms: Infinity, kind: 'websocket' });
+  const early = send({ ms: Infinity, kind: 'websocket' });
+  await time.pass(TIMEOUT_MS / 2);
+  const late = send({ ms: Infinity, kind: 'websocket' });
   await time.pass(TIMEOUT_MS / 2 + 100);
-  expect([isInGoodOrder(), response.destroyed]).toEqual([true, true]);
+  expect([outcomes([early, late]), isInGoodOrder(), late.response.destroyed]).toEqual([
+    ['refused', 'running'],
+    true,
+    true,
+  ]);
 });
 
 test('a drain admits no subscription, and lets the stream of an admitted request finish', async () => {
@@ -318,9 +324,9 @@ test('a drain admits no subscription, and lets the stream of an admitted request
   send({ ms: Infinity, kind: 'events', method: 'GET' });
   await time.pass(0);
   rebalance();
-  await time.pass(4000);
-  const sent = [send({ ms: 0, kind: 'websocket' }), send({ ms: 3000, kind: 'events', method: 'GET' })];
-  await time.pass(4000);
+  await time.pass(2000);
+  const sent = [send({ ms: 0, kind: 'websocket' }), send({ ms: 6000, kind: 'events', method: 'GET' })];
+  await time.pass(7000);
   expect(outcomes(sent)).toEqual(['refused', 'served']);
 });
 
