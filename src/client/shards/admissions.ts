@@ -23,8 +23,8 @@ const POLL_MS = 20;
 const ABANDONED_PART = 0.75;
 /** Longest time of a short request, unless that is more than a quarter of the drain timeout. */
 const SHORT_MS = 1000;
-/** Time for an ordinary streamed answer, which a short timeout of the client must not cut off. */
-const MIN_STREAM_WAIT_MS = 5000;
+/** Time of an ordinary streamed answer. It gets more than half of a short timeout. */
+const ANSWER_MS = 5000;
 /** Age from which a stream counts as a subscription, even if it is not that of a GET. */
 const MAX_ANSWER_MS = 60_000;
 
@@ -60,10 +60,10 @@ export function maxStreamAgeMs(method: string, drainTimeoutMs: number): number {
 
 /**
  * Longest wait for a stream that is probably endless. Some senders wait for the next owner all that
- * time, and should not time out.
+ * time, and must not time out.
  */
 export function streamWaitMs(drainTimeoutMs: number, timeoutMs: number): number {
-  return Math.min(drainTimeoutMs / 2, Math.max(timeoutMs / 2, MIN_STREAM_WAIT_MS));
+  return Math.min(drainTimeoutMs / 2, Math.max(timeoutMs / 2, Math.min(ANSWER_MS, 0.75 * timeoutMs)));
 }
 
 /** The times of a drain. All are 0 or less when they have passed. */

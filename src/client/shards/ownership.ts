@@ -180,9 +180,9 @@ export class Ownership implements Shard {
   /** Like `admits`. A stream would prolong a drain, so it is admitted only if it might time out. */
   admitsRequest({ method, asksForStream }: AdmittedRequest): boolean {
     const { drainTimeoutMs, timeoutMs } = this.#options;
-    return asksForStream && this.#until(streamWaitMs(drainTimeoutMs, timeoutMs)) > 0
-      ? this.isOpen
-      : this.admits(method);
+    // The wait ends well before the admission does, because a sender asks only once a second.
+    const waitMs = drainTimeoutMs <= timeoutMs ? Infinity : Math.min(timeoutMs / 2, drainTimeoutMs / 4);
+    return asksForStream && this.#until(waitMs) > 0 ? this.isOpen : this.admits(method);
   }
 
   /** Makes a drain wait for the handler of a request. Only while `admits` is true. */

@@ -43,8 +43,8 @@ export function matchElements(
   const ids = idsOf(result);
   const after = uniquePositions(ids);
   // In a list without marks, changed copies come here too, and their first field may be a quantity.
-  const isNamedId = /(?:^|_)id$|Id$/u.test(idName);
-  const isId = (at: number): boolean => !isUnmarked || isNamedId || typeof fieldOf(result[at], idName) === 'string';
+  const isId = (at: number): boolean =>
+    !isUnmarked || idName === 'id' || typeof fieldOf(result[at], idName) === 'string';
   for (const at of open) {
     const position = isObject(result[at]) ? (after.has(ids[at]) && isId(at) ? before.get(ids[at]) : undefined) : at;
     pair(at, position === undefined ? undefined : elements[position]);
@@ -56,7 +56,13 @@ export function matchElements(
     for (const [position, element] of elements.entries()) {
       if (!free.has(element) || !isObject(element.seen)) continue;
       const { seen } = element;
-      const fixed = isNamedId ? idName : (Object.keys(seen).find((name) => typeof seen[name] === 'string') ?? null);
+      // A number such as `productId` may be a name too, or a foreign key that all elements share.
+      const names = Object.keys(seen);
+      const text = names.find((name) => typeof seen[name] === 'string');
+      const isUniqueId = /(?:_id|Id)$/u.test(idName) && before.size === elements.length;
+      const fixed = names.filter(
+        (name) => (name === idName && (name === 'id' || isUniqueId)) || (name === text && idName !== 'id'),
+      );
       pair(findCopy(seen, fixed, result, isMapped ? open : [position].filter((at) => open.has(at))), element);
     }
   }
@@ -79,17 +85,19 @@ export function hidesData({ stored, seen }: Origin, countsUnknown: boolean): boo
   return namesOf(stored, seen)?.some(hides) ?? !isSame(stored, seen);
 }
 
-/** Returns the position of an object that differs from `seen` in one field, other than `fixed`. */
+/**
+ * Returns the position of an object that differs from `seen` in one field, which is not `fixed`.
+ */
 function findCopy(
   seen: JsonObject,
-  fixed: string | null,
+  fixed: readonly string[],
   list: readonly unknown[],
   positions: Iterable<number>,
 ): number | undefined {
   let tried = 0;
   for (const at of positions) {
     const differs = (name: string): boolean => !isSame(fieldOf(list[at], name), fieldOf(seen, name));
-    if ((fixed === null || !differs(fixed)) && namesOf(seen, list[at])?.filter(differs).length === 1) return at;
+    if (!fixed.some(differs) && namesOf(seen, list[at])?.filter(differs).length === 1) return at;
     if (++tried === MAX_CANDIDATES) break;
   }
   return undefined;

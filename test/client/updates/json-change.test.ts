@@ -299,14 +299,15 @@ describe('schemas that move or invent data', () => {
     expect(await changed(schema, stored, (old) => old.with(0, added))).toEqual([added, stored[1]]);
   });
 
-  test('a number as the first field identifies an element if it is called an id', async () => {
-    const schema = z.array(z.object({ productId: z.number(), state: z.string(), vat: z.number().default(19) }));
-    const stored = [{ productId: 5, state: 'open' }];
-    expect(await changed(schema, stored, ([line]) => [{ ...line, state: 'paid' }])).toEqual([
-      { productId: 5, state: 'paid' },
-    ]);
-    const added = [{ productId: 7, state: 'open', vat: 19 }];
-    expect(await changed(schema, stored, () => added)).toEqual(added);
+  test('an element with another numeric id, or with another name behind a foreign key, is new', async () => {
+    const schema = z.array(z.object({ ownerId: z.number(), sku: z.string(), vat: z.number().default(19) }));
+    const line = { ownerId: 5, sku: 'a' };
+    for (const added of [
+      { ...line, ownerId: 7, vat: 19 },
+      { ...line, sku: 'b', vat: 19 },
+    ]) {
+      expect(await changed(schema, [line], () => [added])).toEqual([added]);
+    }
   });
 
   test('a default that the schema transforms is not transformed again in a copied element', async () => {
