@@ -245,7 +245,11 @@ describe('PostgreSQL', needs('postgres'), () => {
       test('is closed if the server does not respond to the rollback itself', async (context) => {
         const db = await client(context);
         const ended = new Promise((resolve) => db.once('end', () => resolve('ended')));
-        await fail(db, 'silent', async () => db.connection.stream.cork());
+        await fail(db, 'silent', async (handle) => {
+          // Otherwise the server may end the idle session first.
+          await handle.query('set local idle_in_transaction_session_timeout = 0');
+          db.connection.stream.cork();
+        });
         db.connection.stream.uncork();
         expect(await ended).toBe('ended');
       });
