@@ -34,6 +34,9 @@ const UNUSED = [
 /** Modules of Node.js that packages require at once, though few nodes use them. */
 const RARELY_USED = ['node:http2', 'node:https', 'http', 'https'];
 
+/** Only a program that embeds a node calls `node.client()`. */
+const NO_CLIENT = "export function createClient() { throw new Error('the bundle of kvorum start lacks the client'); }";
+
 const pathOf = (file: string): string => join(import.meta.dirname, '..', file);
 const quoted = (file: string): string => JSON.stringify(pathOf(file));
 
@@ -41,6 +44,7 @@ export function nodeScript(): Plugin {
   const sources = new Map([
     [ENTRY, entry()],
     [pathOf('cmd/commands.ts'), commands()],
+    [pathOf('src/client/client.ts'), NO_CLIENT],
     ...UNUSED.map((name) => proxy(name, `throw new Error('the bundle of kvorum start lacks ${name}')`)),
     ...RARELY_USED.map((name) => proxy(name, `return process.getBuiltinModule('${name}')[key]`)),
   ]);

@@ -1,7 +1,5 @@
 /** The client: the calls that users make, independent of the transport. */
 import { durationMs } from '../base/duration-option.ts';
-import type { Duration } from '../base/duration-option.ts';
-import { REAL_ENVIRONMENT } from '../base/environment.ts';
 import { withErrorOutcome } from '../base/retry.ts';
 import { invalidOption, KvorumError } from '../errors.ts';
 import type {
@@ -17,20 +15,17 @@ import type {
 } from './transport/api.ts';
 import { Barrier } from './locks/barrier.ts';
 import { checkBounds, checkedKey, copied, deletedSpan } from './bytes.ts';
-import { Caller } from './calls/caller.ts';
 import type { RunOptions, Send } from './calls/caller.ts';
 import { encoded, schemaCodec } from './codec.ts';
 import type { Codec, SchemaInput, SchemaOutput, StandardSchema } from './codec.ts';
-import { ClientContext } from './client-context.ts';
+import type { ClientContext } from './client-context.ts';
+import { createContext, type Surroundings, type TransportOptions } from './create-context.ts';
 import { Counter } from './counter.ts';
 import { Election } from './locks/election.ts';
 import type { CampaignOptions, RepeatOptions } from './locks/campaign-options.ts';
 import type { Term } from './locks/term.ts';
-import { Endpoints } from './transport/endpoints.ts';
-import type { Discovery } from './transport/endpoints.ts';
 import { entriesOf, entryOf, entryOrNull, keyEntryOf } from './entry.ts';
 import type { Entry, KeyEntry } from './entry.ts';
-import type { Host } from './transport/host.ts';
 import { asText } from './calls/loose-values.ts';
 import { runOptions } from './calls/run-options.ts';
 import type { Lease, LeaseOptions } from './locks/lease.ts';
@@ -39,7 +34,6 @@ import type { Lock, LockOptions, LockSet, SemaphoreOptions } from './locks/lock.
 import { Members } from './members.ts';
 import type {
   CallOptions,
-  ConnectOptions,
   ListOptions,
   PutOptions,
   ReadOptions,
@@ -680,51 +674,6 @@ export function createClient<V, I>(
   surroundings?: Surroundings,
 ): Client<V, I> {
   return new Client(createContext(transports, options, surroundings), codec);
-}
-
-type TransportOptions = Omit<ConnectOptions, 'fetch' | 'ca' | 'discover'>;
-
-interface Surroundings {
-  readonly discovery?: Discovery | null;
-  readonly host?: Host | null;
-}
-
-/**
- * @internal Creates the shared state of a client; see `createClient`.
- */
-export function createContext(
-  transports: readonly ClientTransport[],
-  options: TransportOptions = {},
-  { discovery = null, host = null }: Surroundings = {},
-): ClientContext {
-  const { environment = REAL_ENVIRONMENT, sessionWindow = 512, owner = environment.owner } = options;
-  if (!Number.isSafeInteger(sessionWindow) || sessionWindow < 1 || sessionWindow > 1000) {
-    throw invalidOption('sessionWindow', 'must be from 1 to 1000');
-  }
-  const ms = (
-    name: 'timeout' | 'attemptTimeout' | 'sessionTtl' | 'closeTimeout',
-    standard: Duration,
-    atLeast: number,
-  ): number => {
-    const value = durationMs(name, options[name] ?? standard);
-    if (value < atLeast) throw invalidOption(name, `must be at least ${atLeast} ms`);
-    return value;
-  };
-  const endpoints = new Endpoints(transports, Math.floor(environment.random() * transports.length), discovery);
-  const caller = new Caller(environment, endpoints, {
-    timeoutMs: ms('timeout', '10s', 1),
-    // Nodes refuse a longer time.
-    attemptTimeoutMs: Math.min(60_000, ms('attemptTimeout', '3s', 1)),
-    backoff: options.backoff ?? {},
-    preferLeader: options.preferLeader ?? false,
-    renewsToken: typeof options.token === 'function',
-    sessionTtlMs: ms('sessionTtl', '60s', 1000),
-    sessionWindow,
-    owner,
-    closeTimeoutMs: ms('closeTimeout', '5s', 1),
-  });
-  const [own] = transports;
-  return new ClientContext(caller, host, (...what) => own?.announce?.(...what));
 }
 
 function conditionOf(condition: WriteCondition | undefined): Condition | undefined {

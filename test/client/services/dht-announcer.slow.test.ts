@@ -5,7 +5,7 @@
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 
 import type { Attempt, RawBatch, Stream, WatchRequest } from '../../../src/client/transport/api.ts';
-import { createContext } from '../../../src/client/client.ts';
+import { createContext } from '../../../src/client/create-context.ts';
 import type { Client } from '../../../src/client/client.ts';
 import type { ClientContext } from '../../../src/client/client-context.ts';
 import { EmbeddedTransport } from '../../../src/client/transport/embedded-transport.ts';

@@ -4,7 +4,8 @@
  * closes its connection. A member spends the cost of a request even if its client has given up.
  */
 import type { ClientEnvironment } from '../../../src/base/environment.ts';
-import { Client, createContext } from '../../../src/client/client.ts';
+import { Client } from '../../../src/client/client.ts';
+import { createContext } from '../../../src/client/create-context.ts';
 import type { ClientContext } from '../../../src/client/client-context.ts';
 import { text } from '../../../src/client/codec.ts';
 import type { Attempt, ClientTransport, Stream } from '../../../src/client/transport/api.ts';
