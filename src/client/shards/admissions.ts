@@ -25,6 +25,8 @@ const ABANDONED_PART = 0.75;
 const SHORT_MS = 1000;
 /** Time of an ordinary streamed answer. It gets more than half of a short timeout. */
 const ANSWER_MS = 5000;
+/** Largest part of its timeout for which a stream may keep a sender waiting. */
+const WAITING_PART = 0.75;
 /** Age from which a stream counts as a subscription, even if it is not that of a GET. */
 const MAX_ANSWER_MS = 60_000;
 
@@ -63,7 +65,7 @@ export function maxStreamAgeMs(method: string, drainTimeoutMs: number): number {
  * time, and must not time out.
  */
 export function streamWaitMs(drainTimeoutMs: number, timeoutMs: number): number {
-  return Math.min(drainTimeoutMs / 2, Math.max(timeoutMs / 2, Math.min(ANSWER_MS, 0.75 * timeoutMs)));
+  return Math.min(drainTimeoutMs / 2, Math.max(timeoutMs / 2, Math.min(ANSWER_MS, WAITING_PART * timeoutMs)));
 }
 
 /** The times of a drain. All are 0 or less when they have passed. */
@@ -185,7 +187,7 @@ export class Admissions {
     const ageMs = environment.now() - (this.#awaited.get(request)?.since ?? -Infinity);
     if (this.#late.has(request)) {
       const maySubscribe = request.method === 'GET' && request.asksForStream;
-      return this.#times.leftMs() > 0 && (!maySubscribe || ageMs < streamWaitMs(drainTimeoutMs, timeoutMs));
+      return this.#times.leftMs() > 0 && (!maySubscribe || ageMs < WAITING_PART * timeoutMs);
     }
     return ageMs < maxStreamAgeMs(request.method, drainTimeoutMs) && this.#times.streamMs(request.method) > 0;
   }

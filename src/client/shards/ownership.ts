@@ -59,6 +59,8 @@ const ADMITTING_PART = 0.5;
  * Part of the drain timeout for streams, if the function returned by `onAcquire` needs the rest.
  */
 const STREAM_PART = 0.25;
+/** Time in which a refused sender tries at least twice more. */
+const LAST_TRY_MS = 2500;
 /** Time that streams leave to the last calls, unless that is more than 5 % of the drain timeout. */
 const LAST_CALLS_MS = 250;
 
@@ -180,8 +182,11 @@ export class Ownership implements Shard {
   /** Like `admits`. A stream would prolong a drain, so it is admitted only if it might time out. */
   admitsRequest({ method, asksForStream }: AdmittedRequest): boolean {
     const { drainTimeoutMs, timeoutMs } = this.#options;
-    // The wait ends well before the admission does, because a sender asks only once a second.
-    const waitMs = drainTimeoutMs <= timeoutMs ? Infinity : Math.min(timeoutMs / 2, drainTimeoutMs / 4);
+    // The wait ends in time for the sender to ask again, before its timeout and within the
+    // admission.
+    const lastMs = (limitMs: number): number => Math.max(limitMs / 2, limitMs - LAST_TRY_MS);
+    const waitMs =
+      drainTimeoutMs <= timeoutMs ? Infinity : lastMs(Math.min(timeoutMs, ADMITTING_PART * drainTimeoutMs));
     return asksForStream && this.#until(waitMs) > 0 ? this.isOpen : this.admits(method);
   }
 

@@ -304,14 +304,16 @@ test('slow requests take no more time from the end of the work than without admi
 
 test('in a long drain, a subscription first waits, and is then admitted for a limited time', async () => {
   const { send, rebalance, time, isInGoodOrder } = await owner(30_000);
-  send({ ms: 7000, kind: 'events' });
+  send({ ms: 9000, kind: 'events' });
   await time.pass(0);
   rebalance();
   await time.pass(1000);
   const early = send({ ms: Infinity, kind: 'websocket' });
-  await time.pass(TIMEOUT_MS / 2);
+  await time.pass(7000);
   const late = send({ ms: Infinity, kind: 'websocket' });
-  await time.pass(TIMEOUT_MS / 2 + 100);
+  await time.pass(7000);
+  expect(late.response.destroyed).toBe(false);
+  await time.pass(600);
   expect([outcomes([early, late]), isInGoodOrder(), late.response.destroyed]).toEqual([
     ['refused', 'running'],
     true,
