@@ -49,8 +49,6 @@ export interface AdmittedRequest {
 export interface AdmissionOptions {
   readonly environment: ClientEnvironment;
   readonly drainTimeoutMs: number;
-  /** Timeout of the client: how long a request waits for an owner. */
-  readonly timeoutMs: number;
   /** Durations of answered requests, by their method. Shared by all ownerships of the instance. */
   readonly requestDurations: RecentDurations;
 }
@@ -183,12 +181,9 @@ export class Admissions {
   }
 
   #awaitsStream(request: AdmittedRequest): boolean {
-    const { environment, drainTimeoutMs, timeoutMs } = this.#options;
+    if (this.#late.has(request)) return this.#times.leftMs() > 0;
+    const { environment, drainTimeoutMs } = this.#options;
     const ageMs = environment.now() - (this.#awaited.get(request)?.since ?? -Infinity);
-    if (this.#late.has(request)) {
-      const maySubscribe = request.method === 'GET' && request.asksForStream;
-      return this.#times.leftMs() > 0 && (!maySubscribe || ageMs < WAITING_PART * timeoutMs);
-    }
     return ageMs < maxStreamAgeMs(request.method, drainTimeoutMs) && this.#times.streamMs(request.method) > 0;
   }
 

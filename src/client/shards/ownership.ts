@@ -42,6 +42,8 @@ export interface OwnershipOptions extends ShardFunctions, AdmissionOptions {
    * last work at the abort, so the work of a later request would be lost.
    */
   readonly watch: { isWatched: boolean };
+  /** Timeout of the client: how long a request waits for an owner. */
+  readonly timeoutMs: number;
   /** Measures the load of the shards. */
   readonly meter: RateMeter;
   /** Durations of the calls that ran alongside an admitted request. */
@@ -59,8 +61,6 @@ const ADMITTING_PART = 0.5;
  * Part of the drain timeout for streams, if the function returned by `onAcquire` needs the rest.
  */
 const STREAM_PART = 0.25;
-/** Time in which a refused sender tries at least twice more. */
-const LAST_TRY_MS = 2500;
 /** Time that streams leave to the last calls, unless that is more than 5 % of the drain timeout. */
 const LAST_CALLS_MS = 250;
 
@@ -179,15 +179,9 @@ export class Ownership implements Shard {
     return this.isOpen || this.#admissions.admitsInDrain(method);
   }
 
-  /** Like `admits`. A stream would prolong a drain, so it is admitted only if it might time out. */
+  /** Like `admits`. A drain admits no stream, which it would have to cut off or to wait for. */
   admitsRequest({ method, asksForStream }: AdmittedRequest): boolean {
-    const { drainTimeoutMs, timeoutMs } = this.#options;
-    // The wait ends in time for the sender to ask again, before its timeout and within the
-    // admission.
-    const lastMs = (limitMs: number): number => Math.max(limitMs / 2, limitMs - LAST_TRY_MS);
-    const waitMs =
-      drainTimeoutMs <= timeoutMs ? Infinity : lastMs(Math.min(timeoutMs, ADMITTING_PART * drainTimeoutMs));
-    return asksForStream && this.#until(waitMs) > 0 ? this.isOpen : this.admits(method);
+    return asksForStream ? this.isOpen : this.admits(method);
   }
 
   /** Makes a drain wait for the handler of a request. Only while `admits` is true. */
