@@ -282,6 +282,7 @@ export class InstanceHandle implements ShardInstance {
       space: this.#feed.space,
       secret: this.#options.forwardSecret,
       lease: () => this.lease,
+      drainTimeoutMs: () => this.#lease?.drainTimeoutMs ?? 0,
       admit: (own, admitted) => this.#admit(own, admitted),
       refusalOf: (other) => this.#notOwner(shardOfKey(other, this.#shardCount)),
     });

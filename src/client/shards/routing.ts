@@ -140,6 +140,12 @@ export class Lookup {
     return { shard, instance: instance.name, lease, address: instance.address, token };
   }
 
+  /** Whether the map shows that the shard is being handed off. */
+  get isDraining(): boolean {
+    const { map } = this.feed;
+    return map !== null && this.#ownerIn(map, true) === null && this.#ownerIn(map, false) !== null;
+  }
+
   #callableIn(map: ShardMap): ShardOwner | null {
     const owner = this.#ownerIn(map, false);
     if (owner === null || owner.address === null) return null;

@@ -296,6 +296,26 @@ test('an old subscription that passes through an instance is closed with that in
   expect(response.destroyed).toBe(true);
 });
 
+test('a request for a stream waits for a drain that is longer than the timeout of its client', async () => {
+  const [hasBegun, goOn] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  // With a scheme, the client has a timeout of 3 s.
+  const { owner, other, space, handled } = await start(async ({ url }, response) => {
+    if (url === '/report') await (hasBegun.resolve(), goOn.promise);
+    response.end('done');
+  }, 'http://');
+  const report = answerOf(owner.open({}, '/report').end());
+  await hasBegun.promise;
+  await space.move(await space.shardOf('42'), other.instance.name);
+  await expect.poll(() => owner.instance.owned).toHaveLength(15);
+  const [stream, askedAt] = [
+    answerOf(other.open({ accept: 'text/event-stream' }, '/', 'GET').end()),
+    performance.now(),
+  ];
+  await expect.poll(() => performance.now() - askedAt, { timeout: 10_000 }).toBeGreaterThan(4500);
+  goOn.resolve();
+  expect([await report, await stream, handled]).toEqual(['200 done', '200 done', ['owner', 'other']]);
+});
+
 test('an endless WebSocket is closed with its handoff, even if its response has no socket', async () => {
   const warn = vi.spyOn(process, 'emitWarning').mockReturnValue();
   onTestFinished(() => warn.mockRestore());

@@ -33,6 +33,7 @@ export interface ForwardingInstance {
   /** The option `forwardSecret`. */
   readonly secret: string | undefined;
   lease(): string;
+  drainTimeoutMs(): number;
   /** Keeps the key's shard for the handler. Resolves with false if it is not owned. */
   admit(key: string, request: AdmittedRequest): Promise<boolean>;
   refusalOf(key: string): NotOwnerError;
@@ -76,7 +77,9 @@ export class Forwarder {
       if (await admit()) return false;
       if (isForwarded) throw this.#instance.refusalOf(key);
       this.#routed.set(response, { method: admitted.method, since: this.#context.caller.environment.now() });
-      return await this.#route(key, exchange, admit).finally(() => this.#routed.delete(response));
+      return await this.#route(key, exchange, admit, admitted.asksForStream).finally(() =>
+        this.#routed.delete(response),
+      );
     } catch (error) {
       if (!exchange.ended.aborted) answerWith(error, exchange);
       return true;
@@ -115,10 +118,21 @@ export class Forwarder {
   }
 
   /** Resolves with false if the shard has come to this instance meanwhile. */
-  async #route(key: string, exchange: Exchange, admit: () => Promise<boolean>): Promise<boolean> {
+  async #route(
+    key: string,
+    exchange: Exchange,
+    admit: () => Promise<boolean>,
+    asksForStream: boolean,
+  ): Promise<boolean> {
     const { space } = this.#instance;
     const backoff = new Backoff(this.#context.caller.environment, ROUTE_BACKOFF);
-    const newLookup = (): Lookup => new Lookup(this.#context, space, key, { signal: exchange.ended });
+    const newLookup = (): Lookup => {
+      const made = new Lookup(this.#context, space, key, { signal: exchange.ended });
+      // No drain admits a stream, and a browser does not reconnect after a 503.
+      if (!asksForStream || !made.isDraining) return made;
+      const timeout = Math.ceil(made.timeoutMs + this.#instance.drainTimeoutMs());
+      return new Lookup(this.#context, space, key, { signal: exchange.ended, timeout });
+    };
     let lookup = newLookup();
     let body: Uint8Array | null = null;
     let refusal: Refusal | null = null;
