@@ -126,19 +126,21 @@ export class Forwarder {
   ): Promise<boolean> {
     const { space } = this.#instance;
     const backoff = new Backoff(this.#context.caller.environment, ROUTE_BACKOFF);
-    const newLookup = (): Lookup => {
-      const made = new Lookup(this.#context, space, key, { signal: exchange.ended });
-      // No drain admits a stream, and a browser does not reconnect after a 503.
-      if (!asksForStream || !made.isDraining) return made;
-      const timeout = Math.ceil(made.timeoutMs + this.#instance.drainTimeoutMs());
-      return new Lookup(this.#context, space, key, { signal: exchange.ended, timeout });
-    };
+    const newLookup = (): Lookup => new Lookup(this.#context, space, key, { signal: exchange.ended });
+    const drainEndsAt = this.#context.now() + this.#instance.drainTimeoutMs();
     let lookup = newLookup();
     let body: Uint8Array | null = null;
     let refusal: Refusal | null = null;
     // A request that cannot make a hop works only if the shard comes to this instance.
     const canHop = obstacleOf(exchange.request) === null;
     for (;;) {
+      // No drain admits a stream, and a browser does not reconnect after a 503.
+      if (asksForStream && lookup.isDraining && this.#context.now() < drainEndsAt) {
+        const limits = { timeoutMs: drainEndsAt - this.#context.now(), signal: exchange.ended };
+        const waiting = lookup;
+        await waiting.feed.until(() => (waiting.isDraining ? null : true), limits);
+        if (lookup.leftMs < lookup.timeoutMs / 2) lookup = newLookup();
+      }
       const cause: unknown = refusal?.cause;
       const owner = await (canHop ? lookup.ownerForRequest(cause) : lookup.owner(true, cause));
       const { address } = owner;
