@@ -87,7 +87,7 @@ export class Admissions {
   readonly #requests = new Set<AdmittedRequest>();
   /** Requests that a drain waits for, each with the function that ends this wait. */
   readonly #awaited = new Map<AdmittedRequest, Awaited>();
-  /** Those of them that were admitted during the drain. */
+  /** Awaited requests that were admitted during the drain. */
   readonly #late = new Set<AdmittedRequest>();
   #isDraining = false;
   #isLost = false;

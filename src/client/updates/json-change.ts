@@ -206,7 +206,7 @@ function partsAt({ result, value, untouched, alone, merged }: Parts, name: strin
 class Merge {
   /** Names of the stored fields that the function has not seen. `minimal` collects them. */
   readonly hiddenNames = new Set<string>();
-  /** Those of them in a new object, each with whether that has all the fields of the old object. */
+  /** Hidden names in a new object. True if that object has all the fields of the old one. */
   readonly doubts = new Map<string, boolean>();
   readonly isReplacing: boolean;
   /** The result as JSON. */
