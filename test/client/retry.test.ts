@@ -333,3 +333,11 @@ test('the final error has the details of the last one and the number of attempts
   expect((error as KvorumError).details).toEqual({ limit: 7 });
   expect((error as KvorumError).message).toContain('attempt 2');
 });
+
+test('a timeout of the last attempt names the obstacle of the earlier ones', async () => {
+  const { client, node, time } = scene();
+  const refused = new KvorumError('ERR_UNAVAILABLE', 'unable to get local issuer certificate');
+  node.next('get', () => Promise.reject(refused), never);
+  const error = await failure(time.until(client.get('a', { timeout: '1s' })));
+  expect(error).toMatchObject({ code: 'ERR_TIMEOUT', message: expect.stringContaining(`earlier: ${refused.message}`) });
+});

@@ -213,15 +213,16 @@ export class Caller {
     let attempts = 0;
     let backoff: Backoff | null = null;
     let last: KvorumError | null = null;
+    /** The deadline may cut the last attempt short, whose timeout then hides the real obstacle. */
+    let obstacle: KvorumError | null = null;
     let failed: Endpoint | null = null;
     /** Returns the turn that the call holds for its next attempt. */
     let leave: (() => void) | null = null;
-    const giveUp = (error: KvorumError): KvorumError =>
-      withOutcome(
-        error,
-        finalOutcome(error, kind, uncertain),
-        attempts > 1 ? ` (attempt ${attempts} in ${Math.round(this.environment.now() - started)} ms)` : '',
-      );
+    const giveUp = (error: KvorumError): KvorumError => {
+      const count = attempts > 1 ? ` (attempt ${attempts} in ${Math.round(this.environment.now() - started)} ms)` : '';
+      const earlier = error.code === 'ERR_TIMEOUT' && obstacle !== null ? `; earlier: ${obstacle.message}` : '';
+      return withOutcome(error, finalOutcome(error, kind, uncertain), count + earlier);
+    };
     try {
       for (;;) {
         if (bySession && slot === null) {
@@ -335,6 +336,7 @@ export class Caller {
           if (!isTransient(error) || error.details['isLasting'] === true) throw giveUp(error);
           failed = hasNewLeader(error) ? null : race.last;
           last = error;
+          if (error.code !== 'ERR_TIMEOUT') obstacle = error;
           options.onFailure?.(error);
           if (!mayRepeat(error, kind, bySession || key !== null)) throw giveUp(error);
           if (error.outcome === 'unknown') uncertain = true;
