@@ -66,14 +66,16 @@ export function streamWaitMs(drainTimeoutMs: number, timeoutMs: number): number 
   return Math.min(drainTimeoutMs / 2, Math.max(timeoutMs / 2, Math.min(ANSWER_MS, WAITING_PART * timeoutMs)));
 }
 
-/** The times of a drain. All are 0 or less when they have passed. */
+/** The times of a drain. Each is 0 or less when it has passed. */
 export interface DrainTimes {
   /** Time for which further requests may be admitted. */
   admitMs(): number;
-  /** Time that an admitted request has. */
+  /** Time within which an admitted request should end. */
   leftMs(): number;
   /** Time for which the drain still waits for a young stream with this method. */
   streamMs(method: string): number;
+  /** Called regularly while the drain waits for a stream, or for a request that it has admitted. */
+  prolong(): void;
 }
 
 interface Awaited {
@@ -177,6 +179,7 @@ export class Admissions {
       if (state === 'streaming' && this.#isLost) request.close();
       if (state === 'done' || (state === 'streaming' && this.#isLost)) this.#remove(request);
       else if ((state === 'streaming' && !this.#awaitsStream(request)) || this.#isLost) this.#endWait(request);
+      else if (this.#awaited.has(request) && (state === 'streaming' || this.#late.has(request))) this.#times.prolong();
     }
   }
 

@@ -127,8 +127,9 @@ export interface ShardInstance extends AsyncDisposable {
   /**
    * Leaves the space. Hands over each shard as soon as its running calls have ended, and does not
    * wait for the next owners. Takes at most the drain timeout, or the TTL of the lease if the
-   * cluster cannot be reached. May be repeated. Locks on the lease drain first, as in
-   * `Lease.close`.
+   * cluster cannot be reached. Work that begins while a drain waits for a stream or admits requests
+   * (see `forward`) has that time from its own start. May be repeated. Locks on the lease drain
+   * first, as in `Lease.close`.
    *
    * Close your server afterwards. An instance that uses `forward` waits a further second, in which
    * the others learn that it has left. It then closes the event streams that it passes on. As in a
@@ -342,6 +343,7 @@ export class InstanceHandle implements ShardInstance {
       meter: this.#meter,
       gate: this.#gate,
       isLeaseAlive: () => lease.isAlive,
+      postponeTimer: () => lease.postponeAcknowledgement(),
       release: (ownership) => lease.release(ownership),
       giveUp: (shard) => health.giveUp(shard),
     };
@@ -588,6 +590,8 @@ export class InstanceHandle implements ShardInstance {
   async #awaitLeaving(lease: InstanceLease | null, isLeaving: boolean): Promise<void> {
     const { environment } = this.#context.caller;
     await within(environment, lease?.drainTimeoutMs ?? 0, this.#shards.ended());
+    // Work that has begun late in a drain has its own timeout.
+    await within(environment, lease?.drainTimeoutMs ?? 0, this.#shards.released());
     if (isLeaving && lease !== null && (await lease.mayEnd)) await within(environment, lease.ttlMs, lease.ended);
   }
 

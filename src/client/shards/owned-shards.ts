@@ -90,6 +90,11 @@ export class OwnedShards {
     for (const ownership of this.#ownerships.values()) ownership.lose(reason);
   }
 
+  /** Resolves when each ownership is released or lost. Its functions may still run. */
+  async released(): Promise<void> {
+    await Promise.all([...this.#ownerships.values()].map(({ released }) => released));
+  }
+
   /** Resolves when no function of any ownership runs any more. */
   async ended(): Promise<void> {
     await Promise.all([...this.#ownerships.values()].map(({ ended }) => ended));

@@ -7,6 +7,11 @@
  *    `onAcquire` runs.
  * 4. ended: the shard is released.
  *
+ * Work that begins late, because the drain has waited for a stream or admitted a request, has the
+ * whole drain timeout too. Otherwise a payment could lose its shard between the charge and its
+ * record, although it would have had time at the next owner. The cluster's timer starts with the
+ * acknowledgement of the drain, so that is postponed for as long as such work may begin.
+ *
  * The loss of the lease leads from each step to the last one. Functions that run by then still
  * finish, with `signal` aborted. Invariant: each successful `onAcquire` has exactly one end.
  */
@@ -48,6 +53,8 @@ export interface OwnershipOptions extends ShardFunctions, AdmissionOptions {
   readonly meter: RateMeter;
   /** Durations of the calls that ran alongside an admitted request. */
   readonly callDurations: RecentDurations;
+  /** Keeps the cluster from starting its drain timer, until the returned function is called. */
+  postponeTimer(): () => void;
   /** Reports to the cluster that the work on the shard has stopped. Called at most once. */
   release(ownership: ShardOwnership): void;
   /** Called after each error of `onAcquire` once it has failed for long. May release the shard. */
@@ -55,7 +62,7 @@ export interface OwnershipOptions extends ShardFunctions, AdmissionOptions {
 }
 
 const BACKOFF = { baseMs: 100, maxMs: 10_000 };
-/** Part of the drain timeout in which requests are admitted. A rare slow request has the rest. */
+/** Part of the drain timeout in which requests are admitted. Most of them end within the rest. */
 const ADMITTING_PART = 0.5;
 /**
  * Part of the drain timeout for streams, if the function returned by `onAcquire` needs the rest.
@@ -63,6 +70,8 @@ const ADMITTING_PART = 0.5;
 const STREAM_PART = 0.25;
 /** Time that streams leave to the last calls, unless that is more than 5 % of the drain timeout. */
 const LAST_CALLS_MS = 250;
+/** Interval at which a drain that has passed its deadline looks whether late work still runs. */
+const OVERTIME_POLL_MS = 20;
 
 export class Ownership implements Shard {
   readonly space: string;
@@ -76,10 +85,16 @@ export class Ownership implements Shard {
   readonly #lost = new AbortController();
   readonly #drainBegan = Promise.withResolvers<void>();
   readonly #acquired = Promise.withResolvers<void>();
+  readonly #released = Promise.withResolvers<void>();
   #isOpen = false;
   /** Thrown by `guard`. */
   #error: KvorumError | null = null;
+  /** Deadline of the work that ran when the drain began. */
   #deadline = Infinity;
+  /** Deadline of work that begins now. Grows only while the cluster's timer is postponed. */
+  #lateDeadline = Infinity;
+  readonly #lateWork = new Set<{ readonly deadline: number }>();
+  #startClusterTimer: (() => void) | null = null;
   #cancelDeadline: () => void = () => undefined;
   #isDistrusted = false;
   /** True after `release`: the owner itself wants to stop. */
@@ -96,6 +111,7 @@ export class Ownership implements Shard {
       admitMs: () => (this.#hasOwnWork ? 0 : this.#until(ADMITTING_PART * options.drainTimeoutMs)),
       leftMs: () => this.#timeForRequests(),
       streamMs: (method) => this.#timeForStream(method),
+      prolong: () => this.#prolong(),
     });
     this.space = options.space;
     this.scope = options.scope;
@@ -187,17 +203,26 @@ export class Ownership implements Shard {
   /** Makes a drain wait for the handler of a request. Only while `admits` is true. */
   admit(request: AdmittedRequest, admitting: Set<object>): void {
     request.ended.throwIfAborted();
-    this.#calls++;
+    this.#prolong();
+    const end = this.#beginWork();
     admitting.add(this);
     this.#admissions.add(request, () => {
-      if (!this.#admissions.isAwaited) admitting.delete(this);
-      if (--this.#calls === 0) this.#onIdle?.();
+      if (!this.#admissions.isAwaited) {
+        admitting.delete(this);
+        this.#endPostponement();
+      }
+      end();
     });
   }
 
   /** Resolves when calls are accepted, or never will be. */
   get acquired(): Promise<void> {
     return this.#acquired.promise;
+  }
+
+  /** Resolves when `isHeld` becomes false. */
+  get released(): Promise<void> {
+    return this.#released.promise;
   }
 
   /** True until the cluster is informed that the work on the shard has stopped. */
@@ -207,7 +232,7 @@ export class Ownership implements Shard {
 
   /** Runs `call`, which a drain waits for. Only while `isServing`. */
   async run<T>(call: (shard: Ownership) => T | Promise<T>): Promise<T> {
-    this.#calls++;
+    const end = this.#beginWork();
     const { environment, meter, callDurations } = this.#options;
     meter.count(this.number, 1);
     const since = this.hasRequests ? environment.now() : null;
@@ -217,7 +242,7 @@ export class Ownership implements Shard {
       throw afterEffect(error);
     } finally {
       if (since !== null) callDurations.add('call', environment.now() - since);
-      if (--this.#calls === 0) this.#onIdle?.();
+      end();
     }
   }
 
@@ -226,7 +251,9 @@ export class Ownership implements Shard {
     if (this.#draining.signal.aborted) return;
     const { environment, drainTimeoutMs } = this.#options;
     this.#deadline = leaseNow(environment) + safePart(drainTimeoutMs);
-    this.#cancelDeadline = runAt(environment, this.#deadline, () => this.#checkDeadline());
+    this.#lateDeadline = this.#deadline;
+    if (this.#admissions.isAwaited) this.#startClusterTimer = this.#options.postponeTimer();
+    this.#checkDeadlineAt(this.#deadline);
     this.#stopWork();
   }
 
@@ -235,11 +262,35 @@ export class Ownership implements Shard {
     if (this.#error !== null) return;
     this.#error = new KvorumError('ERR_SHARD_LOST', `shard ${this.number} of ${JSON.stringify(this.space)} ${reason}`);
     this.#cancelDeadline();
+    this.#released.resolve();
     this.#isOpen = false;
     this.#admissions.lose();
     // First, so that a listener of `draining` can tell a handoff from a loss.
     this.#lost.abort(this.#error);
     this.#stopWork();
+  }
+
+  /** Counts a call or a request. Returns the function that ends it. */
+  #beginWork(): () => void {
+    const work = { deadline: this.#lateDeadline };
+    const isLate = work.deadline > this.#deadline;
+    if (isLate) this.#lateWork.add(work);
+    this.#calls++;
+    return () => {
+      if (isLate) this.#lateWork.delete(work);
+      if (--this.#calls === 0) this.#onIdle?.();
+    };
+  }
+
+  #prolong(): void {
+    if (this.#startClusterTimer === null) return;
+    const { environment, drainTimeoutMs } = this.#options;
+    this.#lateDeadline = Math.min(leaseNow(environment), this.#deadline) + safePart(drainTimeoutMs);
+  }
+
+  #endPostponement(): void {
+    this.#startClusterTimer?.();
+    this.#startClusterTimer = null;
   }
 
   /** The user's code finishes work in a drain, which a late request would put off or miss. */
@@ -284,9 +335,26 @@ export class Ownership implements Shard {
     this.#admissions.drain();
   }
 
+  #checkDeadlineAt(time: number): void {
+    const { environment } = this.#options;
+    this.#cancelDeadline = runAt(environment, time, () => {
+      this.#endPostponement();
+      this.#checkDeadline();
+      if (this.isHeld) this.#checkDeadlineAt(Math.min(this.#lateDeadline, leaseNow(environment) + OVERTIME_POLL_MS));
+    });
+  }
+
+  /** Whether all running work has passed its deadline. Without calls, the work is being ended. */
+  #isOverdue(now: number): boolean {
+    if (now < this.#deadline) return false;
+    if (this.#calls === 0) return now >= this.#lateDeadline;
+    for (const { deadline } of this.#lateWork) if (now < deadline) return false;
+    return true;
+  }
+
   #checkDeadline(): void {
     if (this.#error !== null) return;
-    if (leaseNow(this.#options.environment) >= this.#deadline)
+    if (this.#isOverdue(leaseNow(this.#options.environment)))
       this.#release('was not released within its drain timeout');
     else if (!this.#options.isLeaseAlive()) this.lose('was lost with the lease of the instance');
   }

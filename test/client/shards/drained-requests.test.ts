@@ -283,6 +283,64 @@ test('a rare slow request that a drain admits has nearly half of the drain timeo
   expect([outcomes(sent), isInGoodOrder()]).toEqual([['served', 'refused'], true]);
 });
 
+test('work that a prolonged drain accepts has the whole drain timeout, and the shard one owner', async () => {
+  const cases = fc.record({
+    drainMs: fc.constantFrom(1000, 10_000, 30_000),
+    isClosed: fc.boolean(),
+    method: fc.constantFrom('GET', 'POST'),
+    // Times are in thousandths of the drain timeout.
+    works: fc.array(
+      fc.record({ isCall: fc.boolean(), at: fc.integer({ min: 1, max: 950 }), part: fc.integer({ min: 1, max: 900 }) }),
+      { minLength: 1, maxLength: 4 },
+    ),
+  });
+  const property = fc.asyncProperty(cases, async ({ drainMs, isClosed, method, works }) => {
+    const { send, call, rebalance, time, cluster, instance, errors, isInGoodOrder } = await owner(drainMs);
+    const unit = drainMs / 1000;
+    send({ ms: Infinity, kind: 'events', method });
+    await time.pass(0);
+    const began = time.now();
+    if (isClosed) void instance.close();
+    else rebalance();
+    const requests: { readonly outcome: Outcome }[] = [];
+    for (const { isCall, at, part } of works) {
+      const ms = part * unit;
+      time.after(at * unit, () => void (isCall ? call(ms) : requests.push(send({ ms, method: 'PUT' }))));
+    }
+    await time.pass(3 * drainMs);
+    expect([errors, isInGoodOrder()]).toEqual([[], true]);
+    expect(requests.filter(({ outcome }) => outcome !== 'served' && outcome !== 'refused')).toEqual([]);
+    expect(cluster.ends).toMatchObject([{ how: 'released' }]);
+    expect(cluster.ends[0]!.at - began).toBeLessThan(2 * drainMs);
+  });
+  await fc.assert(property, { numRuns: IS_THOROUGH ? 1000 : 60 });
+});
+
+test('the end of the work has the whole drain timeout after a stream', async () => {
+  const { send, rebalance, time, state, errors } = await owner(10_000, 9500);
+  send({ ms: Infinity, kind: 'events' });
+  await time.pass(0);
+  rebalance();
+  await time.pass(15_000);
+  expect([state.hasEnded, errors]).toEqual([true, []]);
+});
+
+test.for([
+  { what: 'a late request', lateMs: Infinity, endsMs: 14_000 },
+  { what: 'an earlier request', lateMs: 10, endsMs: 10_000 },
+])('$what without an end loses the shard at its own deadline', async ({ lateMs, endsMs }) => {
+  const { send, rebalance, time, shard, cluster } = await owner();
+  send({ ms: Infinity });
+  await time.pass(0);
+  rebalance();
+  await time.pass(4000);
+  send({ ms: lateMs, method: 'PUT' });
+  await time.pass(endsMs - 4000 - 500);
+  expect(shard.signal.aborted).toBe(false);
+  await time.pass(500);
+  expect(cluster.ends).toMatchObject([{ how: 'released' }]);
+});
+
 test('requests that a drain has admitted do not prolong the admission', async () => {
   const { flow, rebalance, time } = await owner();
   await flow({ ms: 1200 }, 50, 3000);

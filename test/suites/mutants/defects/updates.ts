@@ -171,6 +171,13 @@ export const updates = inArea('shards', [
     replace: 'false && ',
   },
   {
+    name: 'late-work-outlasts-the-timer-of-the-cluster',
+    file: 'src/client/shards/instance-lease.ts',
+    about: 'An instance does not acknowledge a drain while work may begin that has a later deadline.',
+    find: 'postponement?.version ?? this.#version,',
+    replace: 'this.#version,',
+  },
+  {
     name: 'forward-hops-twice',
     file: 'src/client/shards/forward/forwarder.ts',
     about: 'A request makes one hop at most.',
