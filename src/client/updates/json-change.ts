@@ -215,8 +215,10 @@ class Merge {
   readonly #isStable: boolean;
   /** Property with the origin of a list's element. `{ ...item }` copies it, and JSON does not. */
   readonly #mark = Symbol('stored element');
-  /** Origins of the objects that the function has got. */
+  /** Origins of the elements of lists that the function has got. */
   readonly #origins = new Map<unknown, Origin>();
+  /** Its other objects. If one is put into a list, it is a new element, or replaces one by id. */
+  readonly #given = new Set<unknown>();
   /** By `Origin.seen`. */
   readonly #lists = new Map<unknown, StoredList>();
   #returned: unknown;
@@ -248,7 +250,7 @@ class Merge {
           Object.entries(value).map(([name, field]) => [name, this.traced(field, originAt(origin, name))]),
         )
       : value;
-    this.#origins.set(given, origin);
+    this.#given.add(given);
     return given;
   }
 
@@ -300,7 +302,7 @@ class Merge {
     for (const [name, field] of hiddenFields(origin)) {
       if (Object.hasOwn(result, name)) continue;
       this.hiddenNames.add(name);
-      if (this.#originOf(returned) === undefined && this.doubts.get(name) !== false) {
+      if (!this.#given.has(returned) && this.#originOf(returned) === undefined && this.doubts.get(name) !== false) {
         this.doubts.set(
           name,
           Object.keys(seen as object).every((each) => Object.hasOwn(result, each)),
@@ -320,7 +322,7 @@ class Merge {
     return matchElements(elements, result, traced, !hasMarks);
   }
 
-  /** Returns the origin of an object that the function has got, or of a copy with its mark. */
+  /** Returns the origin of an element that the function has got, or of a copy with its mark. */
   #originOf(returned: unknown): Origin | undefined {
     return this.#origins.get(returned) ?? (returned as Record<symbol, Origin> | undefined)?.[this.#mark];
   }

@@ -242,8 +242,9 @@ function isFallback({ row, results }: Loaded): boolean {
 }
 
 function rowsOf(rows: unknown, needsCopy: boolean): Rows {
-  const kind =
-    rows === undefined || rows === null ? 'missing' : Array.isArray(rows) && rows.length === 0 ? 'empty' : 'some';
+  // After `forEach` of postgres.js, only `count` shows that the statement has returned rows.
+  const isEmpty = Array.isArray(rows) && rows.length === 0 && !('count' in rows && Number(rows.count) > 0);
+  const kind = rows === undefined || rows === null ? 'missing' : isEmpty ? 'empty' : 'some';
   if (!needsCopy || typeof (rows as Partial<Iterator<unknown>> | null)?.next === 'function')
     return { kind, copy: null };
   const copyOf = (row: unknown): unknown => (typeof row === 'object' && !ArrayBuffer.isView(row) ? { ...row } : row);

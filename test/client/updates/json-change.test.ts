@@ -204,6 +204,21 @@ describe('schemas that move or invent data', () => {
     expect(await changed(schema, { a: 1, x: 1 }, (old) => ({ ...old, a: 2 }))).toEqual({ a: 2, x: 1 });
   });
 
+  test('an object that moves from a field into a list is a new element, or replaces one by its id', async () => {
+    const page = z.object({ id: z.number(), text: z.string(), pinned: z.boolean().default(false) });
+    const site = z.object({ draft: page.nullable(), pages: z.array(page) });
+    const draft = { id: 1, text: 'new', token: 'secret' };
+    const publish = (old: Any): unknown => ({ draft: null, pages: [old.draft] });
+    expect(await changed(site, { draft, pages: [] }, publish)).toEqual({
+      draft: null,
+      pages: [{ id: 1, text: 'new', pinned: false }],
+    });
+    expect(await changed(site, { draft, pages: [{ id: 1, text: 'old', views: 7 }] }, publish)).toEqual({
+      draft: null,
+      pages: [{ id: 1, text: 'new', views: 7 }],
+    });
+  });
+
   test('a random default is stored as the function has seen it', async () => {
     let count = 0;
     const item = z.object({ id: z.number().default(() => ++count), n: z.number() });

@@ -208,6 +208,19 @@ describe('entities in PostgreSQL', needs('postgres'), () => {
     expect([await stored('1'), save.mock.calls.length]).toEqual([[0], 1]);
   });
 
+  test('a row that load reads with forEach of postgres.js is no fallback', async () => {
+    const table = tableOfPostgresJs() as Extract<Lists, { db: object }>;
+    await pool.query(SAVE, ['1', [0]]);
+    const save = vi.spyOn(table, 'save');
+    const load = async (sql: postgres.Sql, id: string): Promise<number[]> => {
+      const items: number[] = [];
+      await sql.unsafe<{ items: number[] }[]>(LOAD, [id]).forEach((row) => items.push(...row.items));
+      return items;
+    };
+    await (await join()).entities({ ...table, load }).update('1', () => [0]);
+    expect(save).not.toHaveBeenCalled();
+  });
+
   test('with soleWriter, a save that locks a row and counts does not overbook', async () => {
     await pool.query('create table courses (seats int); insert into courses values (3)');
     const bookings = (await join()).entities<number[]>({
