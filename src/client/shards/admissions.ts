@@ -3,8 +3,8 @@
  *
  * A drain waits for their handlers, and not for their sockets. A customer may close the page while
  * the handler awaits the bank, and the handler must still mark the bill as paid. It also waits for
- * a young stream, which may be an answer of two seconds. An old stream is a subscription, which a
- * browser may keep open for hours. It is closed with the handoff, and its browser reconnects.
+ * a stream that may be an answer (see stream-kinds.ts). A subscription, which a browser may keep
+ * open for hours, is closed with the handoff, and its browser reconnects.
  *
  * A long wait must not stall the shard. So while a drain waits for a long request, it admits others
  * for as long as they have most of their usual time. Later requests wait for the next owner.
@@ -14,6 +14,7 @@
  */
 import type { ClientEnvironment } from '../../base/environment.ts';
 import type { RecentDurations } from './recent-durations.ts';
+import { maxStreamAgeMs, type StreamKinds } from './stream-kinds.ts';
 
 const POLL_MS = 20;
 /**
@@ -27,8 +28,6 @@ const SHORT_MS = 1000;
 const ANSWER_MS = 5000;
 /** Largest part of its timeout for which a stream may keep a sender waiting. */
 const WAITING_PART = 0.75;
-/** Age from which a stream counts as a subscription, even if it is not that of a GET. */
-const MAX_ANSWER_MS = 60_000;
 
 export interface AdmittedRequest {
   readonly method: string;
@@ -40,6 +39,10 @@ export interface AdmittedRequest {
   readonly ended: AbortSignal;
   /** Whether the handler has ended the response. */
   isAnswered(): boolean;
+  /** Whether the handler has ended the response before its caller hung up. */
+  isDelivered(): boolean;
+  /** Whether the response is, or was, an event stream or a WebSocket. */
+  isStream(): boolean;
   /** `streaming`: the response is an event stream or a WebSocket, which may have no end. */
   state(): 'running' | 'streaming' | 'done';
   /** Closes the connection. */
@@ -51,11 +54,7 @@ export interface AdmissionOptions {
   readonly drainTimeoutMs: number;
   /** Durations of answered requests, by their method. Shared by all ownerships of the instance. */
   readonly requestDurations: RecentDurations;
-}
-
-/** An `EventSource` and a WebSocket use GET, so such a stream counts as old much sooner. */
-export function maxStreamAgeMs(method: string, drainTimeoutMs: number): number {
-  return method === 'GET' ? drainTimeoutMs : Math.max(MAX_ANSWER_MS, drainTimeoutMs);
+  readonly streamKinds: StreamKinds;
 }
 
 /**
@@ -91,7 +90,8 @@ export class Admissions {
   readonly #awaited = new Map<AdmittedRequest, Awaited>();
   /** Awaited requests that were admitted during the drain. */
   readonly #late = new Set<AdmittedRequest>();
-  #isDraining = false;
+  /** Null until the drain begins. */
+  #drainedAt: number | null = null;
   #isLost = false;
   #isPolling = false;
 
@@ -140,15 +140,20 @@ export class Admissions {
 
   /** `onHandled` is called once, when a drain need not wait for the request any more. */
   add(request: AdmittedRequest, onHandled: () => void): void {
-    const { environment, drainTimeoutMs, requestDurations } = this.#options;
+    const { environment, drainTimeoutMs, requestDurations, streamKinds } = this.#options;
     const since = environment.now();
     this.#requests.add(request);
-    if (this.#isDraining) this.#late.add(request);
+    if (this.#drainedAt !== null) this.#late.add(request);
     this.#awaited.set(request, { since, onHandled });
     request.ended.addEventListener('abort', () => {
       const ms = environment.now() - since;
       // No drain could make room for a longer request.
       if (request.isAnswered() && ms < drainTimeoutMs) requestDurations.add(request.method, ms);
+      if (request.isStream()) {
+        if (ms >= maxStreamAgeMs(request.method, drainTimeoutMs)) streamKinds.addSubscription(request.method);
+        // A handler may also end a subscription because of the drain, or when its caller has left.
+        else if (request.isDelivered() && this.#drainedAt === null) streamKinds.addAnswer(request.method);
+      }
       if (request.state() === 'done') this.#remove(request);
       else environment.after(ABANDONED_PART * drainTimeoutMs, () => this.#remove(request), true);
     });
@@ -156,7 +161,7 @@ export class Admissions {
 
   /** The drain has begun. */
   drain(): void {
-    this.#isDraining = true;
+    this.#drainedAt ??= this.#options.environment.now();
     if (!this.#isPolling) this.#poll();
   }
 
@@ -184,10 +189,17 @@ export class Admissions {
   }
 
   #awaitsStream(request: AdmittedRequest): boolean {
-    if (this.#late.has(request)) return this.#times.leftMs() > 0;
-    const { environment, drainTimeoutMs } = this.#options;
-    const ageMs = environment.now() - (this.#awaited.get(request)?.since ?? -Infinity);
-    return ageMs < maxStreamAgeMs(request.method, drainTimeoutMs) && this.#times.streamMs(request.method) > 0;
+    const { environment, drainTimeoutMs, streamKinds } = this.#options;
+    const since = this.#awaited.get(request)?.since;
+    if (since === undefined) return false;
+    const { method } = request;
+    const isOld = environment.now() - since >= maxStreamAgeMs(method, drainTimeoutMs);
+    if (isOld) streamKinds.addSubscription(method);
+    if (isOld || !streamKinds.mayBeAnswer(method)) return false;
+    // An admitted request has its time from its own start.
+    return this.#late.has(request)
+      ? this.#times.leftMs() + since - this.#drainedAt! > 0
+      : this.#times.streamMs(method) > 0;
   }
 
   #remove(request: AdmittedRequest): void {

@@ -32,6 +32,7 @@ import { RecentDurations } from './recent-durations.ts';
 import { checkFunction, checkKey } from './runtime-options.ts';
 import type { Shard, ShardFunctions } from './shard.ts';
 import { SpaceClash } from './space-clash.ts';
+import { StreamKinds } from './stream-kinds.ts';
 import { TrialShards } from './trial-shards.ts';
 import { Withdrawal } from './withdrawal.ts';
 
@@ -95,8 +96,8 @@ export interface ShardInstance extends AsyncDisposable {
    * lease, the drain timeout or a commit without an answer ends the ownership earlier.
    *
    * If the caller hangs up, the handler has three quarters of the drain timeout to end the
-   * response. For a limited time, a handoff also waits for an event stream (`text/event-stream`) or
-   * a WebSocket that has begun recently. It then closes their connections, so that the browser
+   * response. For a limited time, a handoff also waits for an event stream (`text/event-stream`)
+   * that may be an answer. It then closes event streams and WebSockets, so that the browser
    * reconnects. While a handoff waits for a long request, the owner admits other requests in the
    * first half of the drain timeout, unless it has work of its own to finish, such as a `worker`.
    *
@@ -178,6 +179,7 @@ export class InstanceHandle implements ShardInstance {
   readonly #trials: TrialShards;
   readonly #clash: SpaceClash;
   readonly #turns: KeyTurns | null;
+  readonly #streamKinds = new StreamKinds();
   readonly #watch = { isWatched: false };
   #entities: InstanceEntities | null = null;
   #hasWarnedOfEntities = false;
@@ -283,6 +285,7 @@ export class InstanceHandle implements ShardInstance {
       space: this.#feed.space,
       secret: this.#options.forwardSecret,
       lease: () => this.lease,
+      streamKinds: this.#streamKinds,
       drainTimeoutMs: () => this.#lease?.drainTimeoutMs ?? 0,
       admit: (own, admitted) => this.#admit(own, admitted),
       refusalOf: (other) => this.#notOwner(shardOfKey(other, this.#shardCount)),
@@ -339,6 +342,8 @@ export class InstanceHandle implements ShardInstance {
       timeoutMs: this.#context.caller.options.timeoutMs,
       watch: this.#watch,
       requestDurations: new RecentDurations(environment),
+      streamKinds: this.#streamKinds,
+      hasRouted: () => this.#feed.hasRouted,
       callDurations: new RecentDurations(environment),
       meter: this.#meter,
       gate: this.#gate,

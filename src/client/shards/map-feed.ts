@@ -37,6 +37,8 @@ export class MapFeed implements Closable {
   readonly space: string;
   /** True once this client has seen that the instances use `forward`, so a drain may serve. */
   usesForward = false;
+  /** True once this client has called `route`. */
+  hasRouted = false;
   readonly #context: ClientContext;
   readonly #copy = new LocalMap();
   readonly #ended = new AbortController();

@@ -47,6 +47,8 @@ export interface OwnershipOptions extends ShardFunctions, AdmissionOptions {
    * last work at the abort, so the work of a later request would be lost.
    */
   readonly watch: { isWatched: boolean };
+  /** Whether the client has called `route` in this space. */
+  hasRouted(): boolean;
   /** Timeout of the client: how long a request waits for an owner. */
   readonly timeoutMs: number;
   /** Measures the load of the shards. */
@@ -108,7 +110,7 @@ export class Ownership implements Shard {
   constructor(options: OwnershipOptions, { shard, token }: ShardOwnership, earlier: Promise<void> | null) {
     this.#options = options;
     this.#admissions = new Admissions(options, {
-      admitMs: () => (this.#hasOwnWork ? 0 : this.#until(ADMITTING_PART * options.drainTimeoutMs)),
+      admitMs: () => (this.#mayAdmit ? this.#until(ADMITTING_PART * options.drainTimeoutMs) : 0),
       leftMs: () => this.#timeForRequests(),
       streamMs: (method) => this.#timeForStream(method),
       prolong: () => this.#prolong(),
@@ -298,6 +300,11 @@ export class Ownership implements Shard {
     return this.#hasUsersEnd || this.#options.watch.isWatched;
   }
 
+  /** An admitted request that calls another owner could wait for a drain that waits for it. */
+  get #mayAdmit(): boolean {
+    return !this.#hasOwnWork && !this.#options.hasRouted();
+  }
+
   /** Returns the time until the drain has lasted `ms`. */
   #until(ms: number): number {
     const { environment, drainTimeoutMs } = this.#options;
@@ -306,7 +313,7 @@ export class Ownership implements Shard {
 
   /** Returns the time that the drain has left for streams and new requests. */
   #timeForRequests(): number {
-    if (this.#isUnwanted || this.#isDistrusted) return 0;
+    if (this.#isUnwanted || this.#isDistrusted) return -Infinity;
     const { environment, drainTimeoutMs, callDurations } = this.#options;
     // Calls are accepted for as long as the drain waits for a stream.
     const callsMs = Math.min(LAST_CALLS_MS, drainTimeoutMs / 20) + 2 * callDurations.longest();
@@ -318,8 +325,8 @@ export class Ownership implements Shard {
     const leftMs = this.#timeForRequests();
     // The stream of a GET is usually endless, so it must not use up the time of the user's work.
     if (method === 'GET')
-      return this.#hasOwnWork ? 0 : Math.min(leftMs, this.#until(streamWaitMs(drainTimeoutMs, timeoutMs)));
-    if (!this.#hasOwnWork) return leftMs;
+      return this.#mayAdmit ? Math.min(leftMs, this.#until(streamWaitMs(drainTimeoutMs, timeoutMs))) : 0;
+    if (this.#mayAdmit) return leftMs;
     // Nothing is admitted meanwhile, and the waiting requests must not time out.
     return Math.min(
       leftMs,

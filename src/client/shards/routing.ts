@@ -196,6 +196,7 @@ export async function routeCall<T>(
 ): Promise<T> {
   checkFunction('call', call);
   const lookup = new Lookup(context, space, key, options);
+  lookup.feed.hasRouted = true;
   const { environment } = context.caller;
   const { signal, timeoutMs } = lookup;
   const controller = new AbortController();

@@ -21,6 +21,7 @@ beforeEach(() => {
 /** Has what `forward` uses of a `ServerResponse`. */
 class FakeResponse extends EventEmitter {
   writableEnded = false;
+  writableFinished = false;
   destroyed = false;
   readonly #headers = new Map<string, string>();
   getHeader = (name: string): unknown => this.#headers.get(name);
@@ -28,6 +29,7 @@ class FakeResponse extends EventEmitter {
   writeHead = (): void => undefined;
   end(): void {
     this.writableEnded = true;
+    this.writableFinished = !this.destroyed;
     if (!this.destroyed) this.emit('finish');
   }
   destroy(): void {
@@ -47,8 +49,11 @@ interface Plan {
 /** `refused`: the sender would try again. `failed`: the last call of the handler was refused. */
 type Outcome = 'refused' | 'running' | 'served' | 'failed';
 
-/** An owner of the key 42. `endMs`: duration of the function that `onAcquire` returns. */
-async function owner(drainTimeout = 10_000, endMs: number | null = null) {
+/**
+ * An owner of the key 42. `endMs`: duration of the function that `onAcquire` returns. `answersGet`:
+ * it has answered a GET with a stream before.
+ */
+async function owner(drainTimeout = 10_000, endMs: number | null = null, answersGet = true) {
   const { client, time, cluster } = sharding();
   const next = cluster.join({ name: 'next', address: 'next:80' });
   const after = (ms: number): Promise<void> => new Promise((resolve) => time.after(ms, resolve));
@@ -123,6 +128,8 @@ async function owner(drainTimeout = 10_000, endMs: number | null = null) {
     }
     return sent;
   };
+  if (answersGet) send({ ms: 0, kind: 'events', method: 'GET' });
+  await time.pass(0);
   const isInGoodOrder = (): boolean => String(shard.signal.reason).endsWith('was released');
   const rebalance = (): void => cluster.drain(SHARD, next);
   return { client, time, cluster, instance, shard, state, errors, call, send, flow, rebalance, isInGoodOrder };
@@ -268,6 +275,38 @@ test.for([
   const sent = await flow({ ms: 10 }, 100);
   expect(sent[0]!.outcome).toBe('served');
   expect(time.now() - sent.findLast(({ outcome }) => outcome === 'served')!.at).toBeLessThanOrEqual(maxMs + 100);
+});
+
+test.for(['GET', 'POST'])('a service that has only subscriptions by %s hands off at once', async (method) => {
+  const { send, rebalance, time, isInGoodOrder } = await owner(10_000, null, false);
+  if (method === 'POST') send({ ms: Infinity, kind: 'events', hangsUpMs: 60_000 });
+  await time.pass(70_000);
+  const { response } = send({ ms: Infinity, kind: 'events', method });
+  await time.pass(0);
+  rebalance();
+  await time.pass(0);
+  expect([isInGoodOrder(), response.destroyed]).toEqual([true, true]);
+});
+
+test('a streamed answer that a drain admits has its time from its own start', async () => {
+  const { send, rebalance, time, isInGoodOrder } = await owner();
+  send({ ms: Infinity, hangsUpMs: 0 });
+  await time.pass(0);
+  rebalance();
+  await time.pass(4000);
+  const answer = send({ ms: 9000, kind: 'events' });
+  await time.pass(9100);
+  expect([answer.outcome, isInGoodOrder()]).toEqual(['served', true]);
+});
+
+test('an instance that calls route admits nothing, since such a request could block its own drain', async () => {
+  const { client, send, flow, rebalance, time } = await owner();
+  await time.until(client.shards('orders').route('42', () => undefined));
+  send({ ms: 3000, kind: 'events' });
+  await time.pass(0);
+  rebalance();
+  await time.pass(0);
+  expect(outcomes(await flow({ ms: 10 }, 50))).not.toContain('served');
 });
 
 test('a rare slow request that a drain admits has nearly half of the drain timeout', async () => {

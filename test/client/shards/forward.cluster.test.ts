@@ -252,11 +252,16 @@ test.for(['owner', 'other'] as const)(
       response.end(await started.owner.instance.entities<string>({ prefix: 'chats/' }).update('42', () => 'stored'));
     });
     const { owner, other, space } = started;
+    const gateway = node.client();
+    onTestFinished(() => gateway.close());
+    const route = (): Promise<Response> =>
+      gateway.shards(space.name).route('42', ({ address }) => fetch(`http://${address}`, { headers: { key: '42' } }));
+    await (await route()).text();
     const stream = text(await headOf(other.open({}, '/stream').end()));
     const closed = started[closing].instance.close();
     if (closing === 'other') await closed;
     else await expect.poll(() => other.instance.owned).toHaveLength(15);
-    const routed = space.route('42', ({ address }) => fetch(`http://${address}`, { headers: { key: '42' } }));
+    const routed = route();
     const answers = [owner, other].map(({ open }) => answerOf(open().end('body')));
     expect([await (await routed).text(), ...(await Promise.all(answers))]).toEqual([
       'stored',

@@ -12,9 +12,10 @@ import { warn } from '../../../base/warning.ts';
 import { invalidOption, KvorumError, messageOf } from '../../../errors.ts';
 import type { ClientContext } from '../../client-context.ts';
 import { checkId } from '../../updates/instance-entities.ts';
-import { maxStreamAgeMs, type AdmittedRequest } from '../admissions.ts';
+import type { AdmittedRequest } from '../admissions.ts';
 import { ADMITTED_HEADER, hintIn, OWNER_HEADER, ownerHeader, type NotOwnerError } from '../not-owner.ts';
 import { Lookup, nextOwner, ROUTE_BACKOFF, withoutAddress } from '../routing.ts';
+import { maxStreamAgeMs, type StreamKinds } from '../stream-kinds.ts';
 import { admittedRequest, isEventStream, obstacleOf } from './admitted-request.ts';
 import { CALLER_HEADER, restoreCaller, signCaller } from './signed-caller.ts';
 import { sendToOwner, type Exchange, type Refusal } from './owner-hop.ts';
@@ -32,6 +33,7 @@ export interface ForwardingInstance {
   readonly space: string;
   /** The option `forwardSecret`. */
   readonly secret: string | undefined;
+  readonly streamKinds: StreamKinds;
   lease(): string;
   drainTimeoutMs(): number;
   /** Keeps the key's shard for the handler. Resolves with false if it is not owned. */
@@ -99,7 +101,7 @@ export class Forwarder {
         began + drainTimeoutMs * (method === 'GET' ? 0.5 : 0.9),
       );
       const close = (): void => void (this.#routed.has(response) && isEventStream(response) && response.destroy());
-      if (endsAt <= environment.now()) close();
+      if (endsAt <= environment.now() || !this.#instance.streamKinds.mayBeAnswer(method)) close();
       else environment.after(endsAt - environment.now(), close, true);
     }
   }
