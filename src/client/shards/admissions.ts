@@ -6,8 +6,9 @@
  * a stream that may be an answer (see stream-kinds.ts). A subscription, which a browser may keep
  * open for hours, is closed with the handoff, and its browser reconnects.
  *
- * A long wait must not stall the shard. So while a drain waits for a long request, it admits others
- * for as long as they have most of their usual time. Later requests wait for the next owner.
+ * A wait that may have no end must not stall the shard. So while a drain waits for a stream, or for
+ * a caller that has hung up, it admits other requests for as long as they have most of their usual
+ * time. Later requests wait for the next owner, as they do behind an ordinary handler.
  *
  * Node.js has no event for the start of a stream, nor for the end of a response whose caller has
  * hung up. So the requests are polled, but only from the start of the drain on.
@@ -22,8 +23,8 @@ const POLL_MS = 20;
  * Some handlers never end such a response, and must not hold up each later drain.
  */
 const ABANDONED_PART = 0.75;
-/** Longest time of a short request, unless that is more than a quarter of the drain timeout. */
-const SHORT_MS = 1000;
+/** Time that a drain must have left to admit a request, at most a quarter of the drain timeout. */
+const MARGIN_MS = 1000;
 /** Time of an ordinary streamed answer. It gets more than half of a short timeout. */
 const ANSWER_MS = 5000;
 /** Largest part of its timeout for which a stream may keep a sender waiting. */
@@ -125,15 +126,14 @@ export class Admissions {
    * `isAwaited`, so the work on the shard has not begun to end.
    */
   admitsInDrain(method?: string): boolean {
-    const { environment, drainTimeoutMs, requestDurations } = this.#options;
-    const shortMs = Math.min(SHORT_MS, drainTimeoutMs / 4);
-    if (this.#times.admitMs() <= 0 || this.#times.leftMs() <= shortMs + requestDurations.longest(method)) return false;
-    const longSince = environment.now() - shortMs;
-    for (const [request, { since }] of this.#awaited) {
+    const { drainTimeoutMs, requestDurations } = this.#options;
+    const marginMs = Math.min(MARGIN_MS, drainTimeoutMs / 4);
+    if (this.#times.admitMs() <= 0 || this.#times.leftMs() <= marginMs + requestDurations.longest(method)) return false;
+    for (const request of this.#awaited.keys()) {
       // Otherwise a flow of slow requests would prolong each drain.
       if (this.#late.has(request)) continue;
       const state = request.state();
-      if (state === 'streaming' || (state === 'running' && (since <= longSince || request.ended.aborted))) return true;
+      if (state === 'streaming' || (state === 'running' && request.ended.aborted)) return true;
     }
     return false;
   }
@@ -195,11 +195,10 @@ export class Admissions {
     const { method } = request;
     const isOld = environment.now() - since >= maxStreamAgeMs(method, drainTimeoutMs);
     if (isOld) streamKinds.addSubscription(method);
-    if (isOld || !streamKinds.mayBeAnswer(method)) return false;
-    // An admitted request has its time from its own start.
-    return this.#late.has(request)
-      ? this.#times.leftMs() + since - this.#drainedAt! > 0
-      : this.#times.streamMs(method) > 0;
+    if (isOld || streamKinds.hasOnlySubscriptions(method)) return false;
+    // An admitted request would have had all its time at the next owner.
+    if (this.#late.has(request)) return this.#times.leftMs() + since - this.#drainedAt! > 0;
+    return streamKinds.mayBeAnswer(method) && this.#times.streamMs(method) > 0;
   }
 
   #remove(request: AdmittedRequest): void {

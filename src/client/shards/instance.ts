@@ -98,8 +98,9 @@ export interface ShardInstance extends AsyncDisposable {
    * If the caller hangs up, the handler has three quarters of the drain timeout to end the
    * response. For a limited time, a handoff also waits for an event stream (`text/event-stream`)
    * that may be an answer. It then closes event streams and WebSockets, so that the browser
-   * reconnects. While a handoff waits for a long request, the owner admits other requests in the
-   * first half of the drain timeout, unless it has work of its own to finish, such as a `worker`.
+   * reconnects. While a handoff waits for a stream or for a caller that has hung up, the owner
+   * admits other requests in the first half of the drain timeout, unless it has work of its own to
+   * finish, such as a `worker`.
    *
    * A request makes one hop, and is repeated only if it had no effect. The owner authenticates it
    * again, and finds the caller's address in `X-Forwarded-For`. If a peer with a private address,

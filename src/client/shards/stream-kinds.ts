@@ -22,6 +22,10 @@ export class StreamKinds {
     return this.#hasAnswers.get(method) ?? method !== 'GET';
   }
 
+  hasOnlySubscriptions(method: string): boolean {
+    return this.#hasAnswers.get(method) === false;
+  }
+
   addAnswer(method: string): void {
     this.#hasAnswers.set(method, true);
   }

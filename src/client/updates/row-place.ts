@@ -243,7 +243,11 @@ function isFallback({ row, results }: Loaded): boolean {
 
 function rowsOf(rows: unknown, needsCopy: boolean): Rows {
   // After `forEach` of postgres.js, only `count` shows that the statement has returned rows.
-  const isEmpty = Array.isArray(rows) && rows.length === 0 && !('count' in rows && Number(rows.count) > 0);
+  const { command, count = 0 } = (Array.isArray(rows) ? rows : {}) as {
+    readonly command?: string;
+    readonly count?: number;
+  };
+  const isEmpty = Array.isArray(rows) && rows.length === 0 && !(command === 'SELECT' && count > 0);
   const kind = rows === undefined || rows === null ? 'missing' : isEmpty ? 'empty' : 'some';
   if (!needsCopy || typeof (rows as Partial<Iterator<unknown>> | null)?.next === 'function')
     return { kind, copy: null };

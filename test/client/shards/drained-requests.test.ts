@@ -196,8 +196,8 @@ test('a drain cuts off no request that ends in time, serves the others meanwhile
     expect([...before, ...during].filter(({ outcome }) => outcome !== 'served' && outcome !== 'refused')).toEqual([]);
     // A request waits only until a request counts as long, and in the second half of the drain.
     const shortMs = Math.min(1000, drainMs / 4);
-    const awaited = plans.map(({ ms, kind }) => {
-      if (hasEnd) return 0;
+    const awaited = plans.map(({ ms, kind, hangsUpMs }) => {
+      if (hasEnd || (kind === 'plain' && hangsUpMs === null)) return 0;
       return kind === 'websocket' ? Math.min(ms, socketPart * unit) : ms;
     });
     const lastMs = Math.min(Math.max(...awaited), 480 * unit, 730 * unit - shortMs - short.ms);
@@ -231,6 +231,15 @@ test.for([
   expect(outcomes(await flow({ ms: 10 }, 50))).not.toContain('served');
   expect([stream.outcome, isInGoodOrder()]).toEqual([plan.outcome, true]);
   expect(time.now() - began).toBeLessThanOrEqual(plan.maxMs);
+});
+
+test('requests wait for the next owner behind a long handler whose caller waits too', async () => {
+  const { send, flow, rebalance, time } = await owner();
+  send({ ms: 4000 });
+  await time.pass(0);
+  rebalance();
+  await time.pass(0);
+  expect(outcomes(await flow({ ms: 10 }, 50))).toEqual(['refused']);
 });
 
 test('short requests alone do not prolong a drain', async () => {
@@ -370,6 +379,7 @@ test.for([
 ])('$what without an end loses the shard at its own deadline', async ({ lateMs, endsMs }) => {
   const { send, rebalance, time, shard, cluster } = await owner();
   send({ ms: Infinity });
+  send({ ms: 4500, kind: 'events' });
   await time.pass(0);
   rebalance();
   await time.pass(4000);

@@ -221,6 +221,17 @@ describe('entities in PostgreSQL', needs('postgres'), () => {
     expect(save).not.toHaveBeenCalled();
   });
 
+  test('a row that load inserts into another table does not hide its fallback', async () => {
+    await pool.query('create table reads (id text)');
+    const table = tableOfPostgresJs() as Extract<Lists, { db: object }>;
+    const load = async (sql: postgres.Sql, id: string): Promise<number[]> => {
+      await sql.unsafe('insert into reads values ($1)', [id]);
+      return (await table.load(sql, id)) ?? [0];
+    };
+    await (await join()).entities({ ...table, load }).update('1', () => [0]);
+    expect(await stored('1')).toEqual([0]);
+  });
+
   test('with soleWriter, a save that locks a row and counts does not overbook', async () => {
     await pool.query('create table courses (seats int); insert into courses values (3)');
     const bookings = (await join()).entities<number[]>({
