@@ -242,12 +242,9 @@ function isFallback({ row, results }: Loaded): boolean {
 }
 
 function rowsOf(rows: unknown, needsCopy: boolean): Rows {
-  // After `forEach` of postgres.js, only `count` shows that the statement has returned rows.
-  const { command, count = 0 } = (Array.isArray(rows) ? rows : {}) as {
-    readonly command?: string;
-    readonly count?: number;
-  };
-  const isEmpty = Array.isArray(rows) && rows.length === 0 && !(command === 'SELECT' && count > 0);
+  // After `forEach` of postgres.js, only these fields show that the statement has returned rows.
+  const { columns, count = 0 } = (Array.isArray(rows) ? rows : {}) as { columns?: unknown[] | null; count?: number };
+  const isEmpty = Array.isArray(rows) && rows.length === 0 && !(count > 0 && Boolean(columns?.length));
   const kind = rows === undefined || rows === null ? 'missing' : isEmpty ? 'empty' : 'some';
   if (!needsCopy || typeof (rows as Partial<Iterator<unknown>> | null)?.next === 'function')
     return { kind, copy: null };
