@@ -14,9 +14,13 @@ if (refusal !== null) {
   console.error(`kvorum: ${refusal.code}: ${refusal.message}`);
   process.exitCode = 1;
 } else {
+  const args = process.argv.slice(2);
+  if (['true', '1'].includes(process.env['KVORUM_GROW_HEAP'] ?? '')) {
+    const { restartWithLargerHeap } = await import('./v8/heap-size.ts');
+    restartWithLargerHeap(args);
+  }
   const { enableCompileCache } = await import('./v8/compile-cache.ts');
   const cacheFolder = enableCompileCache(process.env);
-  const args = process.argv.slice(2);
   if (args[0] === 'start' && import.meta.filename.endsWith('.js')) {
     // The package has all that a node needs in one script: see scripts/bundle-command.ts.
     const { loadCachedScript } = await import('./v8/cached-script.ts');

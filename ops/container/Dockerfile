@@ -23,6 +23,8 @@ RUN ln -s /opt/kvorum/dist/cmd/kvorum.js /usr/local/bin/kvorum \
   && install --directory --owner=1000 --group=1000 --mode=700 /data
 # Without MALLOC_ARENA_MAX, glibc keeps free memory for each thread.
 ENV NODE_ENV=production KVORUM_DATA_DIR=/data MALLOC_ARENA_MAX=2
+# If the container has a memory limit, the heap may use three quarters of it instead of half.
+ENV KVORUM_GROW_HEAP=true
 USER 1000:1000
 VOLUME /data
 EXPOSE 7101 7201

@@ -20,6 +20,7 @@ spec:
       imagePullPolicy: IfNotPresent
       command: [sleep, infinity]
       workingDir: /tmp
+      # Without a memory limit, the heap has at most 4 GiB. For larger members, add their `resources`.
       # For the bucket with the backups.
       envFrom:
         - secretRef: { name: kvorum-options, optional: true }

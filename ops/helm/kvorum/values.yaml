@@ -23,6 +23,7 @@ storage:
   # Empty: the default class.
   className: ''
 
+# The memory limit also sets the size of the heap, which holds the index of all keys: 1536 MiB in 2Gi.
 resources:
   requests: { cpu: 250m, memory: 512Mi }
   limits: { memory: 2Gi }

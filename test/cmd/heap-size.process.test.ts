@@ -1,0 +1,80 @@
+import { spawn, type StdioOptions } from 'node:child_process';
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
+import { describe, expect, test } from 'vitest';
+
+import { MEMORY_LIMIT_BYTES } from '../../src/node/platform/machine/default-budget.ts';
+import { cleanEnvironment, ENTRY } from './cli.ts';
+
+const MIB = 2 ** 20;
+
+/** Gives a process the memory limit and the default heap of a container, and reports its end. */
+const container = (limitMib: number): string => `
+  import { syncBuiltinESMExports } from 'node:module';
+  import v8 from 'node:v8';
+  process.constrainedMemory = () => ${limitMib * MIB};
+  v8.getHeapStatistics = () => ({ heap_size_limit: ${Math.min(limitMib / 2 || 256, 1024) * MIB} });
+  syncBuiltinESMExports();
+  process.on('exit', () => console.log(JSON.stringify({ pid: process.pid, flags: process.execArgv })));
+`;
+
+interface Setting {
+  readonly limitMib?: number;
+  readonly args?: readonly string[];
+  readonly flags?: readonly string[];
+  readonly env?: Readonly<Record<string, string>>;
+  readonly stdio?: StdioOptions;
+}
+
+/** Returns the flags of Node.js with which a command has run. */
+async function flagsOf({ limitMib = 2048, args = ['start'], flags = [], env, stdio }: Setting): Promise<string[]> {
+  const preload = `--import=data:text/javascript,${encodeURIComponent(container(limitMib))}`;
+  const child = spawn(process.execPath, [preload, ...flags, ENTRY, ...args, '--help'], {
+    env: cleanEnvironment({ KVORUM_GROW_HEAP: 'true', NODE_OPTIONS: '', ...env }),
+    stdio,
+  });
+  const [stdout, stderr, ended] = await Promise.all([text(child.stdout!), text(child.stderr!), once(child, 'exit')]);
+  expect({ stderr, ended }).toEqual({ stderr: '', ended: [0, null] });
+  expect(stdout).toContain(`Usage: kvorum ${args[0]}`);
+  const report = JSON.parse(stdout.trim().split('\n').at(-1)!) as { pid: number; flags: string[] };
+  expect(report.pid).toBe(child.pid);
+  return report.flags.filter((flag) => flag !== preload);
+}
+
+describe.runIf(process.platform === 'linux' && MEMORY_LIMIT_BYTES >= 2048 * MIB)('KVORUM_GROW_HEAP', () => {
+  test.for([['start'], ['found'], ['recover'], ['snapshot', 'verify']])('%s gets 1536 MiB of 2 GiB', async (args) => {
+    expect(await flagsOf({ args })).toEqual(['--max-old-space-size=1536']);
+  });
+
+  test('a small container keeps 384 MiB outside of the heap, and other flags stay', async () => {
+    const flags = await flagsOf({ limitMib: 1024, flags: ['--no-deprecation'] });
+    expect(flags).toEqual(['--max-old-space-size=640', '--no-deprecation']);
+  });
+
+  test.for<[string, Setting]>([
+    ['the variable is false', { env: { KVORUM_GROW_HEAP: 'false' } }],
+    ['the default is larger', { limitMib: 512 }],
+    ['the process has no limit of its own', { limitMib: 2 ** 44 }],
+    ['the limit is unknown', { limitMib: 0 }],
+    ['a flag sets a size', { flags: ['--max_old_space_size=300'] }],
+    ['a flag sets the size of the whole heap', { flags: ['--max-heap-size=300'] }],
+    ['NODE_OPTIONS sets a size', { env: { NODE_OPTIONS: '--max-old-space-size=300' } }],
+    ['the command builds no index', { args: ['get'] }],
+    ['the process has an IPC channel', { stdio: ['ignore', 'pipe', 'pipe', 'ipc'] }],
+    ['an argument names a descriptor', { args: ['start', '--secret-file=/dev/fd/3'] }],
+    ['a variable names a descriptor', { env: { KVORUM_SECRET_FILE: '/proc/self/fd/3' } }],
+  ])('the heap stays if %s', async ([, setting]) => {
+    expect(await flagsOf(setting)).toEqual(setting.flags ?? []);
+  });
+});
+
+test.for(['container/Dockerfile', 'systemd/kvorum.service', 'systemd/kvorum@.service'])(
+  '%s sets the variable',
+  (file) => {
+    expect(readFileSync(join(import.meta.dirname, '../../ops', file), 'utf8')).toMatch(
+      /^(?:ENV |Environment=)KVORUM_GROW_HEAP=true$/mu,
+    );
+  },
+);
