@@ -10,6 +10,7 @@ export interface Deletion {
   readonly key: string | undefined;
   readonly prefix: string | undefined;
   readonly keyEncoding: KeyEncoding;
+  /** First revision that the undo takes back. */
   readonly revision: number;
 }
 

@@ -21,6 +21,7 @@ import type { Codec, SchemaInput, SchemaOutput, StandardSchema } from './codec.t
 import type { ClientContext } from './client-context.ts';
 import { createContext, type Surroundings, type TransportOptions } from './create-context.ts';
 import { Counter } from './counter.ts';
+import { deleteInParts } from './deletion-in-parts.ts';
 import { Election } from './locks/election.ts';
 import type { CampaignOptions, RepeatOptions } from './locks/campaign-options.ts';
 import type { Term } from './locks/term.ts';
@@ -34,6 +35,7 @@ import type { Lock, LockOptions, LockSet, SemaphoreOptions } from './locks/lock.
 import { Members } from './members.ts';
 import type {
   CallOptions,
+  DeleteRangeOptions,
   ListOptions,
   PutOptions,
   ReadOptions,
@@ -287,14 +289,21 @@ export class Client<V = string, I = V> implements AsyncDisposable {
    * every key. Reserved keys, which begin with `_kvorum/`, are deleted only if the range lies
    * within them. Resolves with the number of deleted keys. Rejects with ERR_BAD_KEY if `prefix` and
    * `start` are missing. An empty `end` is refused too, so that an empty variable deletes nothing.
+   *
+   * With `inParts`, the deletion takes many revisions. `revision` is then the last of them, and
+   * `startRevision` the revision before the deletion, which `kvorum undo` takes.
    */
   async deleteRange(
     range: { readonly prefix: Key } | { readonly start: Key; readonly end?: Key },
-    options: CallOptions = {},
-  ): Promise<{ readonly revision: number; readonly deleted: number }> {
+    options: DeleteRangeOptions = {},
+  ): Promise<{ readonly revision: number; readonly deleted: number; readonly startRevision?: number }> {
     const span = deletedSpan(range);
     // A misspelled `end` would delete all keys from `start` on.
     if (!('prefix' in range || 'end' in range)) refuseOthers(range, ['start']);
+    if (options.inParts) {
+      enclosingTransaction.refuseWrite?.();
+      return deleteInParts(this.#context, span, options);
+    }
     const { revision, deleted } = await this.#write(options, (transport, attempt) =>
       transport.deleteRange(span, attempt),
     );
@@ -646,7 +655,7 @@ checkCalls(Client.prototype, {
   update: [2, { ...CALL, replace: 1 }],
   transact: [1, CALL],
   delete: [1, WRITE],
-  deleteRange: [1, CALL],
+  deleteRange: [1, { ...CALL, inParts: 1 }],
   list: [0, LIST],
   keys: [0, LIST],
   count: [0, { ...READ, ...SPAN }],

@@ -32,6 +32,7 @@ export { Client } from './client.ts';
 export type { DeleteResult, Page, PutResult } from './client.ts';
 export type {
   CallOptions,
+  DeleteRangeOptions,
   ConnectOptions,
   ListOptions,
   PutOptions,

@@ -139,6 +139,21 @@ export interface CallOptions {
   readonly once?: { readonly key: string } | false | undefined;
 }
 
+/** Options of `client.deleteRange`. */
+export interface DeleteRangeOptions extends CallOptions {
+  /**
+   * Deletes about 1000 keys at a time, so that the cluster needs little memory and other writes do
+   * not wait. The deletion is then not atomic, and keys that others write meanwhile may stay. It
+   * also needs the permission to read the range, and `timeout` limits each of its requests.
+   *
+   * An error halfway has `details.deleted` and `details.startRevision`; repeat the call to delete
+   * the rest. A repetition with the same `once` key leaves the keys that were written since the
+   * first call, and counts only the keys that it has deleted itself. The call rejects with
+   * ERR_OVERLOADED if others keep adding keys to the range faster than it can list them.
+   */
+  readonly inParts?: boolean | undefined;
+}
+
 /** Options of the calls that read keys. */
 export interface ReadOptions extends Omit<CallOptions, 'once'> {
   /**

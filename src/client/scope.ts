@@ -10,7 +10,7 @@ import { ClientContext } from './client-context.ts';
 import { scopedTransport } from './scoped-transport.ts';
 import type { ClientTransport } from './transport/api.ts';
 
-const RESERVED = '_kvorum/';
+export const RESERVED = '_kvorum/';
 
 /** Context of a scoped client. It shares the calls and handles of the unscoped client. */
 export class ScopedContext extends ClientContext {

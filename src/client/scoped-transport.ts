@@ -193,6 +193,11 @@ class Scope {
   }
 }
 
+/** Returns the range that a range inside of a scope has in the cluster. */
+export function outerSpan(scopePrefix: string, span: KeySpan): KeySpan {
+  return new Scope(scopePrefix).span(span);
+}
+
 function isOfService(key: Key): boolean {
   return (typeof key === 'string' ? key : byteKeyOf(checkedBound(key).subarray(0, SERVICES_PREFIX.length))).startsWith(
     SERVICES_PREFIX,

@@ -36,6 +36,7 @@ export const TYPES: Readonly<Record<string, keyof typeof CONVERSIONS>> = {
   revision: 'number',
   limit: 'number',
   prev: 'boolean',
+  inParts: 'boolean',
   consistency: 'string',
   cursor: 'string',
   after: 'string',
