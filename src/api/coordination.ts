@@ -97,6 +97,11 @@ export interface WatchOptions {
   readonly prev?: boolean | undefined;
   /** Delivers only puts, or only deletions. */
   readonly filter?: 'put' | 'delete' | undefined;
+  /**
+   * @internal Names with commas between them. Delivers only the keys `PREFIX NAME/…`, and reports
+   * progress within a second after any other change below `prefix`. Members before 0.9.0 ignore it.
+   */
+  readonly folders?: string | undefined;
   /** Ends the iteration. */
   readonly signal?: AbortSignal | undefined;
   /** Milliseconds until the start revision must be known. Default 4000. */

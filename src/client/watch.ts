@@ -16,6 +16,12 @@ import type { Entry } from './entry.ts';
 import { listAll } from './calls/listing.ts';
 import { DEFAULT_IDLE_MS, follow, Subscription } from './calls/subscription.ts';
 
+/**
+ * @internal Option of the kit's watches: names with commas between them. Asks only for the keys
+ * `PREFIX NAME/…`, and for progress soon after other changes. Nodes before 0.9.0 send all keys.
+ */
+export const FOLDERS = Symbol('folders');
+
 /** Options of `client.watch`: which keys, from which revision, and which changes. */
 export interface WatchOptions {
   /** Watches this key only. */
@@ -128,7 +134,7 @@ export class Watch<B> extends Subscription<B> {
 export function openWatch<V>(
   context: ClientContext,
   codec: Codec<V, never>,
-  options: WatchOptions,
+  options: WatchOptions & { readonly [FOLDERS]?: string },
 ): Watch<WatchBatch<V> | ResyncBatch<V>> {
   const position = new Position(options);
   if (options.initial === true && options.from !== undefined) {
@@ -139,6 +145,7 @@ export function openWatch<V>(
     span: position.span,
     prev: options.prev ?? false,
     filter: options.filter ?? null,
+    folders: options[FOLDERS],
     idleMs,
   } satisfies Partial<WatchRequest>;
   const ready = Promise.withResolvers<number>();

@@ -394,3 +394,9 @@ test('a thousand watchers of the same: each gets everything in order, and it is 
   expect(read).toBe(20 * 1000 + 2 * 20);
   for (const stream of streams) stream.close();
 });
+
+test('the header Kvorum-Folders reaches the node', async () => {
+  const { node, listen } = await serve();
+  await listen('/v1/watch?prefix=a/', { 'kvorum-folders': '3,17' });
+  expect(optionsOf(node)).toMatchObject({ prefix: 'a/', folders: '3,17' });
+});

@@ -40,6 +40,45 @@ async function next(watch: Watch, count: number): Promise<unknown[][]> {
 }
 
 describe('a watch', () => {
+  it('with folders gets only their keys, and one report of progress for the others', async () => {
+    cluster = await simCluster({ seed: 1 });
+    const leader = cluster.leader!;
+    const watch = await on(leader, (node) => node.watch({ prefix: 'a/', folders: '1,20' }));
+    const batches: unknown[][] = [];
+    const reading = (async () => {
+      for await (const batch of watch) batches.push(shown(batch));
+    })();
+    const revisions: number[] = [];
+    for (const key of ['a/1/x', 'a/2/x', 'a/20/x', 'a/10/x', 'a/1', 'a/0/1/x'])
+      revisions.push((await on(leader, (node) => node.put(key, ''))).revision);
+    await cluster.advance(5000);
+    expect(batches).toEqual([[revisions[0], 'put a/1/x='], [revisions[2], 'put a/20/x='], [revisions[5]]]);
+    watch.close();
+    await reading;
+  });
+
+  it('with folders gets their keys of a large revision, also from the history', async () => {
+    cluster = await simCluster({ seed: 1 });
+    const leader = cluster.leader!;
+    for (let folder = 0; folder < 40; folder++) {
+      const then = Array.from({ length: 128 }, (_, i) => ({ put: { key: `a/${folder}/${i}`, value: '' } }));
+      await on(leader, (node) => node.txn({ then }));
+    }
+    const options = { prefix: 'a/', folders: '1,30' };
+    const live = (await on(leader, (node) => node.watch(options))).next();
+    const { revision } = await on(leader, (node) => node.txn({ then: [{ delete: { prefix: 'a/' } }] }));
+    const batch = shown((await cluster.run(live)).value as WatchBatch);
+    expect(batch).toHaveLength(1 + 2 * 128);
+    expect(await next(await on(leader, (node) => node.watch({ ...options, from: revision })), 1)).toEqual([batch]);
+  });
+
+  it('refuses folders without a prefix, and too many of them', async () => {
+    cluster = await simCluster({ seed: 1, nodes: 1 });
+    for (const options of [{ folders: '1' }, { prefix: 'a/', folders: '1,'.repeat(513) }]) {
+      await expect(on(cluster.leader!, (node) => node.watch(options))).rejects.toThrow('folders need a prefix');
+    }
+  });
+
   it('gets all matching changes of a revision together, with the previous values', async () => {
     cluster = await simCluster({ seed: 1 });
     const leader = cluster.leader!;

@@ -121,6 +121,8 @@ export interface WatchRequest {
   readonly after: string | null;
   readonly prev: boolean;
   readonly filter: 'put' | 'delete' | null;
+  /** See `FOLDERS`. */
+  readonly folders?: string | undefined;
   /** Without any data for this many milliseconds, the connection counts as dead. */
   readonly idleMs: number;
 }

@@ -194,6 +194,7 @@ export class HttpLink<A extends HttpAnswer = HttpAnswer> {
     idleMs: number,
     attempt: Attempt,
     parse: (event: ServerSentEvent) => T,
+    more: Readonly<Record<string, string>> = {},
   ): Promise<Stream<T>> {
     // The request lives as long as the stream. The attempt ends when the stream is open.
     const request = new AbortController();
@@ -201,7 +202,7 @@ export class HttpLink<A extends HttpAnswer = HttpAnswer> {
     attempt.signal.addEventListener('abort', abort, { once: true });
     if (attempt.signal.aborted) abort();
     try {
-      const headers = { accept: 'text/event-stream', ...(after !== null && { 'last-event-id': after }) };
+      const headers = { accept: 'text/event-stream', ...more, ...(after !== null && { 'last-event-id': after }) };
       const token = currentOf(this.#token);
       const isOutdated = (): boolean => currentOf(this.#token) !== token;
       const { body } = await this.send({ method: 'GET', path, headers }, attempt, request.signal);

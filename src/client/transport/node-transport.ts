@@ -166,7 +166,7 @@ export abstract class NodeTransport<N extends NodeCalls = NodeCalls> implements 
   async watch(request: WatchRequest, attempt: Attempt): Promise<Stream<RawBatch>> {
     return this.on(attempt, async (node) => {
       const group = this.groupOf(node);
-      const { span, from, after, prev, filter } = request;
+      const { span, from, after, prev, filter, folders } = request;
       const first = after === null ? from : revisionOf(after, group) + 1;
       // The attempt ends when the watch is open.
       const opening = new AbortController();
@@ -179,6 +179,7 @@ export abstract class NodeTransport<N extends NodeCalls = NodeCalls> implements 
           ...(first !== null && { from: first }),
           ...(prev && { prev }),
           ...(filter !== null && { filter }),
+          ...(folders !== undefined && { folders }),
           timeoutMs: attempt.timeoutMs,
           signal: opening.signal,
         });

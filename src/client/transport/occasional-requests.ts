@@ -20,6 +20,7 @@ import type {
 } from './api.ts';
 import { answerOf, queryOf, segment } from './http-call.ts';
 import type { HttpLink } from './http-link.ts';
+import type { ServerSentEvent } from './sse.ts';
 import { txnAnswerStep, txnJson } from './txn-wire.ts';
 import {
   array,
@@ -72,17 +73,19 @@ export class OccasionalRequests {
   }
 
   watch(request: WatchRequest, attempt: Attempt): Promise<Stream<RawBatch>> {
-    const { span, from, after, prev, filter, idleMs } = request;
+    const { span, from, after, prev, filter, folders, idleMs } = request;
     const keys =
       'key' in span ? keyJson('key', span.key) : 'prefix' in span ? spanJson(span) : boundsJson(span.start, span.end);
     const query = { ...keys, from, prev: prev || undefined, filter };
-    return this.#link.stream(`/v1/watch${queryOf(query)}`, after, idleMs, attempt, ({ event, data, id }) => {
+    const parse = ({ event, data, id }: ServerSentEvent): RawBatch => {
       const json = jsonOf(data);
       const position = id === '' ? null : id;
       return event === 'progress'
         ? { revision: number(json, 'revision'), events: [], position }
         : batchOfJson(json, position);
-    });
+    };
+    const headers = folders === undefined ? {} : { 'kvorum-folders': folders };
+    return this.#link.stream(`/v1/watch${queryOf(query)}`, after, idleMs, attempt, parse, headers);
   }
 
   async leaseGet(id: string, attempt: Attempt): Promise<LeaseInfo> {

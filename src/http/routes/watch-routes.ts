@@ -47,6 +47,8 @@ function watchKeys(context: RequestContext): void {
   if (from !== undefined) options.from = from;
   if (prev === true) options.prev = true;
   if (filter !== undefined) options.filter = filter;
+  const folders = context.request.headers['kvorum-folders'];
+  if (typeof folders === 'string') options.folders = folders;
   const { group } = context.server.node.head();
   const last = context.request.headers['last-event-id'];
   if (typeof last === 'string' && last !== '') options.from = revisionOf(last, group) + 1;
@@ -236,7 +238,13 @@ export const WATCH_ROUTES: readonly Route[] = [
       'the problem. ' +
       'The entry of a deletion has an empty value, and version and createRevision 0.',
     query: QUERY,
-    headers: { 'Last-Event-ID': 'id of the last event that came: continue after it; overrides from' },
+    headers: {
+      'Last-Event-ID': 'id of the last event that came: continue after it; overrides from',
+      // A header, because older nodes would refuse an unknown option of the query.
+      'Kvorum-Folders':
+        'Names with commas between them, up to 1024 characters. With prefix jobs/, "3,17" asks only for the keys below ' +
+        'jobs/3/ and jobs/17/. A progress event follows other changes within a second. Older nodes send all keys',
+    },
     answers: {
       200: {
         description: 'Events until either side ends it',

@@ -34,6 +34,13 @@ const WAKES_A_STEP = 64;
 /** Interval at which the reader of a large revision checks whether a snapshot is loaded. */
 const LOADING_POLL_MS = 20;
 const MAX_WATCHES = 100_000;
+/** Characters of the option `folders`. The numbers of all 256 shards of a service have 913. */
+const MAX_FOLDERS_LENGTH = 1024;
+/**
+ * Time after which a watch reports progress for the changes that its `folders` have left out. The
+ * kit takes a watch for broken if it lags behind a read for 3 s.
+ */
+const SKIPPED_MS = 1000;
 
 export interface WatchHubOptions {
   readonly calls: RequestHandler;
@@ -62,6 +69,9 @@ export class WatchHub {
   readonly #ahead = new Set<HubWatch>();
   /** Watches to wake, in order. */
   readonly #waking = new Set<Iterator<HubWatch>>();
+  /** Groups whose `folders` have left out a change since their last report of progress. */
+  readonly #skipping = new Set<Group>();
+  #cancelProgress: () => void = () => undefined;
   #matching: Matching | null = null;
   /** The budget continues the matching, so new entries do not. */
   #isMatchingInSteps = false;
@@ -103,9 +113,12 @@ export class WatchHub {
 
   async open(options: WatchOptions): Promise<Watch> {
     const range = this.#range(options);
-    const { prev = false, filter, from, signal } = options;
+    const { prev = false, filter, folders, from, signal } = options;
     if (filter !== undefined && filter !== 'put' && filter !== 'delete') {
       throw invalid(`filter must be put or delete, not ${String(filter)}`);
+    }
+    if (folders !== undefined && (options.prefix === undefined || folders.length > MAX_FOLDERS_LENGTH)) {
+      throw invalid(`folders need a prefix, and may have at most ${MAX_FOLDERS_LENGTH} characters`);
     }
     if (from !== undefined) checkCount('from', from, 1);
     if (from === undefined) {
@@ -124,7 +137,7 @@ export class WatchHub {
     if (position <= kv.compactedRevision) throw compacted(position, kv.compactedRevision);
     this.catchUp();
     const end = this.#options.calls.streamEnd(options);
-    const watch = new HubWatch(this, this.#group(range, prev, filter ?? null), position, end, signal);
+    const watch = new HubWatch(this, this.#group(range, prev, filter ?? null, folders ?? null), position, end, signal);
     this.#count++;
     return watch;
   }
@@ -147,11 +160,11 @@ export class WatchHub {
     };
   }
 
-  #group(range: KeyRange, prev: boolean, filter: 'put' | 'delete' | null): Group {
-    const id = JSON.stringify([range.start, range.end, prev, filter]);
+  #group(range: KeyRange, prev: boolean, filter: 'put' | 'delete' | null, folders: string | null): Group {
+    const id = JSON.stringify([range.start, range.end, prev, filter, folders]);
     let group = this.#groups.get(id);
     if (group === undefined) {
-      group = new Group(id, range, prev, filter);
+      group = new Group(id, range, prev, filter, folders);
       this.#groups.set(id, group);
       this.#matching?.spans.set(group, wholeSpan(this.#matching.revision));
       const key = group.onlyKey;
@@ -276,7 +289,19 @@ export class WatchHub {
   #findGroups(key: ByteKey, found: (group: Group) => void): void {
     const same = this.#byKey.get(key);
     if (same !== undefined) for (const group of same) found(group);
-    this.#ranges.find(key, found);
+    this.#ranges.find(key, (group) => (group.skips(key) ? this.#skip(group) : found(group)));
+  }
+
+  /** Wakes a group later, once for all changes that it leaves out until then. */
+  #skip(group: Group): void {
+    if (this.#skipping.size === 0) {
+      this.#cancelProgress = this.#options.calls.env.after(SKIPPED_MS, () => {
+        for (const each of this.#skipping) this.#behind(each, this.#head + 1);
+        this.#skipping.clear();
+        this.#wake();
+      });
+    }
+    this.#skipping.add(group);
   }
 
   /** Moves the synced watches of a group back to `revision`, which has changes for them. */
@@ -370,6 +395,7 @@ export class WatchHub {
 
   close(): void {
     this.#closed = true;
+    this.#cancelProgress();
     this.wakeAll();
   }
 
@@ -404,6 +430,8 @@ class HubWatch implements LazyWatch {
   readonly #onAbort = (): void => this.close();
   /** Next revision to read, unless the watch is in a cohort. */
   #position: number;
+  /** Position after the last batch. */
+  #reported: number;
   #cohort: Cohort | null = null;
   /** Large batch that `poll` returns next. `outcome` is null while its parts are read. */
   #collected: { readonly revision: number; outcome: (() => WatchBatch) | null } | null = null;
@@ -414,6 +442,7 @@ class HubWatch implements LazyWatch {
     this.#hub = hub;
     this.#group = group;
     this.#position = position;
+    this.#reported = position;
     this.#end = end;
     this.#signal = signal;
     signal?.addEventListener('abort', this.#onAbort);
@@ -487,16 +516,29 @@ class HubWatch implements LazyWatch {
     }
     for (let scanned = 0, weight = 0; this.#position <= hub.head; scanned++) {
       const revision = this.#position;
-      if (scanned === MAX_SCAN || weight >= MAX_SCAN_WEIGHT) return { revision: revision - 1, events: [] };
+      if (scanned === MAX_SCAN || weight >= MAX_SCAN_WEIGHT) return this.#progress();
       const read = hub.batches.at(revision);
       const batch = hub.batches.batchOf(read, group, accepts);
       this.#position = hub.machine.kv.revisionAfter(revision);
-      if (batch === null) return { revision, read: (position) => hub.readPart(revision, group, position) };
-      if (batch.events.length > 0) return batch;
+      if (batch === null || batch.events.length > 0) {
+        this.#reported = this.#position;
+        return batch ?? { revision, read: (position) => hub.readPart(revision, group, position) };
+      }
       weight += read.weight;
     }
+    if (this.#owesProgress) return this.#progress();
     this.#waitForChanges();
     return null;
+  }
+
+  /** The watch may have left out changes since its last batch. */
+  get #owesProgress(): boolean {
+    return this.#group.hasFolders && this.#position > this.#reported;
+  }
+
+  #progress(): WatchBatch {
+    this.#reported = this.#position;
+    return { revision: this.#position - 1, events: [] };
   }
 
   /** Takes over the position of the cohort if it has fallen behind. */
@@ -529,7 +571,7 @@ class HubWatch implements LazyWatch {
     if (this.#closed || this.#hub.closed || this.#end() !== null) return this.wake();
     if (this.#collected !== null) return this.#collected.outcome === null ? undefined : this.wake();
     if (isSynced) return;
-    if (this.#position <= this.#hub.head && !this.#hub.loading) this.wake();
+    if ((this.#position <= this.#hub.head || this.#owesProgress) && !this.#hub.loading) this.wake();
     else this.#waitForChanges();
   }
 

@@ -213,6 +213,7 @@ export const OPTIONS = {
     from: number,
     prev: boolean,
     filter: oneOf('put', 'delete'),
+    folders: text,
   },
   grant: { ...MUTATION, ...decodersOf(OPTION_FIELDS.grant) },
   state: STATE,

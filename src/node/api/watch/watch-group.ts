@@ -17,15 +17,30 @@ export class WatchGroup {
   readonly onlyKey: ByteKey | null;
   readonly #prev: boolean;
   readonly #filter: 'put' | 'delete' | null;
+  /** Names of the option `folders`, each between two commas. A set would take far more memory. */
+  readonly #folders: string | null;
   /** Span in the last large revision that concerned the group. It saves a scan of the others. */
   span: ChangeSpan | null = null;
 
-  constructor(id: string, range: KeyRange, prev: boolean, filter: 'put' | 'delete' | null) {
+  constructor(id: string, range: KeyRange, prev: boolean, filter: 'put' | 'delete' | null, folders: string | null) {
     this.id = id;
     this.range = range;
     this.#prev = prev;
     this.#filter = filter;
+    this.#folders = folders === null ? null : `,${folders},`;
     this.onlyKey = range.end === `${range.start}\0` ? range.start : null;
+  }
+
+  get hasFolders(): boolean {
+    return this.#folders !== null;
+  }
+
+  /** Whether the option `folders` leaves out a key of the range. */
+  skips(key: ByteKey): boolean {
+    if (this.#folders === null) return false;
+    const { length } = this.range.start;
+    const slash = key.indexOf('/', length);
+    return slash === -1 || !this.#folders.includes(`,${key.slice(length, slash)},`);
   }
 
   spanAt(revision: number): ChangeSpan {
@@ -34,7 +49,8 @@ export class WatchGroup {
 
   wants(type: Change['type'], key: ByteKey, hiddenKey: ByteKey | null): boolean {
     const { start, end } = this.range;
-    return key >= start && (end === null || key < end) && key !== hiddenKey && (this.#filter ?? type) === type;
+    const isInRange = key >= start && (end === null || key < end);
+    return isInRange && key !== hiddenKey && (this.#filter ?? type) === type && !this.skips(key);
   }
 
   /** Returns the weight of `eventOf`, without reading the previous value. */
