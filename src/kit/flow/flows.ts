@@ -301,6 +301,7 @@ export class Flows implements ServicePart {
       isAwaited: (key) => this.#results.isAwaited(key),
     });
     this.#shards.set(shard.number, runs);
+    this.#timers.addShard(shard.number);
     const stop = async (): Promise<void> => {
       if (this.#shards.get(shard.number) === runs) this.#shards.delete(shard.number);
       const schedules = this.#running.get(runs) ?? [];

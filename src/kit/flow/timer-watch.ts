@@ -1,17 +1,15 @@
-/**
- * Watch for the timers of all shards of a service. Each instance has one, because a watch for each
- * shard would need 256 connections. The nodes encode a batch once for all instances.
- */
+/** Watch for the timers of the shards that this instance owns. */
 import { followPrefix } from '../follow-prefix.ts';
 import type { IsMissing, PrefixWatch } from '../follow-prefix.ts';
 import { JointReader } from '../joint-reader.ts';
-import { endOf } from '../keys.ts';
+import { endOf, SHARDS } from '../keys.ts';
 import type { KitContext } from '../types.ts';
 import type { ShardRuns } from './shard-runs.ts';
 
 /**
- * Timers that an instance reads at a time to check its watch. If there are more, each read
- * continues after the previous one. While the watch is silent, due timers accumulate everywhere.
+ * Timers that all instances together read at a time to check their watches. Each instance reads the
+ * share of its shards. If there are more, each read continues after the previous one. While a watch
+ * is silent, due timers accumulate everywhere.
  */
 const PAGE = 1000;
 
@@ -24,8 +22,8 @@ export class TimerWatch {
   readonly #shards: ReadonlyMap<number, ShardRuns>;
   readonly #watch: PrefixWatch;
   #hasStarted = false;
-  /** Key at which the next read begins. Null for the first timer. */
-  #next: string | null = null;
+  /** Key at which the next read begins, or in the first owned shard after it. */
+  #next = '';
 
   constructor(context: KitContext, shards: ReadonlyMap<number, ShardRuns>) {
     this.#context = context;
@@ -34,6 +32,7 @@ export class TimerWatch {
     this.#watch = followPrefix(context, {
       prefix: context.keys.allTimers,
       part: 'watch of timers',
+      shards,
       onPut: ({ key, modRevision }) => this.#deliver(key, modRevision),
       onGap: () => this.#scan(),
       check: (isMissing, signal) => this.#read(isMissing, signal),
@@ -47,6 +46,11 @@ export class TimerWatch {
    */
   start(): Promise<void> {
     return this.#watch.start();
+  }
+
+  /** Call it before the first read of a shard. */
+  addShard(shard: number): void {
+    this.#watch.addShard(shard);
   }
 
   stop(): Promise<void> {
@@ -63,19 +67,25 @@ export class TimerWatch {
   /** Reads the next timers, and delivers those that the watch has not delivered. */
   async #read(isMissing: IsMissing, signal: AbortSignal): Promise<void> {
     if (this.#shards.size === 0) return;
-    const { client, keys } = this.#context;
-    const end = endOf(keys.allTimers);
-    const start = this.#next ?? keys.allTimers;
-    const { entries, nextCursor } = await client.keys({ start, end, limit: PAGE, signal });
-    this.#next = nextCursor === null ? null : `${entries.at(-1)!.key}\0`;
-    const missed = entries.filter(({ modRevision }) => isMissing(modRevision));
+    const { cell, client, keys } = this.#context;
+    const prefixes = [...this.#shards.keys()].map((shard) => keys.timers(shard)).toSorted();
+    // The read begins in an owned shard, whose due timers come first.
+    const prefix = prefixes.find((each) => endOf(each) > this.#next);
+    const start = prefix === undefined ? prefixes[0]! : prefix > this.#next ? prefix : this.#next;
+    const limit = Math.ceil((PAGE * prefixes.length * (cell?.count ?? 1)) / SHARDS);
+    const { entries, nextCursor } = await client.keys({ start, end: endOf(prefixes.at(-1)!), limit, signal });
+    this.#next = nextCursor === null ? '' : `${entries.at(-1)!.key}\0`;
+    const missed = entries.filter(({ key, modRevision }) => isMissing(modRevision) && this.#ownerOf(key) !== undefined);
     if (missed.length > 0) for (const shard of this.#shards.values()) shard.scans++;
     for (const { key, modRevision } of missed) this.#deliver(key, modRevision);
   }
 
   #deliver(key: string, revision: number): void {
     this.mayHaveTimers = true;
-    const shard = Number.parseInt(key.slice(this.#context.keys.allTimers.length), 10);
-    this.#shards.get(shard)?.timer(key, revision);
+    this.#ownerOf(key)?.timer(key, revision);
+  }
+
+  #ownerOf(key: string): ShardRuns | undefined {
+    return this.#shards.get(Number.parseInt(key.slice(this.#context.keys.allTimers.length), 10));
   }
 }

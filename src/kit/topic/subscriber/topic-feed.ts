@@ -1,6 +1,6 @@
 /**
- * TopicFeed watches the new events of a topic, once for all shards of this process. It hands them
- * to the queues of the shards.
+ * TopicFeed watches the new events of a topic, with one stream for the shards of this process. It
+ * hands them to the queues of the shards.
  */
 import { bytes } from '../../../client/index.ts';
 import type { Entry } from '../../../client/index.ts';
@@ -32,6 +32,7 @@ export class TopicFeed {
     this.#watch = followPrefix(context, {
       prefix: this.#keys.allEvents,
       part: `topic ${this.#keys.prefix}`,
+      shards: this.#queues,
       onPut: (entry) => this.#deliver(entry),
       onGap: () => this.#interrupt(),
       check: (isMissing, signal) => this.#check(isMissing, signal),
@@ -43,6 +44,7 @@ export class TopicFeed {
   open(shard: number): ShardQueue {
     const queue = new ShardQueue((after) => this.#list(shard, after));
     this.#queues.set(shard, queue);
+    this.#watch.addShard(shard);
     return queue;
   }
 
