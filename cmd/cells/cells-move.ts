@@ -23,6 +23,7 @@ export interface MoveValues extends CellValues {
   readonly to: CellList | undefined;
   readonly database: readonly string[];
   readonly names: string | undefined;
+  readonly withoutTransact: boolean;
   readonly wait: number;
 }
 
@@ -43,6 +44,7 @@ export async function move(values: MoveValues & { readonly to: CellList }): Prom
         to,
         toText,
         databases,
+        isWithoutTransact: values.withoutTransact,
         waitMs: values.wait,
         onEvent: show,
         names: nameOf === null ? null : { nameOf, countersOf },

@@ -147,6 +147,13 @@ const MOVE_OPTIONS = {
     fallback: undefined,
     callOnly: true,
   }),
+  withoutTransact: option({
+    flags: '--without-transact',
+    description: 'confirm that the services no longer call `service.transact`, which fails on several cells',
+    parse: flag,
+    fallback: false,
+    callOnly: true,
+  }),
   wait: option({
     flags: '--wait <duration>',
     description: 'after the first copy, wait so long until all instances have stopped, or "forever"',

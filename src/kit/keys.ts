@@ -89,7 +89,7 @@ export const SERVICE_KINDS = {
   fallbacks: ['fallback/', 'home', /^[^/]+\/[^/]+$/u],
   rateLimits: ['r/', 'home', NAME],
   /** Results of `service.transact` by their idempotency keys. */
-  onceRecords: ['once/', 'home'],
+  onceRecords: ['once/', 'rangeToHome'],
   /** Flows, topics and settings of the service. */
   declaration: ['declared', 'home'],
   /** Exists if the service must not start in this cluster: see moved-mark.ts. */

@@ -12,8 +12,9 @@ import type { VersionHistory } from '../topic/versions/version-history.ts';
 
 export type Placement =
   /**
-   * The key belongs to a shard. `range` is a prefix of the key that ends with the first digit of
-   * the shard: ten ranges can be copied side by side, and need far fewer requests than 256.
+   * The key moves with a shard. `range` is a prefix of the key, and is copied page by page. If the
+   * key names its shard, the range ends with the first digit: ten ranges can be copied side by
+   * side, and need far fewer requests than 256.
    */
   | { readonly kind: 'range'; readonly shard: number; readonly range: string }
   /**
@@ -42,6 +43,8 @@ const RULES = {
   byName: (name) => byName(name),
   byNameFromAnyCell: (name) => byName(name, { isAnywhere: true }),
   byEvent: (_, folder) => ({ kind: 'outbox', range: folder }),
+  // For keys of the home cell that are too many for the memory. Shard 0 is always in that cell.
+  rangeToHome: (_, folder) => ({ kind: 'range', shard: 0, range: folder }),
   home: () => ({ kind: 'one', cellIn: () => 0 }),
   firstToAll: () => ({ kind: 'all', merge: ([first]) => first! }),
   historiesToAll: () => ({ kind: 'all', merge: mergeHistories }),

@@ -41,6 +41,8 @@ export interface ServiceCheck {
   readonly from: readonly Client[];
   readonly count: number;
   readonly databases: ReadonlyMap<string, Database | null>;
+  /** The operator has confirmed that no service calls `transact` in the new set. */
+  readonly isWithoutTransact: boolean;
 }
 
 /** Returns the services of the old set. */
@@ -65,7 +67,22 @@ export async function checkServices(check: ServiceCheck): Promise<string[]> {
     );
   }
   for (const service of services) await checkDatabase(service, databases.get(service)!, from);
+  for (const service of services) await checkNoTransact(service, check);
   return services;
+}
+
+/** A service loses `transact` when it moves to cells. Its `once` records show the calls. */
+async function checkNoTransact(service: string, check: ServiceCheck): Promise<void> {
+  const { from, count, hasBegun, isWithoutTransact } = check;
+  if (isWithoutTransact || from.length > 1 || count === 1) return;
+  const records = await from[0]!.count({ prefix: new ServiceKeys(service).onceRecords });
+  if (records === 0) return;
+  throw refusal(
+    `${service} has ${counted(records, 'record')} of recent \`service.transact\` calls. On ${count} cells, each such ` +
+      'call fails with ERR_CONFIG, because a transaction cannot span clusters. Replace the calls with `service.tx` or ' +
+      '`cells.of(name).transact`, and then repeat the command with --without-transact' +
+      (hasBegun ? '. To stay in the old set, give the move up with --abort' : ''),
+  );
 }
 
 async function checkIsOnSet(client: Client, service: string, { move, hasBegun, from }: ServiceCheck): Promise<void> {

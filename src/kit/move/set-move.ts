@@ -77,6 +77,8 @@ export interface MoveOptions {
   readonly databases: ReadonlyMap<string, Database | null>;
   /** Null: keys outside of the kit stay behind. */
   readonly names: Names | null;
+  /** Moves services with records of `transact` to cells too, where that call fails. */
+  readonly isWithoutTransact?: boolean;
   /** Time for which the move waits until the instances have stopped. */
   readonly waitMs: number;
   readonly environment: KitEnvironment;
@@ -141,8 +143,8 @@ class SetMove {
   }
 
   #services(move: string, hasBegun = true): Promise<string[]> {
-    const { from, to, databases } = this.#options;
-    return checkServices({ move, hasBegun, from, count: to.length, databases });
+    const { from, to, databases, isWithoutTransact = false } = this.#options;
+    return checkServices({ move, hasBegun, from, count: to.length, databases, isWithoutTransact });
   }
 
   #writesWhile(cell: TargetCell): UnguardedWrites {

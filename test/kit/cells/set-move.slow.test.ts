@@ -5,9 +5,10 @@ import { cellOfName } from '../../../src/client/cells/cell-hash.ts';
 import { put } from '../../../src/client/index.ts';
 import type { Client, ShardSpace } from '../../../src/client/index.ts';
 import { service } from '../../../src/kit/index.ts';
+import { survey } from '../../../src/kit/move/kit-copy.ts';
 import type { Names } from '../../../src/kit/move/named-copy.ts';
 import { moveSet } from '../../../src/kit/move/set-move.ts';
-import { MovingShop, WriteHook } from './sets.ts';
+import { KillSwitch, MovingShop, WriteHook } from './sets.ts';
 import type { CellSet } from './sets.ts';
 import { clientOf, orderEvents } from './shop.ts';
 
@@ -284,4 +285,54 @@ test('keys and counters of cells.of move to the cells of their names, and the ol
     });
   }
   for (const index of from) expect(await inCluster(shop, index, (client) => client.get('_kvorum/cell'))).toBeNull();
+});
+
+/** Stores the record of a `service.transact` with `once`. */
+function transactOnce(shop: MovingShop, index: number, once: string): Promise<void> {
+  return shop.operate(async (given) => {
+    const search = service('search', { cluster: clientOf(given, index), environment: given.environment });
+    await search.start({ producer: true });
+    await search.transact((tx) => tx.put('orders/1', once), { once });
+    await search.close();
+  });
+}
+
+const RECORDS = { prefix: 'kit/s/search/once/' };
+
+test('a service with records of transact moves to one cluster, and to cells only with the option', async () => {
+  const [shop, from, single, two, four] = await open(1, 1, 2, 4);
+  await shop.stop(await shop.start(from));
+  await transactOnce(shop, from[0]!, 'a');
+  await shop.move(from, single);
+  const kill = new KillSwitch();
+  await expect(shop.move(single, two!, {}, kill)).rejects.toThrow(/^search has 1 record .* --without-transact$/u);
+  expect(kill.writes).toBe(0);
+  await shop.move(single, two!, { isWithoutTransact: true });
+  // A service on cells cannot have made the call since.
+  await shop.move(two!, four!);
+  const counts = await shop.operate((given) => Promise.all(four!.map((at) => clientOf(given, at).count(RECORDS))));
+  expect(counts).toEqual([1, 0, 0, 0]);
+});
+
+test('a first call of transact during the copy stops the move before the old set is closed', async () => {
+  const [shop, from, to] = await open(1, 2);
+  await shop.stop(await shop.start(from));
+  const moving = shop.operate((given) => {
+    const hook = new WriteHook(async (_, perform) => {
+      await clientOf(given, from[0]!).put(`${RECORDS.prefix}a`, '{}');
+      return perform();
+    });
+    return moveSet(shop.moveOptions(given, from, to, hook));
+  });
+  await expect(moving).rejects.toThrow(/--without-transact\. To stay in the old set, give the move up with --abort/u);
+  await shop.stop(await shop.start(from));
+});
+
+test('a move keeps no records of transact in memory', async () => {
+  const [shop, from] = await open(1, 2);
+  const { ranges, others } = await inCluster(shop, from[0]!, async (client) => {
+    await client.txn({ then: Array.from({ length: 100 }, (_, i) => put(`${RECORDS.prefix}${i}`, '{}')) });
+    return await survey(client);
+  });
+  expect([[...ranges], others]).toEqual([[RECORDS.prefix], []]);
 });
