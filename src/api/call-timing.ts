@@ -10,6 +10,11 @@ const BYTES_PER_MS = 1000;
 /** Longest time for which a node holds a renewal back, so that it shares a command with others. */
 export const MAX_HELD_MS = 500;
 
+/** Returns how long a renewal can be held back without a risk for its lease or its timeout. */
+export function maxHeldMs(ttlMs: number, timeoutMs: number): number {
+  return Math.min(ttlMs / 20, timeoutMs / 4, MAX_HELD_MS);
+}
+
 export function uploadMs(value: Value): number {
   return value.length / BYTES_PER_MS;
 }

@@ -104,7 +104,7 @@ export class GroupApi implements Coordination, MemberPart {
       isLogBlocked: () => replica.isLogBlocked,
       failed: (error) => warn(error, 'proposing lease expiry failed, retrying'),
     });
-    const renewals = new Renewals(background);
+    const renewals = new Renewals(background, this.#keeper.lessor);
     const acquisition = new LockAcquirer(calls, this.#waits, renewals, (error) =>
       warn(error, 'could not release an abandoned lock wait; it ends with its lease'),
     );

@@ -29,6 +29,8 @@ interface Counted {
   ending: boolean;
   /** Remaining time in the checkpoint that this node has proposed; 0 for none. */
   proposedMs: number;
+  /** Arrival of the last successful renewal through this node; -Infinity for none. */
+  renewedAt: number;
 }
 
 export interface Expiry {
@@ -55,8 +57,23 @@ export class Lessor {
     // Hundreds of checkpoints must not each prolong a lease by the time of their commit.
     const isOwn = before?.proposedMs === lease.remainingMs && before.lease.counter === lease.counter;
     const deadline = isOwn ? before.deadline : now + lease.remainingMs;
-    this.#leases.set(lease.id, { lease, deadline, ending: false, proposedMs: 0 });
+    const renewedAt = before?.renewedAt ?? Number.NEGATIVE_INFINITY;
+    this.#leases.set(lease.id, { lease, deadline, ending: false, proposedMs: 0, renewedAt });
     this.#nextDeadline = Math.min(this.#nextDeadline, deadline);
+  }
+
+  /** Notes a successful renewal that had arrived at this node at the time `arrivedAt`. */
+  renewed(id: string, arrivedAt: number): void {
+    const counted = this.#leases.get(id);
+    if (counted !== undefined) counted.renewedAt = arrivedAt;
+  }
+
+  /**
+   * Upper bound of the time that a lease has used of its TTL; Infinity if it was not renewed
+   * through this node. `remainingMs` gives no such bound, because a follower may lag.
+   */
+  maxAgeMs(id: string, now: number): number {
+    return now - (this.#leases.get(id)?.renewedAt ?? Number.NEGATIVE_INFINITY);
   }
 
   ended(id: string): void {

@@ -1,19 +1,44 @@
-/** Batches the lease renewals of one node: one command renews all leases of a turn. */
+/**
+ * Renewals merges the lease renewals of one node into few commands.
+ *
+ * The renewals of one turn always share a command. But 5,000 clients that each renew every 5 s
+ * arrive one by one, and a log entry costs several times as much as a renewal in it. So while many
+ * renewals arrive, a routine renewal waits up to 50 ms for others.
+ *
+ * A rate cannot tell whether there are many: one caller that renews its leases one after the other
+ * reaches the same rate, and would wait in vain each time. So the measure is the number of renewals
+ * that were recently pending at the same time. That number cannot exceed the number of such
+ * callers, and a command leaves as soon as it has that many renewals.
+ */
+import { maxHeldMs } from '../../api/call-timing.ts';
 import { Lookahead } from '../../machine/lookahead.ts';
+import type { Lessor } from './lessor.ts';
 import { typed, type RequestHandler } from './request-handler.ts';
 import { TurnBatch } from './turn-batch.ts';
 
 const MAX_BATCH = 4096;
 const MAX_WAITING = 65_536;
+/** Number of renewals that must have been pending at the same time before any renewal waits. */
+const MANY = 8;
+/** A peak of pending renewals counts in its period and the next. A period covers two waits. */
+const PEAK_PERIOD_MS = 100;
+/** Part of `maxHeldMs` that a renewal waits. It is small, because agents allow no time for it. */
+const PART_OF_MAX_HELD = 0.1;
+/** A lease that is renewed again within this time has a caller that loops, and does not wait. */
+const MIN_AGE_MS = 1000;
 
 export class Renewals {
   readonly #calls: RequestHandler;
+  readonly #lessor: Lessor;
   readonly #batch: TurnBatch<string, number | null>;
   /** Leases that would keep their whole command from being answered behind a long entry. */
   readonly #doubtful: TurnBatch<string, number | null>;
+  /** Most renewals that were pending at the same time, in a period and in the period before it. */
+  #peak = { period: 0, current: 0, previous: 0 };
 
-  constructor(calls: RequestHandler) {
+  constructor(calls: RequestHandler, lessor: Lessor) {
     this.#calls = calls;
+    this.#lessor = lessor;
     this.#batch = batchOf(calls);
     this.#doubtful = batchOf(calls);
   }
@@ -22,11 +47,36 @@ export class Renewals {
    * Resolves with the TTL of the lease, or with null if the lease has ended. Rejects like any other
    * proposed write.
    */
-  renew(id: string, timeoutMs: number): Promise<number | null> {
-    const { machine } = this.#calls;
+  async renew(id: string, timeoutMs: number): Promise<number | null> {
+    const { machine, env } = this.#calls;
+    const now = env.now();
     // A follower often has not applied a grant yet, so a missing lease alone means little.
     const isDoubtful = machine.coordinator.leases.has(id) ? !new Lookahead(machine).lasts(id) : machine.isApplying;
-    return (isDoubtful ? this.#doubtful : this.#batch).add(id, timeoutMs);
+    const peak = this.#countArrival(now);
+    const expectsMore = peak >= MANY && this.#batch.gathered + 1 < peak;
+    const ttlMs = await (isDoubtful
+      ? this.#doubtful.add(id, timeoutMs)
+      : this.#batch.add(id, timeoutMs, expectsMore ? this.#canWait(id, timeoutMs, now) : 0));
+    if (ttlMs !== null) this.#lessor.renewed(id, now);
+    return ttlMs;
+  }
+
+  /** Returns the most renewals that were recently pending at the same time, with the new one. */
+  #countArrival(now: number): number {
+    const period = Math.floor(now / PEAK_PERIOD_MS);
+    if (period !== this.#peak.period) {
+      this.#peak = { period, current: 0, previous: period === this.#peak.period + 1 ? this.#peak.current : 0 };
+    }
+    this.#peak.current = Math.max(this.#peak.current, this.#batch.waiting + 1);
+    return Math.max(this.#peak.current, this.#peak.previous);
+  }
+
+  /** Milliseconds that a renewal can wait. None unless half of the TTL is certain to be left. */
+  #canWait(id: string, timeoutMs: number, now: number): number {
+    const ttlMs = this.#calls.machine.coordinator.leases.recordOf(id)?.ttlMs ?? 0;
+    const ageMs = this.#lessor.maxAgeMs(id, now);
+    if (ageMs < MIN_AGE_MS || ageMs > ttlMs / 2) return 0;
+    return maxHeldMs(ttlMs, timeoutMs) * PART_OF_MAX_HELD;
   }
 }
 

@@ -52,6 +52,16 @@ export class TurnBatch<I, O> {
     this.#options = options;
   }
 
+  /** Number of requests that have no answer yet. */
+  get waiting(): number {
+    return this.#waiting;
+  }
+
+  /** Number of requests that are not proposed yet. */
+  get gathered(): number {
+    return this.#next.length;
+  }
+
   /**
    * Adds a request to the next command. Rejects like any other proposed write. `waitMs`: time for
    * which the request can wait for others to share its command.

@@ -18,6 +18,7 @@ import { members } from './members.ts';
 import { membership } from './membership.ts';
 import { nested } from './nested.ts';
 import { reads } from './reads.ts';
+import { renewals } from './renewals.ts';
 import { replica } from './replica.ts';
 import { replication } from './replication.ts';
 import { shards } from './shards.ts';
@@ -39,6 +40,7 @@ export const DEFECTS: readonly Defect[] = [
   ...replica,
   ...waits,
   ...calls,
+  ...renewals,
   ...transport,
   ...gossip,
   ...members,
