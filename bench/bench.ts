@@ -23,6 +23,7 @@ import { PEER_CASES, preparePeer, type MeasurePeer, type PeerName } from './peer
 import { medians, ratios, ratioTable, table } from './report.ts';
 import type { Round } from './result.ts';
 import { ProcessSandbox } from './process-sandbox.ts';
+import { SCALE_VALUE_BYTES } from './scale.ts';
 import { shapeTable, summarizeShapes } from './shape-report.ts';
 import { planShapes, SHAPES, type ShapePlan } from './shape-table.ts';
 
@@ -36,6 +37,7 @@ const ROUNDS: Readonly<Record<CaseName, number>> = {
   failover: 20,
   restart: 5,
   rest: 3,
+  scale: 3,
   agents: 1,
   shards: 1,
   console: 3,
@@ -57,6 +59,7 @@ const KEYS: Readonly<Record<CaseName, number>> = {
   failover: 0,
   restart: 100_000,
   rest: 0,
+  scale: 1_000_000,
   agents: 0,
   shards: 0,
   console: 0,
@@ -74,6 +77,7 @@ const WAYS: Readonly<Partial<Record<CaseName, readonly [Via, ...Via[]]>>> = {
   put: ['http', 'stream', 'etcd', 'embedded'],
   get: ['http', 'stream', 'etcd', 'embedded'],
   lock: ['http', 'stream', 'etcd'],
+  scale: ['etcd'],
   events: ['http', 'stream'],
   flows: ['http', 'stream'],
 };
@@ -93,14 +97,16 @@ const NOT_ON_ETCD: Readonly<Partial<Record<CaseName, string>>> = {
 };
 const MIB = 1024 * 1024;
 const UNIT_BYTES: Readonly<Record<string, number>> = { b: 1, kib: 1024, mib: MIB, gib: 1024 * MIB };
+const CLIENTS = 64;
+const SCALE_CLIENTS = 5000;
 const WATCHERS = 1000;
 const SNAPSHOT_BYTES = 256 * MIB;
 const WARMUP_SECONDS = 3;
-/** A process compiles and collects for some time after its start, also without requests. */
-const REST_WARMUP_SECONDS = 30;
+/** A process compiles and collects for some time after its start, also with few or no requests. */
+const LONG_WARMUP_SECONDS: Readonly<Partial<Record<CaseName, number>>> = { rest: 30, scale: 15 };
 
 interface Flags {
-  readonly clients: number;
+  readonly clients?: number;
   readonly workers: number;
   readonly same: boolean;
   readonly watchers?: number;
@@ -148,6 +154,7 @@ Cases:
   failover   SIGKILL to the leader: time until a survivor acknowledges a write
   restart    SIGKILL to all three at once: time until they answer again
   rest       CPU and memory of members that no client uses
+  scale      memory and restart with a million keys; CPU and memory with 5,000 clients that renew leases
   agents     agents in ten processes: cost of an agent, time until all know all, detection of a crash
   shards     shards of instances in ten processes: time without an owner after a crash and a stop
   console    CPU of the nodes with and without an open tab of the web console
@@ -197,7 +204,7 @@ Examples:
   .addCommand(everydayCommand('light'))
   .argument(
     '<case>',
-    'shapes, put, get, lock, watch, load, failover, restart, rest, agents, shards, console, events, flows, links, snapshot, records, stages or access',
+    'shapes, put, get, lock, watch, load, failover, restart, rest, scale, agents, shards, console, events, flows, links, snapshot, records, stages or access',
     (text: string): CaseName => {
       if (!Object.hasOwn(CASES, text))
         throw new InvalidArgumentError(
@@ -207,7 +214,7 @@ Examples:
     },
   )
   .option('--shape <names>', 'shapes: only these shapes, separated by commas', (text) => [...new Set(text.split(','))])
-  .option('--clients <n>', 'clients, one request in flight each', number(1, 10_000), 64)
+  .option('--clients <n>', 'clients, one request in flight each (default: 64; scale 5000)', number(1, 10_000))
   .option('--workers <n>', 'lock: workers, one lock or unlock in flight each', number(1, 10_000), 32)
   .option('--same', 'lock: one lock for all', false)
   .option('--watchers <n>', 'watchers of watch and of the shape watch-100 (default: 1000, 100)', number(1, 10_000))
@@ -227,7 +234,7 @@ Examples:
   .option('--seconds <s>', 'duration of each measurement', number(1, 3600), 10)
   .option(
     '--warmup <s>',
-    'shortest warm-up; it lasts until the throughput is steady. 0 measures the cold start (default: 3; rest 30; shapes: one pair)',
+    'shortest warm-up; it lasts until the throughput is steady. 0 measures the cold start (default: 3; rest 30; scale 15; shapes: one pair)',
     number(0, 600),
   )
   .option(
@@ -237,7 +244,7 @@ Examples:
   )
   .option(
     '--keys <n>',
-    'keys of load and restart, records, puts of stages (default: 500000, 100000, 1000000, 50000); shapes: keys that a shape writes or reads',
+    'keys of load, restart and scale, records, puts of stages (default: 500000, 100000, 1000000, 1000000, 50000); shapes: keys that a shape writes or reads',
     number(1, 100_000_000),
   )
   .option(
@@ -253,7 +260,7 @@ Examples:
   .addOption(
     new Option(
       '--via <way>',
-      'how Kvorum is used. stream: shapes, put, get, lock, events, flows; etcd: shapes, put, get, lock; embedded: shapes, put, get (default: http; shapes: etcd)',
+      'how Kvorum is used. stream: shapes, put, get, lock, events, flows; etcd: shapes, put, get, lock, scale; embedded: shapes, put, get (default: http; shapes, scale: etcd)',
     ).choices(['http', 'stream', 'etcd', 'embedded']),
   )
   .option('--stale', 'get: reads that skip the round of heartbeats (etcd: serializable)', false)
@@ -313,7 +320,7 @@ function optionsOf(name: CaseName, flags: Flags): Omit<CaseOptions, 'loadProgram
   return {
     via,
     plan: name === 'shapes' ? planShapes({ names, valueBytes: size, keys, watchers }) : null,
-    clients: flags.clients,
+    clients: flags.clients ?? (name === 'scale' ? SCALE_CLIENTS : CLIENTS),
     workers: flags.workers,
     same: flags.same,
     watchers: watchers ?? WATCHERS,
@@ -321,7 +328,7 @@ function optionsOf(name: CaseName, flags: Flags): Omit<CaseOptions, 'loadProgram
     instances: Math.round((flags.instances - 1) / 9) * 9 + 1,
     shards: flags.shards,
     seconds: flags.seconds,
-    warmupSeconds: flags.warmup ?? (name === 'rest' ? REST_WARMUP_SECONDS : WARMUP_SECONDS),
+    warmupSeconds: flags.warmup ?? LONG_WARMUP_SECONDS[name] ?? WARMUP_SECONDS,
     rounds: flags.rounds ?? ROUNDS[name],
     // The bulk program writes batches of a hundred keys.
     keys: Math.ceil((keys ?? KEYS[name]) / 100) * 100,
@@ -341,7 +348,8 @@ async function main(name: CaseName, flags: Flags): Promise<void> {
 
   const chosen = orExit(() => optionsOf(name, flags));
   const needed: readonly LoadProgram[] = name === 'shapes' ? ['shape'] : ['kv', 'bulk', 'failover', 'lock'];
-  const providePrograms = (): string => provideLoadPrograms(needed, flags.loadProgram, say);
+  // `scale` sends its load from this process, and needs no Go.
+  const providePrograms = (): string => (name === 'scale' ? '' : provideLoadPrograms(needed, flags.loadProgram, say));
   const options: CaseOptions = { ...chosen, loadPrograms: chosen.via === 'etcd' ? orExit(providePrograms) : null };
   let skipped: string | null = null;
   let etcd: EtcdTools | null = null;
@@ -413,6 +421,8 @@ function describe(name: CaseName, options: CaseOptions): string {
     return [`via ${options.via}, ${rounds} rounds ${warmUp}`, ...describeResized(options.plan)].join('\n');
   }
   if (name === 'load' || name === 'restart') return `${keys} keys of 256 bytes, ${rounds} rounds`;
+  if (name === 'scale')
+    return `${keys} keys of ${SCALE_VALUE_BYTES} bytes on one member; ${clients} clients on three, ${seconds} s after ${warmupSeconds} s; ${rounds} rounds`;
   if (name === 'records') return `${keys} idempotency records on one node, ${rounds} rounds`;
   if (name === 'stages') return `${keys} numbered puts of 256 bytes, ${clients} clients, ${rounds} rounds`;
   if (name === 'links') return `40 links after 20, ${rounds} rounds`;

@@ -16,6 +16,7 @@ import { highest, type FigureName, type Figures, type LoadResult, type Round } f
 import { withPostgres, type MeasurePeer } from './peers.ts';
 import { measureRecords } from './once-records.ts';
 import { measureRest } from './rest.ts';
+import { ETCD_SHORT_LOG, measureKeys, measureRenewals } from './scale.ts';
 import { SHAPE_FIGURES } from './shape-report.ts';
 import type { ShapePlan } from './shape-table.ts';
 import { measureShapes } from './shapes.ts';
@@ -34,6 +35,7 @@ export type CaseName =
   | 'failover'
   | 'restart'
   | 'rest'
+  | 'scale'
   | 'agents'
   | 'shards'
   | 'console'
@@ -172,6 +174,19 @@ export const CASES: Readonly<Record<CaseName, Case>> = {
       { key: 'privateMiB', title: 'without mapped files', digits: 0, better: 'less' },
     ],
     run: (bench) => paired(bench, async (cluster) => await measureRest(cluster, bench.options)),
+  },
+  scale: {
+    figures: [
+      { key: 'loadedRssMiB', title: 'keys: RSS MiB', digits: 0, better: 'less' },
+      { key: 'restartSeconds', title: 'restart s', digits: 2, better: 'less' },
+      { key: 'restartedRssMiB', title: 'RSS MiB then', digits: 0, better: 'less' },
+      { key: 'restartedPrivateMiB', title: 'without mapped files', digits: 0, better: 'less' },
+      { key: 'clientsRssMiB', title: 'clients: RSS MiB', digits: 0, better: 'less' },
+      { key: 'renewalCpuUs', title: 'CPU µs/renewal', digits: 0, better: 'less' },
+      { key: 'loneLeaderMs', title: 'lone renewal ms, leader', digits: 2, better: 'less' },
+      { key: 'loneFollowerMs', title: 'follower', digits: 2, better: 'less' },
+    ],
+    run: scale,
   },
   agents: {
     figures: [
@@ -535,6 +550,23 @@ async function* shapes(bench: Bench): AsyncGenerator<Round> {
   yield* measureShapes(kvorum, etcd, { plan, rounds, hasWarmUp: warmupSeconds > 0, say: bench.say });
   await kvorum.remove();
   await etcd?.remove();
+}
+
+/** Measures many clients on three members and then many keys on one, the systems in turn. */
+async function* scale(bench: Bench): AsyncGenerator<Round> {
+  const { sandbox, etcd, options, say } = bench;
+  const withKeys = async (cluster: Cluster): Promise<Figures> => {
+    say(`${options.keys} keys: ${cluster.kind}`);
+    await cluster.start();
+    const figures = await measureKeys(cluster, options.keys);
+    await cluster.remove();
+    return figures;
+  };
+  for await (const { kvorum, other } of paired(bench, (cluster) => measureRenewals(cluster, options))) {
+    const ours = await withKeys(await KvorumCluster.createSingle(sandbox, 'kvorum'));
+    const theirs = etcd && (await withKeys(await EtcdCluster.createSingle(sandbox, 'etcd', etcd, ETCD_SHORT_LOG)));
+    yield { kvorum: { ...ours, ...kvorum }, other: theirs && { ...theirs, ...other } };
+  }
 }
 
 /** Measures a connection between two peers. Needs neither a cluster nor etcd. */

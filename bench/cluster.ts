@@ -1,4 +1,4 @@
-/** Cluster of three servers under test. Kvorum and etcd are measured by the same methods. */
+/** Cluster of servers under test. Kvorum and etcd are measured by the same methods. */
 import type { ProcessCluster } from '../src/lab/processes/process-cluster.ts';
 import { diskMiB, residentMiB, totalCpuSeconds, writesOf, type Writes } from './machine.ts';
 import { loopback, membersAt, type Member } from './members.ts';
@@ -49,8 +49,8 @@ export abstract class Cluster {
   }
 
   /** Returns the members of a new cluster, with free ports. */
-  protected static async membersFor({ directory, ports }: ProcessCluster): Promise<Member[]> {
-    return membersAt(directory, loopback(await ports.take(2 * NODES)));
+  protected static async membersFor({ directory, ports }: ProcessCluster, size = NODES): Promise<Member[]> {
+    return membersAt(directory, loopback(await ports.take(2 * size)));
   }
 
   /** Adds a process for each member. `commandOf` returns its whole command line. */

@@ -17,16 +17,33 @@ export class EtcdCluster extends Cluster {
   readonly #load: EtcdLoad;
   readonly #clientAddresses: readonly string[];
 
-  private constructor(sandbox: ProcessSandbox, processes: ProcessCluster, members: Member[], tools: EtcdTools) {
+  private constructor(
+    sandbox: ProcessSandbox,
+    processes: ProcessCluster,
+    members: Member[],
+    tools: EtcdTools,
+    args: readonly string[] = [],
+  ) {
     super(processes, members);
     this.#clientAddresses = members.map(({ http }) => http);
     this.#load = new EtcdLoad(sandbox, tools.programs, this.#clientAddresses);
-    this.addMembers((member) => [tools.server, ...etcdArguments(member, members)]);
+    this.addMembers((member) => [tools.server, ...etcdArguments(member, members), ...args]);
   }
 
   static async create(sandbox: ProcessSandbox, name: string, tools: EtcdTools): Promise<EtcdCluster> {
     const processes = sandbox.cluster(name);
     return new EtcdCluster(sandbox, processes, await Cluster.membersFor(processes), tools);
+  }
+
+  /** Returns a cluster of one member, which gets these further arguments. */
+  static async createSingle(
+    sandbox: ProcessSandbox,
+    name: string,
+    tools: EtcdTools,
+    args: readonly string[],
+  ): Promise<EtcdCluster> {
+    const processes = sandbox.cluster(name);
+    return new EtcdCluster(sandbox, processes, await Cluster.membersFor(processes, 1), tools, args);
   }
 
   async read(node: number, key: string | null): Promise<boolean> {

@@ -127,10 +127,15 @@ export class KvorumCluster extends Cluster {
     return await KvorumCluster.#create(name, { sandbox, via: 'http', programs: null, checkout });
   }
 
-  static async #create(name: string, setup: Setup): Promise<KvorumCluster> {
+  /** Returns a cluster of one member. */
+  static async createSingle(sandbox: ProcessSandbox, name: string): Promise<KvorumCluster> {
+    return await KvorumCluster.#create(name, { sandbox, via: 'http', programs: null }, 1);
+  }
+
+  static async #create(name: string, setup: Setup, size = NODES): Promise<KvorumCluster> {
     const processes = setup.sandbox.cluster(name);
     const [control = ''] = loopback(await processes.ports.take(1));
-    return new KvorumCluster(processes, await Cluster.membersFor(processes), control, setup);
+    return new KvorumCluster(processes, await Cluster.membersFor(processes, size), control, setup);
   }
 
   /** Returns another cluster with the same secret, as the cells of a set have. */
