@@ -53,6 +53,7 @@ const ALLOWED_HEADERS = [
   'Content-Type',
   'If-Match',
   'If-None-Match',
+  'Kvorum-Folders',
   'X-Request-Id',
   'Last-Event-ID',
   'Idempotency-Key',

@@ -74,7 +74,6 @@ export class PrefixWatch {
   #hasBegun = false;
   /** Rejected by the next attempt that fails; null if no caller of `start` waits. */
   #failed: PromiseWithResolvers<never> | null = null;
-  /** Revision up to which the watch has delivered. */
   #delivered = 0;
   /** Time of the last batch since the last gap. */
   #deliveredAt = -Infinity;
@@ -104,6 +103,11 @@ export class PrefixWatch {
     if (this.#hasBegun) return;
     this.#failed ??= Promise.withResolvers();
     await Promise.race([this.#failed.promise, this.ready()]);
+  }
+
+  /** Revision up to which the watch has delivered. */
+  get delivered(): number {
+    return this.#delivered;
   }
 
   /** Call it before the first read of a shard. Each later put is delivered, or a gap follows. */

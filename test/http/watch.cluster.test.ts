@@ -395,8 +395,8 @@ test('a thousand watchers of the same: each gets everything in order, and it is 
   for (const stream of streams) stream.close();
 });
 
-test('the header Kvorum-Folders reaches the node', async () => {
+test('the header Kvorum-Folders reaches the node, without the spaces of a list', async () => {
   const { node, listen } = await serve();
-  await listen('/v1/watch?prefix=a/', { 'kvorum-folders': '3,17' });
+  await listen('/v1/watch?prefix=a/', { 'kvorum-folders': '3, 17' });
   expect(optionsOf(node)).toMatchObject({ prefix: 'a/', folders: '3,17' });
 });

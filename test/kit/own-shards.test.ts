@@ -267,3 +267,18 @@ test('four instances together list as many timers as one, to check their watches
   await cluster.advance(3000);
   expect(links.reduce((sum, { listed }) => sum + listed, 0)).toBeLessThan(1100);
 });
+
+test('an instance lists a whole page of timers if the store changes and its watch says nothing', async () => {
+  const { cluster, links } = await fleet(4);
+  const keys = new ServiceKeys('orders');
+  links[1]!.silence();
+  await cluster.advance(3000);
+  for (let batch = 0; batch < 6; batch++) {
+    const timers = Array.from({ length: 100 }, (_, i) => keys.timer(2 ** 50, 'pay', `${batch}-${i}`, 'wait'));
+    await cluster.run(cluster.client().txn({ then: timers.map((key) => ({ type: 'put', key, value: '' }) as const) }));
+  }
+  links[1]!.listed = 0;
+  await cluster.advance(3000);
+  // Its share is 250, and its shards are spread over nearly all timers.
+  expect(links[1]!.listed).toBeGreaterThan(500);
+});

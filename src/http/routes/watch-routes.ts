@@ -48,7 +48,11 @@ function watchKeys(context: RequestContext): void {
   if (prev === true) options.prev = true;
   if (filter !== undefined) options.filter = filter;
   const folders = context.request.headers['kvorum-folders'];
-  if (typeof folders === 'string') options.folders = folders;
+  if (typeof folders === 'string' && folders !== '')
+    options.folders = folders
+      .split(',')
+      .map((name) => name.trim())
+      .join(',');
   const { group } = context.server.node.head();
   const last = context.request.headers['last-event-id'];
   if (typeof last === 'string' && last !== '') options.from = revisionOf(last, group) + 1;
