@@ -91,6 +91,7 @@ export function exitCodeOfNode(error: unknown, stage: 'start' | 'running'): Exit
   if (KvorumError.is(error) && FINAL.has(error.code)) return EXIT.final;
   // The member would be a second cluster. Other refusals with this code end with their cause.
   if (KvorumError.is(error, 'ERR_WRONG_CLUSTER') && 'otherCluster' in error.details) return EXIT.final;
+  if (KvorumError.is(error, 'ERR_CONFIG') && 'neededHeapBytes' in error.details) return EXIT.final;
   if (stage === 'running') return EXIT.failure;
   // The next start may repair the damage that a running member has found.
   return KvorumError.is(error, 'ERR_CORRUPT') ? EXIT.final : exitCodeOf(error);

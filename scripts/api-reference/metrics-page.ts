@@ -28,7 +28,7 @@ const TOPICS = [
     pattern: /^(?:raft|replica|log|proposals|reads|snapshots)_/u,
     text: 'The label `group` is the number of the Raft group, which is always `1`.',
   },
-  { title: 'Keys and storage', pattern: /^(?:kv|store|overlay|budget|backup|last_backup)_/u },
+  { title: 'Keys and storage', pattern: /^(?:kv|state|store|overlay|budget|backup|last_backup)_/u },
   { title: 'Coordination', pattern: /^(?:lease|lock|watch|once|shard|table)/u },
   {
     title: 'Peers and clients',

@@ -12,7 +12,10 @@ export interface ReplicaStatus {
   readonly bytes: number;
   /** Limit on `bytes`; 0 for none. */
   readonly quotaBytes: number;
-  /** Even without history, the quota has no room for the largest value, and under 5 % is free. */
+  /**
+   * Even without history, the quota has no room for the largest value, and under 5 % is free. Or
+   * the heap has hardly any room for new keys.
+   */
   readonly isFull: boolean;
   /** Returns the keys that the compacted revision has deleted; null if they are not known. */
   readonly deletedAt: (revision: number) => readonly ByteKey[] | null;

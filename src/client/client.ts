@@ -107,7 +107,7 @@ export interface Page<E> {
  *   was applied.
  * - ERR_INVALID_ARGUMENT, ERR_BAD_KEY, ERR_TOO_LARGE: the request is invalid.
  * - ERR_UNAUTHENTICATED, ERR_FORBIDDEN: the token is missing or does not permit the call.
- * - ERR_QUOTA: the store has reached its quota.
+ * - ERR_QUOTA: the store has reached its quota, or fills the memory of the members.
  * - ERR_CLOSED: `close` was called.
  *
  * `V` is the type of values that are read, `I` of values that are written. Both are text unless the

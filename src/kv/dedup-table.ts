@@ -9,7 +9,8 @@
  * A key may have an owner. Owners do not see the keys of each other, and have shares of the table.
  *
  * Results that a retry may still ask for are never dropped to make room. When the table is full,
- * new writes of both kinds are refused.
+ * new writes of both kinds are refused. Once the cluster has a limit of the heap, the room for keys
+ * grows with that limit, and sessions have their own.
  *
  * **Storage.** A result under an idempotency key, or a session result above 256 bytes, has a record
  * of its own; memory holds only the fingerprint of the request. Short session results, which are
@@ -87,6 +88,19 @@ export interface DedupLimits {
 
 export const DEDUP_LIMITS: DedupLimits = { maxWindow: 1024, maxKeys: 200_000, maxBytes: 64 * 1024 * 1024 };
 
+/** Part of the limit of the heap that idempotency keys may take, if that is above the default. */
+const HEAP_PART = 1 / 4;
+/** A larger map would stop the event loop for too long when it grows. */
+const MAX_KEYS = 4_000_000;
+
+/** The limit of the heap, as the table sees it: see heap-room.ts. */
+export interface DedupHeap {
+  readonly limitBytes: number;
+  hasRoomFor(ownBytes: number, mayUseReserve: boolean): boolean;
+}
+
+const NO_HEAP_LIMIT: DedupHeap = { limitBytes: 0, hasRoomFor: () => true };
+
 /**
  * Maximum number of old keys dropped with one command. It is more than one, so that the table
  * catches up.
@@ -159,7 +173,13 @@ export class DedupTable {
   #head = 0;
   readonly #ownerOf: (session: string) => string | null;
   readonly #shares = new Map<string, Share>();
+  readonly #heap: DedupHeap;
   #bytes = 0;
+  /** The part of `#bytes` that idempotency keys take. */
+  #keyBytes = 0;
+  /** Unlike `#bytes`, these leave out the results that are only on disk. */
+  #keyHeapBytes = 0;
+  #sessionHeapBytes = 0;
   #digest = 0;
 
   /** `ownerOf`: returns the principal of a session, null for none. */
@@ -167,7 +187,9 @@ export class DedupTable {
     records: DedupRecords,
     limits: DedupLimits = DEDUP_LIMITS,
     ownerOf: (session: string) => string | null = () => null,
+    heap: DedupHeap = NO_HEAP_LIMIT,
   ) {
+    this.#heap = heap;
     this.#records = records;
     this.#limits = limits;
     this.#ownerOf = ownerOf;
@@ -186,6 +208,19 @@ export class DedupTable {
     return this.#bytes;
   }
 
+  get heapBytes(): number {
+    return this.#keyHeapBytes + this.#sessionHeapBytes;
+  }
+
+  /** Limits of the idempotency keys, and the bytes that count against them. */
+  get #forKeys(): Pick<DedupLimits, 'maxKeys' | 'maxBytes'> & { readonly bytes: number } {
+    const { maxKeys, maxBytes } = this.#limits;
+    if (this.#heap.limitBytes === 0) return { maxKeys, maxBytes, bytes: this.#bytes };
+    const factor = Math.max(1, (HEAP_PART * this.#heap.limitBytes) / maxBytes);
+    const grown = Math.min(MAX_KEYS, Math.floor(factor * maxKeys));
+    return { maxKeys: grown, maxBytes: Math.floor(factor * maxBytes), bytes: this.#keyBytes };
+  }
+
   /**
    * Returns the used part of the table: 1 if it refuses the next key of the largest owner. Keys
    * that have expired at `time` do not count, since an idle cluster drops none.
@@ -193,10 +228,10 @@ export class DedupTable {
   usedAt(time: number): number {
     const hasExpired = (at: number): boolean => this.#keys.get(this.#order[at]!)!.time <= time - KEEP_KEYS_MS;
     const first = bisect(this.#head, this.#order.length, hasExpired);
-    const { maxKeys, maxBytes } = this.#limits;
+    const { maxKeys, maxBytes, bytes } = this.#forKeys;
     let used = 0;
     for (const { keys, keyBytes } of [NO_SHARE, ...this.#shares.values()]) {
-      used = Math.max(used, (this.#keys.size + keys) / maxKeys, (this.#bytes + keyBytes) / maxBytes);
+      used = Math.max(used, (this.#keys.size + keys) / maxKeys, (bytes + keyBytes) / maxBytes);
     }
     return (used * (this.#order.length - first)) / Math.max(1, this.#keys.size);
   }
@@ -217,7 +252,7 @@ export class DedupTable {
       this.#head++;
       this.#keys.delete(key);
       this.#uncount(done);
-      this.#countShare(key, -1, -done.bytes);
+      this.#countKey(key, -1, -done.bytes);
       this.#records.delete(keyName(key));
     }
     if (this.#head >= TRIM_FROM && this.#head * 2 >= this.#order.length) {
@@ -233,8 +268,9 @@ export class DedupTable {
   /**
    * Looks up a key of an owner, null for none. A result without an owner may be from before owners
    * had keys of their own. So it answers the same request, but leaves the key to other requests.
+   * `frees`: the request only deletes, so it may use the reserve of the heap.
    */
-  byKey(key: string, fingerprint: readonly [number, number], owner: string | null = null): DedupResult {
+  byKey(key: string, fingerprint: readonly [number, number], owner: string | null = null, frees = false): DedupResult {
     const name = ownedKey(key, owner);
     const done = this.#keys.get(name);
     if (done !== undefined) return this.#repeated(keyName(name), done, fingerprint);
@@ -244,8 +280,10 @@ export class DedupTable {
       if (result.type === 'replay') return result;
     }
     const { keys, keyBytes } = this.#shareOf(owner);
-    const isFull = keys >= this.#limits.maxKeys - this.#keys.size || this.#isFullFor(keyBytes);
-    return isFull ? { type: 'full' } : { type: 'new' };
+    const { maxKeys, maxBytes, bytes } = this.#forKeys;
+    // An owner may have as much as is free, so there is always room for another owner.
+    const isFull = keys >= maxKeys - this.#keys.size || keyBytes >= maxBytes - bytes;
+    return isFull || !this.#heap.hasRoomFor(this.#keyHeapBytes, frees) ? { type: 'full' } : { type: 'new' };
   }
 
   #shareOf(owner: string | null): Share {
@@ -253,12 +291,13 @@ export class DedupTable {
   }
 
   /**
-   * Whether an owner with so many bytes gets no more. It may have as much as is free, so there is
-   * always room for another owner. Keys and sessions count apart: the results of keys stay for an
-   * hour, and must not stop the writes of sessions.
+   * Whether the sessions of an owner get no more memory. Its share does not count its keys: their
+   * results stay for an hour, and must not stop the writes of sessions.
    */
-  #isFullFor(ownBytes: number): boolean {
-    return ownBytes >= this.#limits.maxBytes - this.#bytes;
+  #isFullFor(owner: string | null): boolean {
+    const bytes = this.#heap.limitBytes === 0 ? this.#bytes : this.#bytes - this.#keyBytes;
+    if (this.#shareOf(owner).sessionBytes >= this.#limits.maxBytes - bytes) return true;
+    return !this.#heap.hasRoomFor(this.#sessionHeapBytes, true);
   }
 
   /** Looks up a write of a session, which must exist. `owner`: as for `byKey`. */
@@ -281,9 +320,9 @@ export class DedupTable {
       if (this.#outstanding(state, lowestUnanswered) >= this.#limits.maxWindow) return { type: 'full' };
       // A refused write stores nothing, so it would not raise the mark. Still its acknowledgements
       // have to free memory; otherwise all sessions could be refused for ever.
-      if (this.#isFullFor(this.#shareOf(owner).sessionBytes)) this.#acknowledge(session, state, lowestUnanswered);
+      if (this.#isFullFor(owner)) this.#acknowledge(session, state, lowestUnanswered);
     }
-    return this.#isFullFor(this.#shareOf(owner).sessionBytes) ? { type: 'full' } : { type: 'new' };
+    return this.#isFullFor(owner) ? { type: 'full' } : { type: 'new' };
   }
 
   /**
@@ -311,15 +350,18 @@ export class DedupTable {
 
   #keepKey(key: string, done: FinishedWrite): void {
     this.#keys.set(key, this.#count(done));
-    this.#countShare(key, 1, done.bytes);
+    this.#countKey(key, 1, done.bytes);
   }
 
-  #countShare(key: string, keys: number, keyBytes: number): void {
+  #countKey(key: string, keys: number, keyBytes: number): void {
+    this.#keyBytes += keyBytes;
+    this.#keyHeapBytes += keys * (key.length + COSTS.write);
     const end = key.indexOf(OWNER_END);
     if (end !== -1) this.#addToShare(key.slice(0, end), { keys, keyBytes, sessionBytes: 0 });
   }
 
-  #countSession(owner: string | null, sessionBytes: number): void {
+  #countSession(owner: string | null, sessionBytes: number, heapBytes = sessionBytes): void {
+    this.#sessionHeapBytes += heapBytes;
     if (owner !== null) this.#addToShare(owner, { keys: 0, keyBytes: 0, sessionBytes });
   }
 
@@ -347,7 +389,7 @@ export class DedupTable {
 
   #keep(session: string, state: Session, sequence: number, record: DedupRecord, apart: boolean): void {
     const done = this.#count(doneOf(session, sequence, record, apart));
-    this.#countSession(state.owner, done.bytes);
+    this.#countSession(state.owner, done.bytes, heapOfWrite(done));
     state.done.set(sequence, done);
     if (isInWindow(done)) state.inWindow++;
   }
@@ -410,7 +452,7 @@ export class DedupTable {
 
   #dropOfSession(session: string, { owner }: Session, done: FinishedWrite): void {
     this.#uncount(done);
-    this.#countSession(owner, -done.bytes);
+    this.#countSession(owner, -done.bytes, -heapOfWrite(done));
     if (done.result === null) this.#records.delete(sequenceName(session, done.sequence));
   }
 
@@ -467,7 +509,18 @@ export class DedupTable {
   }
 
   restored(): void {
-    this.#order = [...this.#keys].toSorted(([, a], [, b]) => a.index - b.index).map(([key]) => key);
+    // An object for each key would take a third as much heap again.
+    const keys = [...this.#keys.keys()];
+    const indexes = Float64Array.from(this.#keys.values(), ({ index }) => index);
+    const places = Uint32Array.from(keys.keys()).sort((a, b) => indexes[a]! - indexes[b]!);
+    this.#order = Array.from(places, (at) => keys[at]!);
+  }
+
+  /** Frees the memory of the keys, in a table that a snapshot is replacing. */
+  release(): void {
+    this.#keys.clear();
+    this.#order = [];
+    this.#head = 0;
   }
 }
 
@@ -511,6 +564,10 @@ function doneOf(name: string, sequence: number, record: DedupRecord, stored: boo
     bytes,
     result: stored ? null : new Uint8Array(result),
   };
+}
+
+function heapOfWrite(done: FinishedWrite): number {
+  return isInWindow(done) ? done.bytes : COSTS.write;
 }
 
 function isInWindow(done: FinishedWrite): done is WindowWrite {

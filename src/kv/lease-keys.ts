@@ -1,41 +1,79 @@
 import type { ByteKey } from './types.ts';
+import { heapOfDeletion } from './versions/heap-cost.ts';
 
 const NO_KEYS: ReadonlySet<ByteKey> = new Set();
+/** The end of a lease needs no reserve up to this memory, which is that of about 10,000 keys. */
+const SMALL_END_BYTES = 3 * 1024 * 1024;
+
+interface Attached {
+  readonly lease: string;
+  readonly keys: Set<ByteKey>;
+  /** Memory that the deletion of the keys takes. */
+  endBytes: number;
+}
 
 /**
  * Index of the keys that are attached to each lease. In memory only, and only for leases that have
  * keys.
  */
 export class LeaseKeys {
-  readonly #keys = new Map<string, Set<ByteKey>>();
+  readonly #leases = new Map<string, Attached>();
+  readonly #large = new Set<Attached>();
+
+  /** Memory that must stay free for the end of the largest lease. */
+  get reserveBytes(): number {
+    let bytes = 0;
+    for (const { endBytes } of this.#large) bytes = Math.max(bytes, endBytes - SMALL_END_BYTES);
+    return bytes;
+  }
+
+  isLarge(lease: string): boolean {
+    return (this.#leases.get(lease)?.endBytes ?? 0) > SMALL_END_BYTES;
+  }
+
+  /** Returns the same string object for each key of a lease, to save memory. */
+  shared(lease: string): string {
+    return this.#leases.get(lease)?.lease ?? lease;
+  }
 
   /** Moves a key from the lease of its previous version to that of its newest. */
   move(key: ByteKey, before: string | null, after: string | null): void {
     if (before === after) return;
-    if (before !== null) {
-      const keys = this.#keys.get(before);
-      if (keys !== undefined && keys.delete(key) && keys.size === 0) this.#keys.delete(before);
-    }
-    if (after !== null) {
-      const keys = this.#keys.get(after);
-      if (keys === undefined) this.#keys.set(after, new Set([key]));
-      else keys.add(key);
-    }
+    const from = before === null ? undefined : this.#leases.get(before);
+    if (from?.keys.delete(key) === true) this.#count(from, -heapOfDeletion(key));
+    if (after === null) return;
+    let to = this.#leases.get(after);
+    if (to === undefined) this.#leases.set(after, (to = { lease: after, keys: new Set(), endBytes: 0 }));
+    to.keys.add(key);
+    this.#count(to, heapOfDeletion(key));
+  }
+
+  #count(attached: Attached, bytes: number): void {
+    const wasLarge = attached.endBytes > SMALL_END_BYTES;
+    attached.endBytes += bytes;
+    if (attached.endBytes > SMALL_END_BYTES) this.#large.add(attached);
+    else if (wasLarge) this.#large.delete(attached);
+    if (attached.endBytes === 0) this.#leases.delete(attached.lease);
   }
 
   /** Keys of a lease, in no particular order. Valid until the next write. */
   of(lease: string): ReadonlySet<ByteKey> {
-    return this.#keys.get(lease) ?? NO_KEYS;
+    return this.#leases.get(lease)?.keys ?? NO_KEYS;
   }
 
   /** Detaches all keys from a lease, and returns them. */
   take(lease: string): ReadonlySet<ByteKey> {
-    const keys = this.of(lease);
-    this.#keys.delete(lease);
-    return keys;
+    const attached = this.#leases.get(lease);
+    if (attached !== undefined) this.#count(attached, -attached.endBytes);
+    return attached?.keys ?? NO_KEYS;
   }
 
   countOf(lease: string): number {
-    return this.#keys.get(lease)?.size ?? 0;
+    return this.of(lease).size;
+  }
+
+  clear(): void {
+    this.#leases.clear();
+    this.#large.clear();
   }
 }

@@ -6,6 +6,7 @@
 import { KvorumError, invariant } from '../errors.ts';
 import { CostEstimate } from './cost.ts';
 import { listFolders, type Folder, type FolderQuery } from './folders.ts';
+import { HeapRoom } from './heap-room.ts';
 import { compareKeys, prefixEnd } from './keys.ts';
 import { LeaseKeys } from './lease-keys.ts';
 import type { DraftSource } from './nested/draft.ts';
@@ -41,16 +42,22 @@ export interface FolderResult extends RangeResult {
   readonly last: ByteKey | null;
 }
 
-/** Heap of a version, and of a key besides its bytes, as measured with a million keys. */
-const VERSION_HEAP_BYTES = 104;
-const KEY_HEAP_BYTES = 32;
 /** Work of counting a range, which walks the chunks of the index at both its ends. */
 const WORK_OF_COUNT = 128;
 /** Work of finding the folder of a key, besides that of its versions. */
 const WORK_OF_TALLY = 2;
 
+/** Options that may differ between replicas. */
+export interface LocalOptions {
+  /** Work of one step. Tests set less than the default, to see more steps. */
+  readonly stepWork?: number | undefined;
+  /** Memory of the cache of values. */
+  readonly cacheBytes?: number | undefined;
+}
+
 export class StoreReader {
   readonly meter: WorkMeter;
+  readonly heap: HeapRoom;
   protected readonly index = new KeyIndex();
   protected readonly history: History;
   protected readonly leaseKeys = new LeaseKeys();
@@ -60,11 +67,17 @@ export class StoreReader {
   readonly #hiddenKey: () => ByteKey | null;
 
   /** `hiddenKey`: see the getter. It must be the same on all replicas at the same position. */
-  constructor(view: RecordView, hiddenKey: () => ByteKey | null, stepWork?: number) {
+  constructor(view: RecordView, hiddenKey: () => ByteKey | null, { stepWork, cacheBytes }: LocalOptions) {
     this.meter = new WorkMeter(stepWork);
     this.#hiddenKey = hiddenKey;
     this.#visible = new VisibleKeys(this.index, hiddenKey);
-    this.history = new History(view, this.index, this.meter);
+    this.history = new History(view, this.index, this.meter, cacheBytes);
+    this.heap = new HeapRoom({
+      index: this.index,
+      history: this.history,
+      leaseKeys: this.leaseKeys,
+      meter: this.meter,
+    });
   }
 
   /** Key that ranges neither return nor delete; null for none. Only its own name reaches it. */
@@ -108,12 +121,6 @@ export class StoreReader {
   /** Like `bytes`, but without history, which makes room by itself. */
   get liveBytes(): number {
     return this.history.liveBytes;
-  }
-
-  /** Approximate heap that the index of all keys and versions takes. */
-  get heapBytes(): number {
-    const { size, keyBytes } = this.index;
-    return (size + this.history.superseded) * VERSION_HEAP_BYTES + size * KEY_HEAP_BYTES + keyBytes;
   }
 
   /** Begins an estimate of a request in the present state. */
@@ -274,6 +281,7 @@ export class StoreReader {
       visit: ({ start, end }, visit) => this.#visible.visit(start, false, end, visit),
       walk: (range, visit) => this.#walk(range, visit),
       meter: this.meter,
+      deletionBytes: this.heap.deletionBytes,
       count: (range) => this.#count(range),
       entry: (version, copier) => this.history.entry(version, copier),
     };

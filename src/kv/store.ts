@@ -6,9 +6,9 @@
  * first (key-index.ts, key-version.ts). Values are read from the view on demand.
  *
  * Superseded versions are dropped in the background, a few with every write. A version is due if it
- * is too old by count or by time, was compacted on demand, or occupies space that the quota needs
- * (retention.ts, history.ts). When a version is dropped depends only on the commands, so replicas
- * stay equal byte for byte, restarts included.
+ * is too old by count or by time, was compacted on demand, or occupies space that the quota or the
+ * heap needs (retention.ts, heap-room.ts, history.ts). When a version is dropped depends only on
+ * the commands, so replicas stay equal byte for byte, restarts included.
  *
  * Writes whose work grows with the store run in steps (slices.ts). Between two steps the store
  * shows a part of the write, so only the history of earlier revisions may be read.
@@ -21,12 +21,13 @@
  */
 import { invariant } from '../errors.ts';
 import { storedChecksum } from './checksum.ts';
+import { DELETION_MESSAGE, SMALL_DELETION_KEYS, type Writes } from './heap-room.ts';
 import { compareKeys, isRegistryKey } from './keys.ts';
 import { evaluate, type Evaluation } from './nested/evaluation.ts';
 import type { NestedTxn } from './nested/types.ts';
 import { decodeSettings, encodeSettings, settingsKey, type StoreSettings } from './settings.ts';
 import { finish, inParts, Sorter, type Sliced } from './slices.ts';
-import { alive, compactedRevision, futureRevision, StoreReader } from './store-reader.ts';
+import { alive, compactedRevision, futureRevision, StoreReader, type LocalOptions } from './store-reader.ts';
 import {
   answerTooLarge,
   checkTxn,
@@ -78,6 +79,8 @@ const MAX_DROPS_BELOW_FLOOR = 64;
 const MAX_DROPS_PER_COMPACTION = 10_000;
 /** Maximum number of versions dropped early, with one command, to make room in the quota. */
 const MAX_DROPS_FOR_QUOTA = 256;
+/** Heap that one command frees beyond its own growth, while the state is above its limit. */
+const EXTRA_DROPPED_BYTES = 64 * 1024;
 /** Versions that are dropped between two looks at the meter. */
 const DROPS_AT_ONCE = 64;
 /** A transaction drops versions for each of its writes, up to this many writes. */
@@ -123,9 +126,9 @@ export class KvStore extends StoreReader {
     view: RecordView,
     options: KvStoreOptions = {},
     hiddenKey: () => ByteKey | null = () => null,
-    stepWork?: number,
+    local: LocalOptions = {},
   ) {
-    super(view, hiddenKey, stepWork);
+    super(view, hiddenKey, local);
     this.#view = view;
     this.#retention = new Retention(options);
   }
@@ -169,15 +172,15 @@ export class KvStore extends StoreReader {
   put(operation: PutOperation): PutResult | CommandRefusal {
     this.#assertReady();
     const { key, condition } = operation;
-    let found = this.index.find(key);
-    if (condition !== null && !holds(condition, alive(found))) return this.#casFailed(alive(found));
-    const bytes = costOf(key, operation.value.length);
-    if (!this.#fits(bytes)) {
-      const refusal = this.#makeRoom(bytes);
-      if (refusal !== null) return refusal;
-      // Making room may have dropped a tombstone of this key.
-      found = this.index.find(key);
+    if (condition !== null) {
+      const current = alive(this.index.find(key));
+      if (!holds(condition, current)) return this.#casFailed(current);
     }
+    const bytes = costOf(key, operation.value.length);
+    const refusal = this.#refusalByHeap({ puts: [operation] }) ?? (this.#fits(bytes) ? null : this.#makeRoom(bytes));
+    if (refusal !== null) return refusal;
+    // Making room may have dropped a tombstone of this key.
+    const found = this.index.find(key);
     const latest = alive(found);
     const prev = operation.prev && latest !== null ? this.history.entry(latest) : null;
     const revision = ++this.lastRevision;
@@ -205,10 +208,12 @@ export class KvStore extends StoreReader {
 
   /**
    * Deletes every key in the range at one revision, each as a sub-operation, except for the hidden
-   * key. Without a key, no revision is used.
+   * key. Without a key, no revision is used. Refused with ERR_QUOTA (`details.maxKeys`) if the
+   * members lack the memory.
    */
-  *deleteRange(range: KeyRange): Sliced<DeleteResult> {
+  *deleteRange(range: KeyRange): Sliced<DeleteResult | CommandRefusal> {
     this.#assertReady();
+    if (!(yield* this.heap.takesDeletion([range]))) return this.#deletionRefused();
     const revision = this.lastRevision + 1;
     const deleted = yield* this.#writeTombstones(range, revision, 0);
     if (deleted > 0) {
@@ -255,14 +260,14 @@ export class KvStore extends StoreReader {
    * Refused with ERR_INVALID_ARGUMENT (see `checkTxn`), ERR_LEASE_NOT_FOUND (`details.lease`),
    * ERR_TOO_LARGE (size of the result; `details.limit`) or ERR_QUOTA (`details`: quotaBytes,
    * bytes). The last three are checked for the chosen branch only. Versions that were dropped early
-   * to make room stay dropped.
+   * to make room stay dropped. `ownsShards`: result of the conditions on shards, if there are any.
    */
-  *txn(operation: TxnOperation, context: TxnContext, otherConditions = true): Sliced<TxnResult | CommandRefusal> {
+  *txn(operation: TxnOperation, context: TxnContext, ownsShards?: boolean): Sliced<TxnResult | CommandRefusal> {
     this.#assertReady();
     const malformed = checkTxn(operation);
     if (malformed !== null) return this.#refuse('ERR_INVALID_ARGUMENT', malformed);
     const isMet = (compare: Compare): boolean => compare.target === 'range' || compareHolds(compare, this, context);
-    let succeeded = otherConditions && (yield* this.meter.each(operation.compare, isMet));
+    let succeeded = ownsShards !== false && (yield* this.meter.each(operation.compare, isMet));
     // Ranges come last, because they take the most work.
     for (const compare of operation.compare) {
       if (compare.target === 'range') succeeded &&= yield* this.isUnchanged(compare, compare.revision);
@@ -281,10 +286,16 @@ export class KvStore extends StoreReader {
       const [code, message, { details }] = answerTooLarge(answered);
       return this.#refuse(code, message, details);
     }
-    if (!this.#fits(bytes)) {
-      const refusal = this.#makeRoom(bytes);
-      if (refusal !== null) return refusal;
-    }
+    const ranges = steps.filter((step) => step.type === 'deleteRange');
+    if (ranges.length > 0 && !(yield* this.heap.takesDeletion(ranges))) return this.#deletionRefused();
+    const refusal =
+      this.#refusalByHeap({
+        puts: steps.filter((step) => step.type === 'put'),
+        deletions: [...ranges, ...steps.filter((step) => step.type === 'delete').map(({ key }) => key)],
+        isOfOwner: ownsShards === true,
+        compare: operation.compare,
+      }) ?? (this.#fits(bytes) ? null : this.#makeRoom(bytes));
+    if (refusal !== null) return refusal;
 
     const before = this.lastRevision;
     const responses: TxnResponse[] = [];
@@ -313,9 +324,10 @@ export class KvStore extends StoreReader {
     this.#assertReady();
     const { result, writes } = yield* evaluate(txn, this.source, context);
     if (writes.length === 0) return result;
-    let needed = 0;
-    for (const write of writes) if (typeof write !== 'string') needed += costOf(write.key, write.value.length);
-    const refusal = this.#fits(needed) ? null : this.#makeRoom(needed);
+    const puts = writes.filter((write) => typeof write !== 'string');
+    const deletions = puts.length === 0 ? [] : writes.filter((write) => typeof write === 'string');
+    const needed = puts.reduce((sum, { key, value }) => sum + costOf(key, value.length), 0);
+    const refusal = this.#refusalByHeap({ puts, deletions }) ?? (this.#fits(needed) ? null : this.#makeRoom(needed));
     if (refusal !== null) return refusal;
     this.lastRevision = result.revision;
     for (const [subOperation, write] of writes.entries()) {
@@ -362,7 +374,8 @@ export class KvStore extends StoreReader {
   /** `found`: result of `find` for this key, called just before. */
   #write(found: KeyVersion | undefined, revision: number, subOperation: number, put: Written): void {
     const latest = alive(found);
-    const { value, lease } = put;
+    const { value } = put;
+    const lease = put.lease === null ? null : this.leaseKeys.shared(put.lease);
     const author = this.#author;
     const version = new (versionClass(author))(
       found?.key ?? put.key,
@@ -584,6 +597,35 @@ export class KvStore extends StoreReader {
     }
   }
 
+  /**
+   * Drops superseded versions early, oldest first, while the state exceeds the limit of the heap.
+   * Called after each command, with `heap.bytes` from before it. It frees all that the command has
+   * added, and a little more, so the state follows a lower limit without a long pause.
+   */
+  *dropForHeap(bytesBefore: number): Sliced<void> {
+    const targetBytes = bytesBefore - EXTRA_DROPPED_BYTES;
+    const isNeeded = (): boolean => this.heap.isExceeded && this.heap.bytes > targetBytes;
+    while (this.history.superseded > 0 && isNeeded()) {
+      this.history.dropWhile(isNeeded, DROPS_AT_ONCE);
+      if (this.meter.endsStep()) yield;
+    }
+  }
+
+  #refusalByHeap(writes: Writes): CommandRefusal | null {
+    const { heap } = this;
+    if (heap.takes(writes, this.lastRevision + 1, this.#author)) return null;
+    const ofQuota = { quotaBytes: this.#retention.quotaBytes, bytes: this.bytes };
+    const details = { ...ofQuota, heapLimitBytes: heap.newKeysBytes, heapBytes: heap.liveBytes };
+    const message =
+      `The store is full: it takes ${details.heapBytes} bytes of memory, and the smallest heap of the members has ` +
+      `room for ${details.heapLimitBytes}. Delete keys, or give each member more memory`;
+    return this.#refuse('ERR_QUOTA', message, details);
+  }
+
+  #deletionRefused(): CommandRefusal {
+    return this.#refuse('ERR_QUOTA', DELETION_MESSAGE, { maxKeys: SMALL_DELETION_KEYS });
+  }
+
   #fits(bytes: number): boolean {
     const { quotaBytes } = this.#retention;
     return bytes === 0 || quotaBytes === 0 || this.history.bytes + bytes <= quotaBytes;
@@ -638,6 +680,21 @@ export class KvStore extends StoreReader {
     });
     yield* this.history.restore(restoration, state.compactedRevision, state.digest);
     this.gaps = new RevisionGaps(restoration.versions, state.compactedRevision, restoration.settings?.importedRevision);
+  }
+
+  /** Heap of the records that `restore` has read. */
+  get restoredHeapBytes(): number {
+    return this.#restoring?.heapBytes ?? 0;
+  }
+
+  /**
+   * Frees the memory of a store that a snapshot is replacing. Only the counts and the keys of the
+   * cluster itself, such as its access policy, may be read afterwards.
+   */
+  release(): void {
+    this.index.keepOnly(String.fromCharCode(RESERVED), String.fromCharCode(RESERVED + 1));
+    this.history.release();
+    this.leaseKeys.clear();
   }
 
   #assertReady(): void {

@@ -7,6 +7,7 @@
 import type { KvorumError } from '../errors.ts';
 import { LeaseTable } from '../kv/leases.ts';
 import { DedupTable } from '../kv/dedup-table.ts';
+import { SMALL_DELETION_KEYS } from '../kv/heap-room.ts';
 import { finish, type Sliced } from '../kv/slices.ts';
 import type { KvStore } from '../kv/store.ts';
 import type { CommandRefusal, RecordView } from '../kv/types.ts';
@@ -33,6 +34,15 @@ import type { CommandResult, Effect, LockAcquire, Operation } from './types.ts';
 
 type OperationOf<T extends Operation['type']> = Extract<Operation, { type: T }>;
 
+/**
+ * Heap of a record besides its name and its stored form, with the indexes and timers that refer to
+ * it. Like those of src/kv/versions/heap-cost.ts, these numbers must not change.
+ */
+const RECORD_HEAP_BYTES = { lease: 352, lock: 448, counter: 112 } as const;
+const NO_MEMORY = 'the members have no memory for more leases, locks or counters: delete keys with `kvorum del`';
+
+type Counted = Pick<RecordTable<never>, 'size' | 'bytes'>;
+
 const NONE: readonly Effect[] = [];
 
 export class Coordinator {
@@ -50,10 +60,10 @@ export class Coordinator {
   readonly #kv: KvStore;
   readonly #tables: ReadonlyMap<number, RecordTable<never>>;
   readonly #shardTables: readonly unknown[];
-  readonly #leaseRecords: { readonly size: number };
-  readonly #lockRecords: { readonly size: number };
-  readonly #contenderRecords: { readonly size: number };
-  readonly #counterRecords: { readonly size: number };
+  readonly #leaseRecords: Counted;
+  readonly #lockRecords: Counted;
+  readonly #contenderRecords: Counted;
+  readonly #counterRecords: Counted;
   #effects: Effect[] = [];
   /** Last reported change of service instances. */
   #registryRevision = 0;
@@ -75,7 +85,9 @@ export class Coordinator {
       new StoredDedupRecords(view),
       undefined,
       (session) => this.leases.get(session)?.principal ?? null,
+      kv.heap,
     );
+    kv.heap.otherBytes = () => this.once.heapBytes + this.#leaseHeapBytes + this.#nameHeapBytes;
     const shards = shardRecords(view);
     this.shards = new ShardCommands(
       new ShardTable(shards),
@@ -112,6 +124,21 @@ export class Coordinator {
 
   get counterCount(): number {
     return this.#counterRecords.size;
+  }
+
+  /** Each session needs a lease, so counters, which never expire, do not share its allowance. */
+  get #leaseHeapBytes(): number {
+    return this.#leaseRecords.bytes + RECORD_HEAP_BYTES.lease * this.leaseCount;
+  }
+
+  /** Heap of the locks and counters. */
+  get #nameHeapBytes(): number {
+    const stored = this.#lockRecords.bytes + this.#contenderRecords.bytes + this.#counterRecords.bytes;
+    return stored + RECORD_HEAP_BYTES.lock * this.lockRecordCount + RECORD_HEAP_BYTES.counter * this.counterCount;
+  }
+
+  get #hasRoomForNames(): boolean {
+    return this.#kv.heap.hasRoomFor(this.#nameHeapBytes, true);
   }
 
   /**
@@ -269,9 +296,23 @@ export class Coordinator {
     return { ok: true, type: 'ended', revision: this.#kv.revision, leases: ids.length, deleted };
   }
 
-  /** Ends all leases at once. Returns their number. */
-  endAll(at: At): number {
+  /**
+   * Ends all leases at once, and returns their number. Deleting all their keys at one revision
+   * could take more memory than there is, so this deletes many keys in parts, and yields after
+   * each.
+   */
+  *endAll(at: At): Sliced<number> {
     const ids = [...this.leases.all()].map(({ id }) => id);
+    let [first, keys] = [0, 0];
+    for (const [place, id] of ids.entries()) {
+      if (keys >= SMALL_DELETION_KEYS) {
+        this.#kv.endLeases(ids.slice(first, place));
+        finish(this.deleteEnded());
+        yield;
+        [first, keys] = [place, 0];
+      }
+      keys += this.#kv.keyCountOf(id);
+    }
     this.#end(ids, true, at);
     this.settle(at);
     finish(this.deleteEnded());
@@ -332,6 +373,7 @@ export class Coordinator {
 
   #fullFor({ name, wait }: LockAcquire): string | null {
     if (wait && this.locks.waiting(name) >= MAX_QUEUE) return `${MAX_QUEUE} are waiting for ${name} already`;
+    if (!this.#hasRoomForNames) return NO_MEMORY;
     return this.lockRecordCount >= MAX_LOCK_RECORDS
       ? `there are ${MAX_LOCK_RECORDS} locks and places in queues already`
       : null;
@@ -418,6 +460,7 @@ export class Coordinator {
     if (this.#counterRecords.size >= MAX_COUNTERS && !this.counters.has(name)) {
       return this.#refuse('ERR_OVERLOADED', COUNTERS_FULL);
     }
+    if (!this.#hasRoomForNames && !this.counters.has(name)) return this.#refuse('ERR_OVERLOADED', NO_MEMORY);
     const value = this.counters.add(name, delta);
     if (value !== null) return { ok: true, type: 'counter', revision: this.#kv.revision, value };
     return this.#refuse(
@@ -441,6 +484,7 @@ export class Coordinator {
   #leaseShortage(): CommandRefusal | null {
     const free = MAX_LEASES - this.leaseCount;
     if (free <= 0) return this.#refuse('ERR_OVERLOADED', `there are ${MAX_LEASES} leases already`);
+    if (!this.#kv.heap.hasRoomFor(this.#leaseHeapBytes, true)) return this.#refuse('ERR_OVERLOADED', NO_MEMORY);
     const count = this.limited === null ? 0 : this.leases.countOf(this.limited);
     if (count < free) return null;
     return this.#refuse('ERR_OVERLOADED', `${this.limited} has ${count} leases, and only ${free} are free`);

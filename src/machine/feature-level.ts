@@ -5,7 +5,7 @@
  */
 
 /** Highest feature level that this version supports. */
-export const FEATURE_LEVEL = 8;
+export const FEATURE_LEVEL = 9;
 
 /**
  * From this level on, replicas check the callers of commands against the access policy. All members
@@ -30,6 +30,9 @@ export const LONG_LIFE_FEATURE_LEVEL = 7;
 
 /** From this level on, a transaction can have the condition that a range is unchanged. */
 export const RANGE_CONDITION_FEATURE_LEVEL = 8;
+
+/** From this level on, the state has a limit that follows the heap of the members (ADR 0086). */
+export const HEAP_LIMIT_FEATURE_LEVEL = 9;
 
 /** Lowest level that reads all records of the state. Raise it with a new kind of record. */
 export const RECORDS_FEATURE_LEVEL = 6;

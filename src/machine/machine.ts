@@ -27,7 +27,8 @@ import { storedChecksum } from '../kv/checksum.ts';
 import { isHistoryKey } from '../kv/record.ts';
 import { finish, type Sliced } from '../kv/slices.ts';
 import { KvStore, isSettingsKey } from '../kv/store.ts';
-import type { CommandRefusal, RecordView, TxnContext } from '../kv/types.ts';
+import type { LocalOptions } from '../kv/store-reader.ts';
+import type { CommandRefusal, RecordView, TxnContext, TxnStep } from '../kv/types.ts';
 import type { At } from '../lock/types.ts';
 import { decodeConfiguration } from '../raft/configuration.ts';
 import type { Configuration, GroupId } from '../raft/types.ts';
@@ -48,7 +49,7 @@ import { numberOffset, shardNumberOf } from './first-number.ts';
 import { faultOf, faultOfOnce } from './limits.ts';
 import { parseMembers, type AppliedMemberMap } from './members.ts';
 import { decodeMeta, encodeMeta, isMetaKey, metaKey, type MetaRecord } from './meta.ts';
-import { encodeOperation } from './operations.ts';
+import { encodeOperation, hasTrait } from './operations.ts';
 import { decodeResult, encodeResult } from './result.ts';
 import { RevisionTimes } from './revision-times.ts';
 import type {
@@ -66,12 +67,9 @@ import type {
 /** Latest time of a `Date`, milliseconds since the epoch. */
 const MAX_TIME = 8.64e15;
 
-/** Approximate heap of a lease with its lock, or of a counter. */
-const RECORD_HEAP_BYTES = 512;
-
 const NO_DATA = new Uint8Array(0);
 
-export interface MachineOptions {
+export interface MachineOptions extends LocalOptions {
   /** Group whose commands are accepted; others fail an invariant. Default: not checked. */
   readonly group?: GroupId;
   /**
@@ -86,8 +84,6 @@ export interface MachineOptions {
   readonly keepMs?: number;
   /** Initial quota for keys, values and history. Default 2 GiB; 0: no limit. */
   readonly quotaBytes?: number;
-  /** Work of one step of `applyInSteps`. Tests set less than the default, to see more steps. */
-  readonly stepWork?: number | undefined;
 }
 
 /** A cluster that continues with the state of another one. */
@@ -154,7 +150,7 @@ export class Machine {
     };
     // Older replicas treat the access policy as any other key.
     const hiddenKey = (): string | null => (this.#featureLevel >= ACCESS_FEATURE_LEVEL ? ACCESS_KEY : null);
-    this.kv = new KvStore(view, settings, hiddenKey, options.stepWork);
+    this.kv = new KvStore(view, settings, hiddenKey, options);
     const coordinator = new Coordinator(view, this.kv);
     this.#coordinator = coordinator;
     this.#txnContext = {
@@ -237,10 +233,9 @@ export class Machine {
     return this.#memberMap.clusterId;
   }
 
-  /** Approximate heap that the state takes. Values stay on disk. */
+  /** Heap that the state takes, also while it is restored. Values stay on disk. */
   get heapBytes(): number {
-    const { once, leaseCount, counterCount } = this.#coordinator;
-    return this.kv.heapBytes + once.bytes + (leaseCount + counterCount) * RECORD_HEAP_BYTES;
+    return this.kv.heap.bytes + this.kv.restoredHeapBytes;
   }
 
   /** Revision of the access policy; 0 without one. */
@@ -329,6 +324,7 @@ export class Machine {
     // A caller may have chosen the next number as the id of a lease.
     while (this.#coordinator.isNumberTaken(command.operation, index + this.#numberOffset)) this.#numberOffset++;
     const at = { index: index + this.#numberOffset, time: this.#time };
+    const heapBytes = this.kv.heap.bytes;
     this.kv.tick(this.#time);
     this.revisionTimes.tick(this.#time, this.kv.revision);
     this.#coordinator.once.tick(this.#time);
@@ -346,6 +342,7 @@ export class Machine {
     const result = 'ok' in begun ? begun : yield* begun;
     this.#coordinator.settle(at);
     if (this.kv.hasEnded) yield* this.#coordinator.deleteEnded();
+    if (this.kv.heap.isExceeded) yield* this.kv.dropForHeap(heapBytes);
     return result;
   }
 
@@ -368,7 +365,7 @@ export class Machine {
     const verdict =
       'session' in given
         ? once.bySession(given.session, given.sequence, given.lowestUnanswered, fingerprint, this.#coordinator.limited)
-        : once.byKey(given.key, fingerprint, owner);
+        : once.byKey(given.key, fingerprint, owner, onlyFrees(operation));
     switch (verdict.type) {
       case 'replay':
         return { ...decodeResult(verdict.result), replayed: true };
@@ -376,8 +373,10 @@ export class Machine {
         return this.#sessionExpired((given as { session: string }).session);
       case 'mismatch':
         return this.#refuse('ERR_IDEMPOTENCY_MISMATCH', 'this key or sequence belongs to another request');
-      case 'full':
-        return this.#refuse('ERR_OVERLOADED', 'no more results can be remembered: nothing was done');
+      case 'full': {
+        const cause = this.kv.heap.isFull ? ', because the store is full' : '';
+        return this.#refuse('ERR_OVERLOADED', `no more results can be remembered${cause}: nothing was done`);
+      }
       case 'new':
     }
     const begun = this.#execute(operation, at, term);
@@ -530,6 +529,9 @@ export class Machine {
         });
         return { ok: true, type: 'settings', revision: this.kv.revision };
       }
+      case 'heapLimit':
+        this.kv.heap.limitBytes = operation.bytes;
+        return { ok: true, type: 'settings', revision: this.kv.revision };
       case 'upgrade':
         this.#featureLevel = Math.max(this.#featureLevel, operation.level);
         if (this.#featureLevel >= ETCD_FEATURE_LEVEL) this.kv.beginAtEmptyRevision();
@@ -552,6 +554,11 @@ export class Machine {
    * leases end, so nobody holds a lock without knowing it. Returns their number.
    */
   enterCluster(next: NextCluster): number {
+    return finish(this.enterClusterInSteps(next));
+  }
+
+  /** Like `enterCluster`. Yields whenever the caller should store the state, to free memory. */
+  *enterClusterInSteps(next: NextCluster): Sliced<number> {
     const { above, committedRevision, timeMs, elapsedMs = 0, featureLevel, configuration, isImport } = next;
     invariant(this.#ready, 'the machine must be restored before it enters another cluster');
     invariant(above >= Math.max(this.appliedNumber, this.revision), 'no number is given twice');
@@ -561,15 +568,23 @@ export class Machine {
     this.#featureLevel = Math.max(this.#featureLevel, featureLevel);
     this.#numberOffset = above - this.#appliedIndex;
     this.#configure(configuration);
+    this.kv.heap.limitBytes = 0;
     if (isImport === true) {
       this.kv.continueImport(above);
       return 0;
     }
     this.kv.skipTo(above);
-    const ended = this.#coordinator.endAll({ index: above, time: this.#time });
+    const steps = this.#coordinator.endAll({ index: above, time: this.#time });
+    let step = steps.next();
+    for (; step.done !== true; step = steps.next()) {
+      while (this.kv.supersededVersions > 0) {
+        this.kv.compact(this.kv.revision);
+        yield;
+      }
+    }
     this.kv.renewAfter(committedRevision);
     table.raiseNumber(Math.max(shardNumberOf(above), shardNumber));
-    return ended;
+    return step.value;
   }
 
   /**
@@ -580,6 +595,13 @@ export class Machine {
     invariant(this.#ready, 'the machine must be restored before it enters another cluster');
     this.#featureLevel = Math.max(this.#featureLevel, featureLevel);
     this.#configure(configuration);
+    this.kv.heap.limitBytes = 0;
+  }
+
+  /** Frees most of the memory of a state that a snapshot is replacing: see `KvStore.release`. */
+  release(): void {
+    this.kv.release();
+    this.#coordinator.once.release();
   }
 
   /** Returns the effects of all entries applied since the last call. */
@@ -631,6 +653,7 @@ export class Machine {
       time: this.#time,
       featureLevel: this.#featureLevel,
       numberOffset: this.#numberOffset,
+      heapLimitBytes: this.kv.heap.limitBytes,
       kv: this.kv.state,
       configurationData: this.#configurationData,
     });
@@ -699,11 +722,20 @@ export class Machine {
       this.revisionTimes.beginAfter(meta.time);
       this.#featureLevel = meta.featureLevel;
       this.#numberOffset = meta.numberOffset;
+      this.kv.heap.limitBytes = meta.heapLimitBytes ?? 0;
       if (meta.configurationData.length > 0) this.#configure(meta.configurationData);
     }
     this.#ready = true;
   }
 }
+
+/** Whether an operation can add nothing to the state. */
+function onlyFrees(operation: Operation): boolean {
+  if (operation.type !== 'txn') return operation.type === 'deleteRange' || hasTrait(operation, 'frees');
+  return operation.then.every(isNoPut) && operation.otherwise.every(isNoPut);
+}
+
+const isNoPut = ({ type }: TxnStep): boolean => type !== 'put';
 
 /** Returns the body of a command without the part that the proposing member has chosen. */
 function requestOf({ operation, body }: DecodedCommand): Uint8Array | null {

@@ -9,8 +9,8 @@
  * · u32 ×2 digest · configuration entry (may be empty)
  * ```
  *
- * Format 3 has `f64 numberOffset` before the configuration entry. A state without an offset is
- * written in format 2.
+ * Format 3 has `f64 numberOffset` before the configuration entry, and format 4 also
+ * `f64 heapLimitBytes`. A state is written in the lowest format that has its fields.
  */
 import { KvorumError } from '../errors.ts';
 import { xxh32 } from '../base/xxh32.ts';
@@ -20,9 +20,11 @@ const META = 0x6d;
 /** Format of the whole state. Format 1 was never released. */
 const FORMAT = 2;
 const OFFSET_FORMAT = 3;
+const HEAP_FORMAT = 4;
 const CHECKED_FROM = 5;
 const FIXED_BYTES = 63;
-const OFFSET_BYTES = 8;
+/** Each later format has one more field of this size. */
+const FIELD_BYTES = 8;
 
 export interface MetaRecord {
   readonly appliedIndex: number;
@@ -31,6 +33,8 @@ export interface MetaRecord {
   readonly featureLevel: number;
   /** See first-number.ts. */
   readonly numberOffset: number;
+  /** See src/kv/heap-room.ts. Unset or 0: no limit. */
+  readonly heapLimitBytes?: number;
   readonly kv: KvState;
   /** Data of the last configuration entry; empty before the first. */
   readonly configurationData: Uint8Array;
@@ -52,11 +56,12 @@ export function isMetaKey(key: Uint8Array): boolean {
 }
 
 export function encodeMeta(meta: MetaRecord): Uint8Array {
-  const { kv, configurationData, numberOffset } = meta;
-  const fixedBytes = numberOffset === 0 ? FIXED_BYTES : FIXED_BYTES + OFFSET_BYTES;
+  const { kv, configurationData, numberOffset, heapLimitBytes = 0 } = meta;
+  const format = heapLimitBytes > 0 ? HEAP_FORMAT : numberOffset === 0 ? FORMAT : OFFSET_FORMAT;
+  const fixedBytes = FIXED_BYTES + (format - FORMAT) * FIELD_BYTES;
   const bytes = new Uint8Array(fixedBytes + configurationData.length);
   const view = new DataView(bytes.buffer);
-  view.setUint8(0, numberOffset === 0 ? FORMAT : OFFSET_FORMAT);
+  view.setUint8(0, format);
   view.setUint16(5, meta.featureLevel);
   view.setFloat64(7, meta.appliedIndex);
   view.setFloat64(15, meta.appliedTerm);
@@ -66,7 +71,8 @@ export function encodeMeta(meta: MetaRecord): Uint8Array {
   view.setFloat64(47, kv.keepRevisions);
   view.setUint32(55, kv.digest[0]);
   view.setUint32(59, kv.digest[1]);
-  if (numberOffset !== 0) view.setFloat64(FIXED_BYTES, numberOffset);
+  if (format >= OFFSET_FORMAT) view.setFloat64(FIXED_BYTES, numberOffset);
+  if (format >= HEAP_FORMAT) view.setFloat64(FIXED_BYTES + FIELD_BYTES, heapLimitBytes);
   bytes.set(configurationData, fixedBytes);
   view.setUint32(1, xxh32(view, CHECKED_FROM, bytes.length, META));
   return bytes;
@@ -83,21 +89,21 @@ export function decodeMeta(bytes: Uint8Array): MetaRecord {
     throw new KvorumError('ERR_CORRUPT', 'The meta record of the state fails its checksum');
   }
   const format = view.getUint8(0);
-  if (format !== FORMAT && format !== OFFSET_FORMAT) {
+  if (format < FORMAT || format > HEAP_FORMAT) {
     throw new KvorumError(
       'ERR_DATA_VERSION',
-      `The meta record of the state has format ${format}; this version reads ${FORMAT} and ${OFFSET_FORMAT}`,
+      `The meta record of the state has format ${format}; this version reads ${FORMAT} to ${HEAP_FORMAT}`,
     );
   }
-  const hasOffset = format === OFFSET_FORMAT;
-  const fixedBytes = hasOffset ? FIXED_BYTES + OFFSET_BYTES : FIXED_BYTES;
+  const fixedBytes = FIXED_BYTES + (format - FORMAT) * FIELD_BYTES;
   if (bytes.length < fixedBytes) throw new KvorumError('ERR_CORRUPT', 'The meta record of the state is too short');
   return {
     featureLevel: view.getUint16(5),
     appliedIndex: view.getFloat64(7),
     appliedTerm: view.getFloat64(15),
     time: view.getFloat64(31),
-    numberOffset: hasOffset ? view.getFloat64(FIXED_BYTES) : 0,
+    numberOffset: format >= OFFSET_FORMAT ? view.getFloat64(FIXED_BYTES) : 0,
+    ...(format >= HEAP_FORMAT && { heapLimitBytes: view.getFloat64(FIXED_BYTES + FIELD_BYTES) }),
     kv: {
       revision: view.getFloat64(23),
       compactedRevision: view.getFloat64(39),

@@ -82,7 +82,7 @@ export function describeReplica(replica: Replica, { maxValueBytes }: Limits): Re
     bytes: kv.bytes,
     quotaBytes,
     deletedAt: (revision) => kv.deletedAt(revision),
-    isFull: quotaBytes > 0 && quotaBytes - kv.liveBytes < Math.min(maxValueBytes, quotaBytes / 20),
+    isFull: kv.heap.isFull || (quotaBytes > 0 && quotaBytes - kv.liveBytes < Math.min(maxValueBytes, quotaBytes / 20)),
   };
 }
 

@@ -11,6 +11,9 @@ import type { LinePosition } from '../storage/snapshot-file/snapshot-format.ts';
 import type { Channel } from '../transport/types.ts';
 import { KeptPolicy } from './api/access/kept-policy.ts';
 import { GroupApi } from './api/group-api.ts';
+import { HeapKeeper } from './api/heap-keeper.ts';
+import { RequestHandler } from './api/request-handler.ts';
+import { heapBytesOf } from './peers/hello-fields.ts';
 import { BackupSchedule } from './backup/backup-schedule.ts';
 import { FinalBackup } from './backup/final-backup.ts';
 import { saveOpenMark } from './backup/mark-guard.ts';
@@ -75,6 +78,7 @@ export interface JoinedNode {
   readonly endWatch: EndWatch | null;
   readonly stateLead: StateLead;
   readonly health: HealthMonitor;
+  readonly heap: HeapKeeper;
   readonly keptPolicy: KeptPolicy;
   readonly diskChecker: DiskChecker;
   readonly copies: CopyReports;
@@ -284,6 +288,19 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
       registry: runtime.options.registry,
       members: () => replica.machine.members,
       cluster: options.cluster,
+    }),
+    heap: new HeapKeeper({
+      id: identity.id,
+      name,
+      heapBytes: runtime.platform.heapBytes ?? Infinity,
+      replica,
+      calls: new RequestHandler(replica, env, limits),
+      heapOf: (id) => {
+        const peer = transport.peer(id);
+        return peer && heapBytesOf(peer.hello);
+      },
+      warn: (message, err) => logger.warn({ node: name, err }, message),
+      fail: options.lost,
     }),
     keptPolicy,
     diskChecker: new DiskChecker({

@@ -34,6 +34,7 @@ export function listParts(joined: JoinedNode, runtime: PeerRuntime, staged: () =
     ...(joined.backups === null ? [] : [joined.backups]),
     joined.finalBackup,
     ...(joined.endWatch === null ? [] : [joined.endWatch]),
+    joined.heap,
     budgetPart(runtime),
     secretsPart(joined),
     dataFormatPart(runtime, replica, staged),

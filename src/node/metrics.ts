@@ -17,6 +17,7 @@ import type { ReplicaComparison } from './replica/replica-comparison.ts';
 import type { GroupApi } from './api/group-api.ts';
 import type { ResolvedOptions } from './options/options.ts';
 import { secretFingerprint } from './options/secrets.ts';
+import type { HeapKeeper } from './api/heap-keeper.ts';
 import { registerShardMetrics } from './api/shards/metrics.ts';
 
 export interface MetricsSources {
@@ -27,6 +28,7 @@ export interface MetricsSources {
   readonly comparison: ReplicaComparison;
   readonly stalls: StallMonitor;
   readonly hosts: HostMonitor;
+  readonly heap: HeapKeeper;
   readonly inspector: Pick<Inspector, 'stats'>;
   readonly lastBackup: LastBackup;
   readonly backup: ResolvedOptions['backup'];
@@ -121,6 +123,12 @@ export function registerMetrics(registry: Registry, sources: MetricsSources): vo
   gauge('kvorum_kv_live_bytes', 'Bytes of keys and values without history.', () => kv().liveBytes);
   gauge('kvorum_kv_old_versions', 'Old versions of keys that are kept.', () => kv().supersededVersions);
   gauge('kvorum_kv_quota_bytes', 'Quota of the store, 0 for none.', () => kv().settings.quotaBytes);
+  gauge('kvorum_state_heap_bytes', 'Heap that the state takes without history.', () => kv().heap.liveBytes);
+  gauge(
+    'kvorum_state_heap_limit_bytes',
+    'Heap of the state from which new keys are refused, 0 for none. Below feature level 9: what suits this member.',
+    () => sources.heap.newKeysBytes,
+  );
   gauge('kvorum_kv_compacted_revision', 'The oldest revision that can be read.', () => kv().compactedRevision);
   gauge('kvorum_leases', 'Leases that have not expired.', () => coordinator().leaseCount);
   metrics.gauges(

@@ -30,6 +30,8 @@ export function openReplica(options: OpenReplicaOptions): Promise<Replica> {
     raft: raftOptions(timing, limits),
     limits,
     budget: runtime.budget,
+    name,
+    heapBytes: runtime.platform.heapBytes ?? Infinity,
     slicing: runtime.platform.slicing,
     send: (to, channel, parts) => transport.send(to, channel, parts),
     wake: () => loop.wake(),

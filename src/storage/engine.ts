@@ -55,8 +55,6 @@ export interface Engine extends EngineReader {
   scanOpened?(range: KeyBounds, visit: RecordVisitor): Promise<boolean>;
   /** The engine frees space with each batch, and has more to free. */
   readonly wantsBatch?: boolean;
-  /** Approximate heap that grows with the stored records. */
-  readonly heapBytes?: number;
   /** Runs `task` soon, after the caller has returned. */
   schedule(task: () => void): void;
   /** Monotonic milliseconds, for statistics only. */

@@ -153,10 +153,6 @@ export class GroupState implements StateStore, BatchWriter {
     return this.#overlayBytes;
   }
 
-  get heapBytes(): number {
-    return this.#engine.heapBytes ?? 0;
-  }
-
   get isApart(): boolean {
     return this.#database !== null;
   }

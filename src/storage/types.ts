@@ -208,8 +208,6 @@ export interface StateStore extends StateView {
    * refusing proposals.
    */
   readonly overlayBytes: number;
-  /** Approximate heap of the pointers of large records. */
-  readonly heapBytes: number;
   /**
    * Stages the oldest sealed units for the next `Store.commit`: whole units, up to about
    * `maxBytes`, at least one. Returns the bytes staged, 0 if there is nothing to flush. When the

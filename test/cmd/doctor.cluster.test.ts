@@ -192,6 +192,7 @@ test('nodes of different clusters are a failure that names the clusters', () => 
 });
 
 const remote = 'http://10.0.0.2:7101';
+const WITH_HEAP = { kv_quota_bytes: 100, state_heap_bytes: 90, state_heap_limit_bytes: 100 };
 const gib = 2 ** 30;
 const problems: readonly (readonly [check: string, level: Level, message: string, options: Options])[] = [
   ['leader', 'fail', 'no leader is known', { leader: null }],
@@ -243,6 +244,8 @@ const problems: readonly (readonly [check: string, level: Level, message: string
   ['quota', 'warn', '81 % of its quota', { metrics: { kv_live_bytes: 81, kv_bytes: 99, kv_quota_bytes: 100 } }],
   ['quota', 'warn', '85 % of its quota', { metrics: { kv_bytes: 85, kv_quota_bytes: 100 } }],
   ['quota', 'fail', '97 % of its quota', { metrics: { kv_bytes: 97, kv_quota_bytes: 100 } }],
+  ['quota', 'warn', '90 % of the keys that fit into memory', { metrics: { ...WITH_HEAP, kv_live_bytes: 81 } }],
+  ['quota', 'fail', '96 % of its quota', { metrics: { ...WITH_HEAP, kv_live_bytes: 96 } }],
   ['clocks', 'warn', 'differ by 7.0 s', { clockOffset: -7 }],
   ['backup', 'warn', 'no backup has been confirmed', { metrics: { last_backup_seconds: 0 } }],
   ['backup', 'warn', '27 hours old', { metrics: { last_backup_seconds: NOW / 1000 - 27.5 * 3600 } }],

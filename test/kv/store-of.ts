@@ -7,7 +7,7 @@ import { MemoryView, bytes } from './memory-view.ts';
 /** A store with short functions for writing. Its steps are as short as they can be. */
 export function storeOf(options: KvStoreOptions = {}) {
   const view = new MemoryView();
-  const store = new KvStore(view, options, undefined, 1);
+  const store = new KvStore(view, options, undefined, { stepWork: 1 });
   const put = (key: string, value: string, more: Partial<PutOperation> = {}) =>
     store.put({ key, value: bytes(value), contentType: null, lease: null, prev: false, condition: null, ...more });
   const del = (key: string, condition: Condition | null = null) => store.delete({ key, prev: false, condition });

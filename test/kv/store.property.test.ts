@@ -16,7 +16,7 @@ class Driver {
   time = 0;
 
   constructor(options: KvStoreOptions = {}) {
-    this.store = new KvStore(this.view, options, undefined, 1);
+    this.store = new KvStore(this.view, options, undefined, { stepWork: 1 });
   }
 
   run(step: Step): object | null {

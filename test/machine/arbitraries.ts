@@ -58,6 +58,7 @@ const coordination: fc.Arbitrary<Operation> = fc.oneof(
     ),
   }),
   fc.record({ type: fc.constant('counterDelete'), name: text }),
+  fc.record({ type: fc.constant('heapLimit'), bytes: count }),
   fc.record({
     type: fc.constant('settings'),
     keepRevisions: fc.option(count),

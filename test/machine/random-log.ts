@@ -355,6 +355,10 @@ const storeCommands: fc.Arbitrary<(scene: Scene) => Operation> = fc.oneof(
   },
   {
     weight: 1,
+    arbitrary: fc.constantFrom(0, 3000, 100_000).map((limit) => (): Operation => ({ type: 'heapLimit', bytes: limit })),
+  },
+  {
+    weight: 1,
     arbitrary: fc.nat(FEATURE_LEVEL).map((level) => (): Operation => ({ type: 'upgrade', level })),
   },
   {

@@ -129,7 +129,10 @@ export class ClusterSimulation {
       clockRate: (name) => plan.clockRates[(Number(name.slice(1)) - 1) % plan.clockRates.length] ?? 1,
       platform: (node, platform) => {
         if (node.starts === 1) node.jumpClock(TO_2027_MS);
-        const sliced = { ...platform, slicing: plan.slicing };
+        // Each start has another heap, so leaders change the limit. The workloads stay far below
+        // it.
+        const heapBytes = (128 + ((plan.seed + node.starts + Number(node.name.slice(1))) % 3)) * 2 ** 20;
+        const sliced = { ...platform, slicing: plan.slicing, heapBytes };
         return this.#observer.platform(node, this.#upgrade.platform(node, sliced, this.#cluster.now));
       },
       ended: (node) => {

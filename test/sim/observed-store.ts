@@ -181,9 +181,6 @@ function observeState(state: StateStore, marks: CoverageMarks, simNode: SimNode)
     get overlayBytes() {
       return state.overlayBytes;
     },
-    get heapBytes() {
-      return state.heapBytes;
-    },
     get failure() {
       return state.failure;
     },

@@ -3,10 +3,12 @@
  * The store does not change, so a transaction can be refused at any step.
  */
 import { KvorumError } from '../../errors.ts';
+import { DELETION_MESSAGE, SMALL_DELETION_KEYS } from '../heap-room.ts';
 import { compareKeys } from '../keys.ts';
 import { Sorter, type Sliced, type WorkMeter } from '../slices.ts';
 import { MAX_TXN_ANSWER_BYTES } from '../txn.ts';
 import type { ByteKey, KeyEntry, KeyRange, KvEntry } from '../types.ts';
+import { heapOfDeletion } from '../versions/heap-cost.ts';
 import { type KeyVersion, versionAt } from '../versions/key-version.ts';
 import { ValueCopier } from '../versions/value-cache.ts';
 
@@ -28,6 +30,8 @@ export interface DraftSource {
   /** Like `visit`, in steps. */
   walk(range: KeyRange, visit: (latest: KeyVersion) => boolean): Sliced<void>;
   readonly meter: WorkMeter;
+  /** See `HeapRoom.deletionBytes`. */
+  readonly deletionBytes: number;
   count(range: KeyRange): number;
   entry(version: KeyVersion, copier?: ValueCopier): KvEntry;
 }
@@ -53,6 +57,8 @@ export class Draft {
   readonly #copier = new ValueCopier();
   #work = 0;
   #answerBytes = 0;
+  #deletions = 0;
+  #deletionBytes = 0;
 
   constructor(source: DraftSource) {
     this.#source = source;
@@ -80,7 +86,12 @@ export class Draft {
     this.writes.push(entry);
   }
 
+  /** Throws ERR_QUOTA if the members lack the memory for the deletions so far. */
   delete(key: ByteKey): void {
+    this.#deletionBytes += heapOfDeletion(key);
+    if (++this.#deletions > SMALL_DELETION_KEYS && this.#deletionBytes > this.#source.deletionBytes) {
+      throw new KvorumError('ERR_QUOTA', DELETION_MESSAGE, { details: { maxKeys: SMALL_DELETION_KEYS } });
+    }
     this.#written.add(key);
     this.#puts.delete(key);
     this.writes.push(key);

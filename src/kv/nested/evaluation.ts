@@ -44,6 +44,7 @@ const REFUSALS: ReadonlySet<ErrorCode> = new Set([
   'ERR_FUTURE_REVISION',
   'ERR_COMPACTED',
   'ERR_TOO_LARGE',
+  'ERR_QUOTA',
 ]);
 
 /** Work of comparing two leases, which parses both. */

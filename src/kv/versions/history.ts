@@ -15,6 +15,8 @@
 import { bisect } from '../../base/bisect.ts';
 import { KvorumError, invariant } from '../../errors.ts';
 import { mix32, xxh32 } from '../../base/xxh32.ts';
+import { ChangeCounts } from './change-counts.ts';
+import { heapOf, liveHeapOf } from './heap-cost.ts';
 import type { KeyIndex } from './key-index.ts';
 import type { KeyVersion } from './key-version.ts';
 import { ValueCache, type ValueCopier } from './value-cache.ts';
@@ -27,8 +29,6 @@ import type { ByteKey, Change, ChangeVisitor, KvEntry, RecordView } from '../typ
  * memory.
  */
 const VERSION_BYTES = 64;
-/** Minimum size of `#writesOf` at which it is pruned. */
-const PRUNE_FROM = 1024;
 /** Limits the remembered keys of dropped deletions, and with it the work of `deletedAt`. */
 const MAX_DELETED_KEYS = 1000;
 /** Size from which a value stays in the buffer of its record. The overhead is then small. */
@@ -47,9 +47,11 @@ export class History {
   readonly #meter: WorkMeter;
   readonly #writer = new RecordWriter();
   readonly #reader = new RecordReader();
-  readonly #cache = new ValueCache();
+  #cache: ValueCache;
   #bytes = 0;
   #liveBytes = 0;
+  #heapBytes = 0;
+  #liveHeapBytes = 0;
   #compactedRevision = 0;
   #digestLow = 0;
   #digestHigh = 0;
@@ -57,14 +59,9 @@ export class History {
   /**
    * Versions that superseded a version which is still stored, oldest first: a queue from #head on.
    */
-  #superseding: KeyVersion[] = [];
+  #superseding: (KeyVersion | undefined)[] = [];
   #head = 0;
-  /**
-   * Number of writes for each revision with more than one. Covers the revisions above
-   * compactedRevision, and some older ones until they are pruned.
-   */
-  readonly #writesOf = new Map<number, number>();
-  #pruneAt = PRUNE_FROM;
+  #changeCounts = new ChangeCounts();
   /**
    * Keys of the dropped deletions of the last revision that had any; null if there are too many.
    * They are no part of the replicated state.
@@ -73,7 +70,8 @@ export class History {
   /** Compacted revision at the start. Its deletions may have been dropped before. */
   #restoredAt = 0;
 
-  constructor(view: RecordView, index: KeyIndex, meter: WorkMeter) {
+  constructor(view: RecordView, index: KeyIndex, meter: WorkMeter, cacheBytes?: number) {
+    this.#cache = new ValueCache(cacheBytes);
     this.#meter = meter;
     this.#view = view;
     this.#index = index;
@@ -87,6 +85,16 @@ export class History {
   /** The part of `bytes` that dropping history cannot free: the present version of each key. */
   get liveBytes(): number {
     return this.#liveBytes;
+  }
+
+  /** Heap of all stored versions, as counted by `heapOf`. */
+  get heapBytes(): number {
+    return this.#heapBytes;
+  }
+
+  /** The part of `heapBytes` that dropping history cannot free. */
+  get liveHeapBytes(): number {
+    return this.#liveHeapBytes;
   }
 
   /** Oldest revision that can be read. */
@@ -170,7 +178,7 @@ export class History {
 
   /** Upper bound of the number of changes of a revision above compactedRevision. */
   changeCount(revision: number): number {
-    return this.#writesOf.get(revision) ?? 1;
+    return this.#changeCounts.of(revision);
   }
 
   /**
@@ -307,24 +315,20 @@ export class History {
     this.#view.append(historyKey(modRevision, subOperation), record);
     this.#meter.total += workOfRecord(record.length);
     this.#writer.reuseLast();
-    this.#bytes += costOf(version.key, version.size);
-    this.#liveBytes += liveCostOf(version) - liveCostOf(version.older);
+    this.#count(version);
     this.#mixDigest(this.#writer.checksum, modRevision);
     version.headHash = this.#writer.headHash;
     this.#sum = (this.#sum + version.headHash) | 0;
-    if (version.older !== null) this.#superseding.push(version);
-    if (subOperation > 0) this.#countWrite(modRevision, subOperation);
   }
 
-  #countWrite(revision: number, subOperation: number): void {
-    if (subOperation === 1 && this.#writesOf.size >= this.#pruneAt) {
-      for (const known of this.#writesOf.keys()) {
-        if (known > this.#compactedRevision) break;
-        this.#writesOf.delete(known);
-      }
-      this.#pruneAt = Math.max(PRUNE_FROM, 2 * this.#writesOf.size);
-    }
-    this.#writesOf.set(revision, subOperation + 1);
+  #count(version: KeyVersion): void {
+    const { key, size, modRevision, subOperation, older } = version;
+    this.#bytes += costOf(key, size);
+    this.#liveBytes += liveCostOf(version) - liveCostOf(older);
+    this.#heapBytes += heapOf(version);
+    this.#liveHeapBytes += liveHeapOf(version) - liveHeapOf(older);
+    if (older !== null) this.#superseding.push(version);
+    if (subOperation > 0) this.#changeCounts.set(modRevision, subOperation + 1, this.#compactedRevision);
   }
 
   /** Makes all revisions below this one unreadable. */
@@ -340,7 +344,12 @@ export class History {
 
   /** Drops superseded versions, oldest first, until the size is at most `bytes`. */
   dropDownTo(bytes: number, maxDrops: number): void {
-    for (let drops = 0; drops < maxDrops && this.#bytes > bytes && this.superseded > 0; drops++) this.#dropOldest();
+    this.dropWhile(() => this.#bytes > bytes, maxDrops);
+  }
+
+  /** Drops superseded versions, oldest first, for as long as `isNeeded` says so. */
+  dropWhile(isNeeded: () => boolean, maxDrops: number): void {
+    for (let drops = 0; drops < maxDrops && this.superseded > 0 && isNeeded(); drops++) this.#dropOldest();
     this.#trim();
   }
 
@@ -348,7 +357,8 @@ export class History {
     const version = this.#superseding[this.#head] as KeyVersion;
     const { older } = version;
     invariant(older !== null && older.older === null, 'superseded versions are dropped oldest first');
-    this.#head++;
+    // The queue would keep a dropped tombstone alive until it is trimmed.
+    this.#superseding[this.#head++] = undefined;
     this.#erase(older);
     version.older = null;
     this.raiseCompactedRevision(version.modRevision);
@@ -368,6 +378,7 @@ export class History {
     this.#view.erase(historyKey(version.modRevision, version.subOperation));
     this.#meter.total += workOfRecord(0);
     this.#bytes -= costOf(version.key, version.size);
+    this.#heapBytes -= heapOf(version);
     this.#mixDigest(version.subOperation, ~version.modRevision);
     this.#sum = (this.#sum - version.headHash) | 0;
   }
@@ -404,20 +415,18 @@ export class History {
     this.#compactedRevision = compactedRevision;
     this.#restoredAt = compactedRevision;
     [this.#digestLow, this.#digestHigh] = digest;
-    this.#superseding = [];
-    this.#head = 0;
-    this.#bytes = 0;
-    this.#liveBytes = 0;
     this.#sum = sum;
     yield* inParts(0, versions.length, (from, to) => {
-      for (const version of versions.slice(from, to)) {
-        const { key, size, modRevision, subOperation } = version;
-        if (version.older !== null) this.#superseding.push(version);
-        this.#bytes += costOf(key, size);
-        this.#liveBytes += liveCostOf(version) - liveCostOf(version.older);
-        if (subOperation > 0) this.#countWrite(modRevision, subOperation);
-      }
+      for (const version of versions.slice(from, to)) this.#count(version);
     });
+  }
+
+  /** Frees the memory of the versions. Only the counts stay valid. */
+  release(): void {
+    this.#superseding = [];
+    this.#head = 0;
+    this.#changeCounts = new ChangeCounts();
+    this.#cache = new ValueCache(0);
   }
 }
 

@@ -38,7 +38,6 @@ export class KeyIndex {
   #bounds: ByteKey[] = [];
   #size = 0;
   #live = 0;
-  #keyBytes = 0;
   // Position that the last `find` reached; valid until the index changes its shape.
   #chunkAt = 0;
   #entryAt = 0;
@@ -51,11 +50,6 @@ export class KeyIndex {
 
   get live(): number {
     return this.#live;
-  }
-
-  /** Length of all keys together. */
-  get keyBytes(): number {
-    return this.#keyBytes;
   }
 
   /** Newest version of a key, which may be a tombstone. */
@@ -85,7 +79,6 @@ export class KeyIndex {
       this.#chunks.push({ entries: [version], live: liveNow });
       this.#bounds.push(key);
       this.#size = 1;
-      this.#keyBytes = key.length;
       this.#live = liveNow;
       return;
     }
@@ -100,7 +93,6 @@ export class KeyIndex {
     }
     this.#foundKey = null;
     this.#size++;
-    this.#keyBytes += key.length;
     this.#live += liveNow;
     if (entries.length < MAX_CHUNK) {
       chunk.live += liveNow;
@@ -130,7 +122,6 @@ export class KeyIndex {
     this.#foundKey = null;
     chunk.entries.splice(this.#entryAt, 1);
     this.#size--;
-    this.#keyBytes -= key.length;
     if (found.version !== 0) {
       chunk.live--;
       this.#live--;
@@ -222,13 +213,20 @@ export class KeyIndex {
   build(entries: readonly KeyVersion[]): void {
     this.#foundKey = null;
     this.#size += entries.length;
-    this.#keyBytes += entries.reduce((sum, { key }) => sum + key.length, 0);
     for (let at = 0; at < entries.length; at += BUILD_CHUNK) {
       const chunk = makeChunk(entries.slice(at, at + BUILD_CHUNK));
       this.#chunks.push(chunk);
       this.#bounds.push((chunk.entries[0] as KeyVersion).key);
       this.#live += chunk.live;
     }
+  }
+
+  /** Frees the memory of all keys outside of [start, end). The counts stay as they are. */
+  keepOnly(start: ByteKey, end: ByteKey): void {
+    const [first, last] = [this.#chunkOf(start), this.#chunkOf(end)];
+    this.#foundKey = null;
+    this.#chunks = this.#chunks.slice(first, last + 1);
+    this.#bounds = this.#bounds.slice(first, last + 1);
   }
 
   /** Number of live keys in the chunks from `first` up to, but not including, `last`. */

@@ -13,7 +13,7 @@ export class KeyVersion implements KeyMeta {
   /** 0 for a tombstone, which marks a deletion. */
   readonly version: number;
   readonly size: number;
-  lease: string | null;
+  readonly lease: string | null;
   /** Version that this one superseded; null once it is dropped. */
   older: KeyVersion | null;
   /** Term of its record in the sum of the state; set when the record is written or restored. */

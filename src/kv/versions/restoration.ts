@@ -1,5 +1,6 @@
 /** Collects the stored records at a start, until the index is built from them. */
 import { KvorumError } from '../../errors.ts';
+import { heapOf } from './heap-cost.ts';
 import { type KeyVersion, versionClass } from './key-version.ts';
 import { RecordReader, historyKeyRevision, historyKeySubOperation } from '../record.ts';
 import type { SettingsRecord } from '../settings.ts';
@@ -13,8 +14,11 @@ export class Restoration {
   settings: SettingsRecord | null = null;
   /** Sum of the head hashes of the versions, modulo 2^32. */
   sum = 0;
+  /** Heap of the versions, as counted by `heapOf`. */
+  heapBytes = 0;
   readonly #reader = new RecordReader();
-  readonly #authors = new Map<string, string>();
+  /** Authors and leases. */
+  readonly #names = new Map<string, string>();
 
   /**
    * Reads one history record. Records must come in key order. The caller may overwrite the record
@@ -25,7 +29,7 @@ export class Restoration {
     const subOperation = historyKeySubOperation(key);
     const reader = this.#reader;
     reader.read(revision, subOperation, record, skipsChecksum);
-    const { author } = reader;
+    const { author, lease } = reader;
     const version = new (versionClass(author))(
       reader.key,
       reader.createRevision,
@@ -33,12 +37,13 @@ export class Restoration {
       subOperation,
       reader.version,
       reader.size,
-      reader.lease,
+      lease === null ? null : shared(this.#names, lease),
       null,
-      author === null ? null : shared(this.#authors, author),
+      author === null ? null : shared(this.#names, author),
     );
     version.headHash = reader.headHash;
     this.sum = (this.sum + version.headHash) | 0;
+    this.heapBytes += heapOf(version);
     this.versions.push(version);
   }
 
@@ -68,10 +73,8 @@ export class Restoration {
     // Among equal keys the newest version is last, and stays.
     const newest = yield* sortByKey(this.versions);
     let keys = 0;
-    const leases = new Map<string, string>();
     yield* inParts(0, newest.length, (from, to) => {
       for (const version of newest.slice(from, to)) {
-        if (version.lease !== null) version.lease = shared(leases, version.lease);
         const before = keys === 0 ? undefined : newest[keys - 1];
         if (before !== undefined && before.key === version.key) {
           version.key = before.key;

@@ -140,6 +140,7 @@ export function needsOf(operation: Operation): readonly Need[] {
     case 'lockBreak':
     case 'lockBreakHolder':
     case 'settings':
+    case 'heapLimit':
     case 'upgrade':
     case 'shardsCreate':
     case 'shardsConfigure':

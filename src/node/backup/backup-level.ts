@@ -2,7 +2,8 @@
  * A backup names the lowest feature level that can read its records, not the level of its cluster.
  * `kvorum snapshot save` checks what it saves, so the backup job of an earlier release would fail
  * at a higher level. Nothing is lost, since a restore begins at the highest level of its program,
- * and a resumption at `clusterLevel` of the header.
+ * and a resumption at `clusterLevel` of the header. The limit of the heap is left out, because the
+ * next cluster has its own members.
  */
 import { storedChecksum } from '../../kv/checksum.ts';
 import { RECORDS_FEATURE_LEVEL } from '../../machine/feature-level.ts';
@@ -16,7 +17,7 @@ export function atBackupLevel(
 ): StateSnapshot & { readonly featureLevel: number } {
   const stored = decodeMeta(meta);
   const featureLevel = Math.min(stored.featureLevel, RECORDS_FEATURE_LEVEL);
-  const value = encodeMeta({ ...stored, featureLevel });
+  const value = encodeMeta({ ...stored, featureLevel, heapLimitBytes: 0 });
   const { sum } = state.position;
   return {
     featureLevel,

@@ -106,7 +106,12 @@ export async function createClusterFrom(store: Store, origin: Origin, options: N
   const since = { committedRevision, timeMs: wallTime, elapsedMs: elapsedSince(time, wallTime), isImport };
   let endedLeases = 0;
   if (above === null) machine.resumeIn(next);
-  else endedLeases = machine.enterCluster({ ...next, ...since, above });
+  else {
+    const steps = machine.enterClusterInSteps({ ...next, ...since, above });
+    let step = steps.next();
+    for (; step.done !== true; step = steps.next()) await flush(store, target, machine);
+    endedLeases = step.value;
+  }
   const keepsHistory = isImport || isResumed;
   // Versions that can no longer be read would take part of the quota.
   do {

@@ -11,8 +11,10 @@
  * - A write that depends on the state (a condition, a lease, a transaction) makes each key that it
  *   may write uncertain, whichever keys it reads.
  * - An unconditional put or deletion makes its keys intact, unless it may be a retry.
+ * - A large deletion depends on the state, since it is refused if the heap has no room for it.
  * - If the access policy is in doubt, so is every write, since it may have been refused.
  */
+import { SMALL_DELETION_KEYS } from '../../kv/heap-room.ts';
 import { allSteps } from '../../kv/nested/check.ts';
 import type { NestedStep } from '../../kv/nested/types.ts';
 import type { ByteKey, KeyRange, TxnStep } from '../../kv/types.ts';
@@ -60,11 +62,13 @@ export function followEntries(entries: Iterable<readonly Entry[]>, doubts: Doubt
       for (const target of targetsOf(operation)) {
         const isInRange = (key: ByteKey, { start, end }: KeyRange): boolean =>
           key >= start && (end === null || key < end);
-        for (const key of typeof target === 'string' ? [target] : [...keys].filter((one) => isInRange(one, target))) {
+        const written = typeof target === 'string' ? [target] : [...keys].filter((one) => isInRange(one, target));
+        const mayBeRefused = written.length > SMALL_DELETION_KEYS;
+        for (const key of written) {
           keys.add(key);
           // A command with a retry id (`once`) does not clear a doubt: it may be a retry, which
           // writes nothing, and its first attempt may be the very write that was lost.
-          if (!isCertain || (once !== null && isAffected(key))) fates.set(key, 'uncertain');
+          if (!isCertain || mayBeRefused || (once !== null && isAffected(key))) fates.set(key, 'uncertain');
           else if (isAffected(key) && key !== ACCESS_KEY) fates.set(key, 'intact');
         }
       }

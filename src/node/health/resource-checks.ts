@@ -56,13 +56,28 @@ export const checkQuota: Check = ({ nodes }) => {
   const metrics = newestOf(exact.length > 0 ? exact : measured);
   const quota = metrics?.max('kvorum_kv_quota_bytes') ?? null;
   if (quota === null) return null;
-  const part = (metrics?.max('kvorum_kv_live_bytes') ?? metrics?.max('kvorum_kv_bytes') ?? 0) / quota;
+  const bytes = metrics?.max('kvorum_kv_live_bytes') ?? metrics?.max('kvorum_kv_bytes') ?? 0;
+  const part = quota === 0 ? 0 : bytes / quota;
+  const ofHeap = heapPart(nodes);
+  const isHeapNearer = ofHeap > part;
   const problems = [
-    ...filling(quota === 0 ? 0 : part, `the store has ${percent(part)} of its quota`, 'delete keys, or raise --quota'),
+    ...(isHeapNearer
+      ? filling(ofHeap, `the store has ${percent(ofHeap)} of the keys that fit into memory`, HEAP_ADVICE)
+      : filling(part, `the store has ${percent(part)} of its quota`, 'delete keys, or raise --quota')),
     ...fillingTables(nodes),
   ];
-  return problems.length > 0 ? problems : 'the store is below 80 % of its quota';
+  if (problems.length > 0) return problems;
+  return `the store is below 80 % of its quota${isHeapNearer && ofHeap >= 0.01 ? `, and has ${percent(ofHeap)} of the keys that fit into memory` : ''}`;
 };
+
+const HEAP_ADVICE = 'delete keys, or give each member more memory';
+
+/** Until the upgrade is finished, each member reports a limit of its own. */
+function heapPart(nodes: readonly MemberVitals[]): number {
+  const limits = nodes.map(({ metrics }) => metrics?.max('kvorum_state_heap_limit_bytes') ?? 0);
+  const measured = nodes.filter((_, at) => limits[at]! > 0);
+  return (newestOf(measured)?.max('kvorum_state_heap_bytes') ?? 0) / Math.min(...limits.filter((limit) => limit > 0));
+}
 
 const TABLE_ADVICE: Readonly<Record<Table, string>> = {
   leases: 'find their owners with `kvorum lease list`, and end unused leases with `kvorum lease revoke ID`',

@@ -11,7 +11,8 @@ import type { ClusterMap } from '../records/cluster-map.ts';
 import { secretCredential } from '../options/secrets.ts';
 import { contactsOf, decodeJoin, encodeJoined } from './join-frames.ts';
 import type { Invitation, JoinFrame } from './join-frames.ts';
-import { fieldsOf } from '../peers/hello-fields.ts';
+import { capacityOf, heapTooSmall } from '../replica/heap-plan.ts';
+import { fieldsOf, heapBytesOf } from '../peers/hello-fields.ts';
 import type { MemberChangeHandler } from './member-change-handler.ts';
 import type { AuditTrail } from '../../api/audit.ts';
 import { isFirstRelease, VERSION } from '../types/versions.ts';
@@ -24,6 +25,8 @@ export interface JoinServerOptions {
   readonly peer: (id: string) => Peer | undefined;
   /** Feature level of the cluster. */
   readonly featureLevel: () => number;
+  /** Heap that the state takes. */
+  readonly stateBytes: () => number;
   readonly wallTime: () => number;
   readonly send: (to: string, parts: readonly Uint8Array[]) => boolean;
   readonly audit: AuditTrail | null;
@@ -111,6 +114,8 @@ export class JoinServer {
     if (this.#options.wallTime() > expiresMs + TOKEN_CLOCK_TOLERANCE_MS) {
       return new KvorumError('ERR_BAD_TOKEN', 'the join token has expired since the node was admitted');
     }
+    const [heapBytes, stateBytes] = [heapBytesOf(hello), this.#options.stateBytes()];
+    if (role !== 'agent' && stateBytes > capacityOf(heapBytes)) return heapTooSmall(hello.name, heapBytes, stateBytes);
     const secret = this.#options.secret();
     if (secret === null) return new KvorumError('ERR_FORBIDDEN', 'a cluster without a secret has no peers');
     return { hello, secret };

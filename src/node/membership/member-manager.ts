@@ -93,6 +93,7 @@ export class MemberManager implements MemberPart {
       secret: () => options.secret(),
       peer: (id) => transport.peer(id),
       featureLevel: () => replica.machine.featureLevel,
+      stateBytes: () => replica.machine.heapBytes,
       wallTime: replica.clock.wallTime,
       send: (to, parts) => transport.send(to, 'client', parts),
       audit: options.audit,

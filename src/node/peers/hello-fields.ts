@@ -1,4 +1,5 @@
 /** The fields of `Hello.extra` by which a peer says what it is, and how its cluster does. */
+import { isCount } from '../../base/count.ts';
 import { isU64 } from '../../transport/handshake/hello.ts';
 import type { Hello, JoinRole, PeerCredential } from '../../transport/types.ts';
 import { parseClusterMap, type ClusterMap } from '../records/cluster-map.ts';
@@ -48,6 +49,11 @@ function parse({ clusterId, extra }: Hello): ParsedFields {
     lastIndex: indexes && Object.fromEntries(indexes.filter(([, index]) => typeof index === 'number')),
     map: map?.clusterId === clusterId ? map : undefined,
   };
+}
+
+/** Returns the size of the peer's heap; Infinity if it has no limit, or does not tell. */
+export function heapBytesOf({ extra: { heapBytes } }: Hello): number {
+  return isCount(heapBytes) ? heapBytes : Infinity;
 }
 
 export function isJoinRole(value: unknown): value is JoinRole {

@@ -211,6 +211,7 @@ export class PeerRuntime {
         ...receivesSecret(this.credentials),
         ...this.clock.hello,
         process: this.process,
+        ...(this.platform.heapBytes !== undefined && { heapBytes: this.platform.heapBytes }),
         ...(this.https !== '' && { https: this.https }),
         ...extra,
       },

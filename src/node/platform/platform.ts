@@ -44,6 +44,8 @@ export interface Platform {
   readonly maxClients?: number;
   /** Memory of the container or machine. Default: any amount. */
   readonly memoryLimitBytes?: number;
+  /** Size of the heap for long-lived objects. Default: any size. */
+  readonly heapBytes?: number | undefined;
   openStore(options: OpenOptions): Promise<Store>;
   /** Closes `former`, and gives its directory the data that `build` writes into an empty store. */
   replaceStore?(former: Store, directory: string, build: (store: Store) => Promise<void>): Promise<void>;

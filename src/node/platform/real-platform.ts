@@ -8,6 +8,7 @@ import { createLibp2pTransport } from '../../transport/libp2p/libp2p-transport.t
 import { AuditLog } from './audit/audit-log.ts';
 import { realEnvironment } from './env.ts';
 import { MEMORY_LIMIT_BYTES } from './machine/default-budget.ts';
+import { heapSizeBytes } from './machine/heap-size.ts';
 import { isInMemory, registerMachineMetrics } from './machine/machine-metrics.ts';
 import { fileSharesOf } from './machine/open-files.ts';
 import { PEER_PORT_OPENED } from './peer-port-channel.ts';
@@ -20,6 +21,7 @@ export const realPlatform: Platform = {
   pid: process.pid,
   maxClients: FILES.clients,
   memoryLimitBytes: MEMORY_LIMIT_BYTES,
+  heapBytes: heapSizeBytes(),
   openStore: openLevelStore,
   replaceStore: replaceLevelStore,
   createTransport: async (options) => {

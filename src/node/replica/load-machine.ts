@@ -6,8 +6,16 @@ import { Machine } from '../../machine/machine.ts';
 import { checkSum } from '../../machine/state-sum.ts';
 import { RecordDamage } from '../../storage/record.ts';
 import type { GroupStore, StateStore } from '../../storage/types.ts';
+import { cacheBytesFor, capacityOf, heapTooSmall, limitFor } from './heap-plan.ts';
+
+/** Records that are read between two looks at the heap. */
+const RECORDS_AT_ONCE = 256;
 
 export interface LoadOptions {
+  /** Name of the member, for messages. */
+  readonly name?: string | undefined;
+  /** Size of the heap. Default: any size. */
+  readonly heapBytes?: number | undefined;
   readonly stepWork?: number | undefined;
   /** Waited for between the steps that build the index, on a node that is running. */
   readonly turn?: () => Promise<void>;
@@ -20,12 +28,24 @@ export interface LoadOptions {
   readonly isLenient?: boolean;
 }
 
-/** Rejects with ERR_CORRUPT if a record is damaged, missing or superfluous. */
+/**
+ * Rejects with ERR_CORRUPT if a record is damaged, missing or superfluous, and with ERR_CONFIG if
+ * the heap is too small.
+ */
 export async function loadMachine({ state }: GroupStore, options: LoadOptions = {}): Promise<Machine> {
-  const { isLenient = false } = options;
-  const machine = createMachine(state, options);
+  const { isLenient = false, name = 'this process', heapBytes = Infinity } = options;
+  let machine = createMachine(state, options);
+  /** Heap of the records that were only counted, because they do not fit. */
+  let excessBytes = 0;
+  let count = 0;
+  const countExcess = (): void => {
+    if (machine.heapBytes <= (excessBytes === 0 ? capacityOf(heapBytes) : limitFor(heapBytes) / 8)) return;
+    excessBytes += machine.heapBytes;
+    machine = createMachine(state, options);
+  };
   await state.scan(
     (record) => {
+      if (++count % RECORDS_AT_ONCE === 0) countExcess();
       try {
         machine.restore(record, isLenient);
       } catch (error) {
@@ -35,6 +55,8 @@ export async function loadMachine({ state }: GroupStore, options: LoadOptions = 
     },
     { hasOwnChecksum: isHistoryKey, isLenient },
   );
+  countExcess();
+  if (excessBytes > 0) throw heapTooSmall(name, heapBytes, excessBytes + machine.heapBytes);
   const { flushed } = state;
   // Comes first, since the tables of an incomplete state may contradict each other in any way.
   checkSum(machine.restoredSum, flushed);
@@ -51,7 +73,7 @@ export function emptyMachine({ state }: GroupStore): Machine {
   return machine;
 }
 
-function createMachine(state: StateStore, { stepWork, damaged }: LoadOptions): Machine {
+function createMachine(state: StateStore, { stepWork, damaged, heapBytes = Infinity }: LoadOptions): Machine {
   const view: RecordView = {
     get: (key) => state.get(key),
     put: (key, value) => state.put(key, value),
@@ -61,6 +83,6 @@ function createMachine(state: StateStore, { stepWork, damaged }: LoadOptions): M
     ...(state.putLater !== undefined && { putLater: state.putLater.bind(state) }),
     damaged: (key, error, owner) => damaged?.(machine, key, error, owner),
   };
-  const machine: Machine = new Machine(view, { stepWork });
+  const machine: Machine = new Machine(view, { stepWork, cacheBytes: cacheBytesFor(heapBytes) });
   return machine;
 }

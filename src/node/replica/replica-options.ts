@@ -31,6 +31,10 @@ export interface ReplicaOptions {
   readonly raft: Omit<RaftOptions, 'group' | 'id' | 'bootEpoch' | 'random'>;
   readonly limits: ReplicaLimits;
   readonly budget: Budget;
+  /** Name of this member, for messages. */
+  readonly name?: string;
+  /** Size of the heap of this member. Default: any size. */
+  readonly heapBytes?: number;
   readonly slicing?: Slicing | undefined;
   send(to: NodeId, channel: Channel, parts: readonly Uint8Array[]): boolean;
   /** Asks the loop for a turn. */

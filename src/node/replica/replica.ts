@@ -120,7 +120,7 @@ export class Replica {
    * Opens the group from its store. The log must have its first entries (see `stageFirstEntries`).
    */
   static async open(options: ReplicaOptions): Promise<Replica> {
-    const damage = new DamageReporter(options.store, options.trust, options.slicing?.stepWork);
+    const damage = new DamageReporter(options);
     return new Replica(options, damage, await damage.loadAtStart());
   }
 
@@ -172,7 +172,7 @@ export class Replica {
       entriesApplied: (effects, now) => this.#entriesApplied(effects, now),
     });
     options.budget.count(() => state.overlayBytes + this.#proposals.queuedBytes + this.#snapshots.heldBytes, 'replica');
-    options.budget.countStored(() => this.#machine.heapBytes + state.heapBytes);
+    options.budget.countStored(() => this.#machine.heapBytes);
     this.#proposals = new Proposals({ maxPending, maxQueuedBytes: maxUncommittedBytes });
     this.#pipeline = new ProposalPipeline({
       env: options.env,
@@ -728,6 +728,8 @@ export class Replica {
     this.#caughtUp = false;
     this.#flusher.reset();
     this.#applier.reset();
+    // The heap may have no room for two states. Reads of keys wait for the new one anyway.
+    this.#machine.release();
     work.staged = true;
     work.sync = true;
   }

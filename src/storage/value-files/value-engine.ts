@@ -98,10 +98,6 @@ export class ValueEngine implements Engine {
     return this.#index.files.values();
   }
 
-  get heapBytes(): number {
-    return this.#index.heapBytes;
-  }
-
   get wantsBatch(): boolean {
     return !this.#isMoveBlocked && this.#index.fileToEmpty() !== null;
   }

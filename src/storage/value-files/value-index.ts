@@ -4,9 +4,6 @@
  */
 import type { LogFileName } from '../log-files/log-files.ts';
 
-/** Heap of a pointer with its key, and its entries in the map and in the set of its file. */
-const POINTER_HEAP_BYTES = 176;
-
 export class ValueFile implements LogFileName {
   readonly number: number;
   readonly mark = 0;
@@ -46,10 +43,6 @@ export class ValueIndex {
 
   get size(): number {
     return this.#pointers.size;
-  }
-
-  get heapBytes(): number {
-    return this.#pointers.size * POINTER_HEAP_BYTES;
   }
 
   get(name: string): Pointer | undefined {

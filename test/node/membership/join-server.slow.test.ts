@@ -52,6 +52,7 @@ function desk(
     secret: () => 'the secret of all of them',
     peer: (id) => (id === linked.id ? linked : undefined),
     featureLevel: () => featureLevel,
+    stateBytes: () => 0,
     wallTime,
     send: (_to, parts) => {
       answers.push(decodeJoined(Buffer.concat(parts)));

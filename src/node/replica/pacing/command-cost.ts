@@ -51,6 +51,7 @@ export function costOfCommand(operation: Operation, kv: KvStore): Cost {
     case 'counterAdd':
     case 'counterDelete':
     case 'settings':
+    case 'heapLimit':
     case 'upgrade':
     case 'shardsCreate':
     case 'shardsConfigure':

@@ -9,6 +9,7 @@ import { RecordDamage } from '../../../storage/record.ts';
 import { isShortage } from '../../../storage/shortage.ts';
 import type { GroupStore } from '../../../storage/types.ts';
 import { emptyMachine, loadMachine, type LoadOptions } from '../load-machine.ts';
+import type { ReplicaOptions } from '../replica-options.ts';
 import type { StateTrust } from './state-trust.ts';
 import { describeDamage } from './verified-snapshot.ts';
 
@@ -20,20 +21,20 @@ export class DamageReporter {
   current: () => Machine | null = () => null;
   readonly #store: GroupStore;
   readonly #trust: StateTrust;
-  readonly #stepWork: number | undefined;
+  readonly #options: LoadOptions;
   #lastError: Error | null = null;
 
-  constructor(store: GroupStore, trust: StateTrust, stepWork: number | undefined) {
+  constructor({ store, trust, name, heapBytes, slicing }: ReplicaOptions) {
     this.#store = store;
     this.#trust = trust;
-    this.#stepWork = stepWork;
+    this.#options = { name, heapBytes, stepWork: slicing?.stepWork };
   }
 
   /** Loads a machine that reports to this object. */
   load(options: Pick<LoadOptions, 'turn' | 'isLenient'> = {}): Promise<Machine> {
     return loadMachine(this.#store, {
+      ...this.#options,
       ...options,
-      stepWork: this.#stepWork,
       damaged: (machine, key, error, owner) => {
         if (machine === this.current()) this.#recordDamaged(key, error, owner);
       },

@@ -12,6 +12,7 @@ import { events } from './events.ts';
 import { changingVoters, fleets } from './fleets.ts';
 import { flows } from './flows.ts';
 import { gossip } from './gossip.ts';
+import { heap } from './heap.ts';
 import { kit } from './kit.ts';
 import { machine } from './machine.ts';
 import { members } from './members.ts';
@@ -35,6 +36,7 @@ export const DEFECTS: readonly Defect[] = [
   ...reads,
   ...membership,
   ...machine,
+  ...heap,
   ...nested,
   ...storage,
   ...replica,

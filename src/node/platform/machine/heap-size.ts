@@ -1,0 +1,64 @@
+/**
+ * Finds the size of the heap in which long-lived objects can stay: V8's old generation. Node.js
+ * tells only its sum with the young generation, which may be the larger part.
+ */
+import { getHeapStatistics } from 'node:v8';
+import { resourceLimits, type ResourceLimits } from 'node:worker_threads';
+import { MEMORY_LIMIT_BYTES } from './default-budget.ts';
+
+const MIB = 1024 * 1024;
+/** The young generation has three spaces. By default, each has a 32nd of the old generation. */
+const YOUNG_SPACES = 3;
+const OLD_PER_SPACE = 32;
+const MAX_SPACE_MIB = 64;
+/** V8 gives a heap of up to this size the smallest spaces. */
+const SMALL_HEAP_MIB = 259;
+/** Memory of a member outside of its heap: this part, but at most this much. */
+const OUTSIDE_PART = 0.25;
+const MAX_OUTSIDE_BYTES = 512 * MIB;
+
+export interface HeapFacts {
+  /** Options of Node.js, later ones last. */
+  readonly flags: string;
+  /** Limit of both generations. */
+  readonly heapLimitBytes: number;
+  /** Limits of a worker thread. The flags of its process override them, but do not change them. */
+  readonly worker: ResourceLimits;
+  /** Memory of the container or machine. */
+  readonly memoryBytes: number;
+}
+
+/** Returns the size of the old generation, or less if the memory could not hold it. */
+export function heapSizeBytes(facts: HeapFacts = ownFacts()): number {
+  const { flags, heapLimitBytes, worker, memoryBytes } = facts;
+  const limitMib = heapLimitBytes / MIB;
+  const percent = flagValue(flags, 'max-old-space-size-percentage');
+  const givenMib = percent === undefined ? flagValue(flags, 'max-old-space-size') : (percent * memoryBytes) / 100 / MIB;
+  const { maxOldGenerationSizeMb: workerMib = 0, maxYoungGenerationSizeMb: workerYoungMib = 0 } = worker;
+  const youngMib = YOUNG_SPACES * (flagValue(flags, 'max-semi-space-size') ?? defaultSpaceMib(limitMib));
+  const oldMib = givenMib ?? (workerMib + workerYoungMib === limitMib ? workerMib : limitMib - youngMib);
+  const insideBytes = memoryBytes - Math.min(OUTSIDE_PART * memoryBytes, MAX_OUTSIDE_BYTES);
+  return Math.floor(Math.min(oldMib, limitMib, insideBytes / MIB)) * MIB;
+}
+
+function defaultSpaceMib(limitMib: number): number {
+  if (limitMib <= SMALL_HEAP_MIB) return 1;
+  return Math.min(MAX_SPACE_MIB, 2 ** Math.ceil(Math.log2(limitMib / (OLD_PER_SPACE + YOUNG_SPACES))));
+}
+
+/** A value of 0 stands for the default. */
+function flagValue(flags: string, name: string): number | undefined {
+  const values = flags.replaceAll('_', '-').matchAll(new RegExp(`-${name}[= ]"?([\\d.]+)`, 'gu'));
+  return Number([...values].at(-1)?.[1]) || undefined;
+}
+
+function ownFacts(): HeapFacts {
+  // The heap of Bun has no limit.
+  const isBun = 'bun' in process.versions;
+  return {
+    flags: isBun ? '' : `${process.env['NODE_OPTIONS'] ?? ''} ${process.execArgv.join(' ')}`,
+    heapLimitBytes: isBun ? Infinity : getHeapStatistics().heap_size_limit,
+    worker: isBun ? {} : (resourceLimits ?? {}),
+    memoryBytes: MEMORY_LIMIT_BYTES,
+  };
+}

@@ -1,0 +1,66 @@
+/**
+ * Relates the heap of a member to the state that it can hold (ADR 0086). Pure. Unlike the counts of
+ * the state, these numbers may change in any release, because only the leader's result is
+ * replicated.
+ */
+import { KvorumError } from '../../errors.ts';
+import { PEAK_PART } from '../../kv/heap-room.ts';
+import { CACHE_BYTES } from '../../kv/versions/value-cache.ts';
+
+const MIB = 1024 * 1024;
+/** Heap of a member with an empty store. */
+const BASE_BYTES = 28 * MIB;
+/**
+ * Part of the heap that a member fills. It needs the rest to build its index at a start, for the
+ * requests in progress, and for garbage: V8 ends a process whose collections free too little.
+ */
+const FILLED_PART = 0.86;
+/** Part of the heap up to which a member tries to start. */
+const LOADED_PART = 0.95;
+const CACHE_PART = 1 / 16;
+
+/** Returns the limit of the state that suits a heap. */
+export function limitFor(heapBytes: number): number {
+  return Math.max(MIB, Math.floor(FILLED_PART * heapBytes - BASE_BYTES));
+}
+
+/**
+ * Returns the largest state that a member with this heap loads. Never below the peak of its limit.
+ */
+export function capacityOf(heapBytes: number): number {
+  return Math.max(PEAK_PART * limitFor(heapBytes), LOADED_PART * heapBytes - BASE_BYTES);
+}
+
+export function cacheBytesFor(heapBytes: number): number {
+  return Math.min(CACHE_BYTES, CACHE_PART * heapBytes);
+}
+
+/**
+ * Returns the limit that a cluster should have; 0 for none. `heaps`: those of all members, null if
+ * unknown. `stateBytes`: the heap that its state takes.
+ *
+ * An unknown member may have the smallest heap, so it keeps the limit from rising. A member that
+ * cannot hold the state stops anyway, so it does not lower the limit and stop the writes of all.
+ */
+export function planLimit(current: number, heaps: readonly (number | null)[], stateBytes: number): number {
+  const known = heaps.filter((heap) => heap !== null);
+  const present = current === 0 ? Infinity : current;
+  const least = (some: readonly number[]): number => Math.min(...some.map(limitFor));
+  const lowered = Math.min(present, least(known.filter((heap) => capacityOf(heap) >= stateBytes)));
+  const planned = known.length === heaps.length ? Math.max(lowered, least(known)) : lowered;
+  return planned === Infinity ? 0 : planned;
+}
+
+/** Returns the error of a member whose heap cannot hold a state. */
+export function heapTooSmall(name: string, heapBytes: number, stateBytes: number): KvorumError {
+  const mib = (bytes: number): number => Math.ceil(bytes / MIB);
+  // With room for new keys.
+  const neededMib = mib((1.1 * stateBytes + BASE_BYTES) / FILLED_PART);
+  const memoryMib = Math.ceil(Math.max(neededMib / 0.75, neededMib + 384));
+  return new KvorumError(
+    'ERR_CONFIG',
+    `the heap of ${name} is too small: it has ${mib(heapBytes)} MiB, and the stored keys take ${mib(stateBytes)} MiB. ` +
+      `Give it ${memoryMib} MiB of memory, and start it with NODE_OPTIONS=--max-old-space-size=${neededMib}`,
+    { details: { heapBytes, neededHeapBytes: neededMib * MIB } },
+  );
+}
