@@ -19,13 +19,13 @@ const [KEYS_AT_ONCE, KEY_LENGTH] = [50, 900];
 const BATCH_BYTES = KEYS_AT_ONCE * (136 + KEY_LENGTH);
 const SEEDS = Array.from({ length: IS_THOROUGH ? 40 : 2 }, (_, at) => 100 * TEST_SEED + at);
 
-async function start(seed: number, isOld = false) {
+async function start(seed: number, isOld = false, logKeepBytes = 64 * 1024) {
   const heaps = new Map(HEAPS.map((heap, at) => [`n${at + 1}`, heap]));
   const old = new Set(isOld ? heaps.keys() : []);
   const replicas = new Map<string, Replica>();
   const cluster = new SimCluster({
     seed,
-    limits: { logKeepBytes: 64 * 1024 },
+    limits: { logKeepBytes },
     platform: ({ name }, platform) => ({
       ...platform,
       ...(old.has(name) ? { featureLevel: HEAP_LIMIT_FEATURE_LEVEL - 1 } : { heapBytes: heaps.get(name) }),
@@ -127,9 +127,10 @@ test('a node whose heap cannot hold the state says what it needs, and does not s
   heaps.set('n1', 31 * MIB).set('n4', 31 * MIB);
   await cluster.run(cluster.node('n1').close());
   for (const node of [cluster.node('n1'), cluster.add('n4')]) {
+    replicas.delete(node.name);
     void node.start();
     await cluster.until(() => node.failure !== null, `${node.name} gives up`);
-    expect(node.failure).toMatchObject(advice);
+    expect([node.failure, replicas.has(node.name)]).toMatchObject([advice, false]);
   }
   await cluster.advance('5s');
   expect(limit()).toBe(limitFor(36 * MIB));
@@ -137,7 +138,7 @@ test('a node whose heap cannot hold the state says what it needs, and does not s
 });
 
 test('a member that returns with a small heap stops before the log fills it', async () => {
-  const { cluster, fill, heaps, restart } = await start(1);
+  const { cluster, fill, heaps, restart } = await start(1, false, 64 * MIB);
   for (const name of heaps.keys()) await restart(name, 36 * MIB);
   await cluster.advance('1s');
   const node = cluster.node('n1');
@@ -147,4 +148,18 @@ test('a member that returns with a small heap stops before the log fills it', as
   void node.start();
   await cluster.until(() => node.failure !== null, 'n1 gives up');
   expect(node.failure).toMatchObject({ code: 'ERR_CONFIG', details: { heapBytes: 31 * MIB } });
+});
+
+test('before the upgrade is finished, members only warn', async () => {
+  const { cluster, write, restart, limit } = await start(1, true);
+  const warnings: unknown[] = [];
+  const logger = { debug() {}, info() {}, error() {}, warn: (_: unknown, text: unknown) => warnings.push(text) };
+  for (const node of cluster.nodes) {
+    node.options = { ...node.options, logger };
+    await restart(node.name, HEAPS[0]!);
+  }
+  for (let bytes = 0; bytes < limitFor(HEAPS[0]!); bytes += BATCH_BYTES) expect(await write()).toBeNull();
+  await cluster.advance('2s');
+  const advice = expect.stringContaining('kvorum upgrade --finish');
+  expect([limit(), warnings.filter((text) => String(text).includes('heap'))]).toEqual([0, [advice, advice, advice]]);
 });
