@@ -95,8 +95,8 @@ export const machine = inArea('machine', [
     name: 'restart-forgets-what-is-due',
     file: HISTORY,
     about: 'Compaction depends on the history alone: replicas stay equal byte by byte, restarts included.',
-    find: 'if (version.older !== null) this.#superseding.push(version);\n        this.#bytes',
-    replace: 'this.#bytes',
+    find: 'for (const version of versions.slice(from, to)) this.#count(version);',
+    replace: 'for (const version of versions.slice(from, to)) this.#count(version);\n      this.#superseding = [];',
   },
   {
     name: 'digest-not-restored',
