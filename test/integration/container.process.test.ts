@@ -62,8 +62,8 @@ test(
 
     const [httpPort] = await freePorts(1);
     const environment = Object.fromEntries(
-      instruction('ENV')
-        .split(' ')
+      [...DOCKERFILE.matchAll(/^ENV (.*)$/gmu)]
+        .flatMap(([, pairs]) => pairs!.split(' '))
         .map((pair) => pair.split('=') as [string, string]),
     );
     const [, command] = /ln -s (\S+)/.exec(DOCKERFILE)!;
