@@ -193,6 +193,11 @@ export interface Leases {
   /** Renews the lease for its full TTL. Rejects ERR_LEASE_NOT_FOUND if it has ended. */
   renew(id: string, options?: CallOptions): Promise<LeaseAnswer>;
   /**
+   * @internal `canWait`: no other renewal waits for the response, so this one may wait to share a
+   * log entry. Members before 0.9.0 ignore it.
+   */
+  renew(id: string, options?: CallOptions & { readonly canWait?: boolean | undefined }): Promise<LeaseAnswer>;
+  /**
    * Ends the lease, deletes its keys and releases its locks at once. `deleted` counts the keys. If
    * the lease belongs to an instance of a shard space, the instance leaves instead, and the lease
    * ends when its shards are released. Rejects ERR_LEASE_NOT_FOUND.

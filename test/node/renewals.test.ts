@@ -31,7 +31,7 @@ function leases(count: number, ttlMs = TTL_MS, node = member): Promise<string[]>
 /** Resolves with the virtual time that the renewal took. */
 async function renew(id: string, timeoutMs?: number): Promise<number> {
   const start = cluster.now;
-  await member.call((node) => node.leases.renew(id, { timeoutMs }));
+  await member.call((node) => node.leases.renew(id, { timeoutMs, canWait: true }));
   return cluster.now - start;
 }
 
@@ -73,9 +73,33 @@ describe('while many renewals arrive', () => {
     expect(entries).toBeLessThan(25);
   });
 
+  it('a caller that renews its leases one after the other does not wait', async () => {
+    const [own, ids] = [await leases(50), await leases(340)];
+    await cluster.advance(5000);
+    const loop = async (): Promise<number> => {
+      const start = cluster.now;
+      for (const id of own) await member.call((node) => node.leases.renew(id));
+      return cluster.now - start;
+    };
+    const looping = loop();
+    await crowd(ids);
+    expect(await cluster.run(looping)).toBeLessThan(50 * 6);
+  });
+
+  it('the handles of clients share entries', async () => {
+    const client = cluster.client();
+    const grants = Array.from({ length: 40 }, () => client.lease({ ttl: TTL_MS }));
+    while (grants.length < 340) {
+      grants.push(client.lease({ ttl: TTL_MS }));
+      await cluster.advance(3);
+    }
+    await cluster.run(Promise.all(grants));
+    await cluster.advance(6000);
+    expect(await entriesOf(() => cluster.advance(5000))).toBeLessThan(40);
+  });
+
   it.each([
     ['more than half of the TTL is used', () => leases(140), 7600],
-    ['the lease was renewed a moment ago', () => leases(140), 300],
     ['the last renewal went through another node', () => leases(140, TTL_MS, cluster.leader!), 5000],
   ])('a renewal does not wait if %s', async (_, grant, ageMs) => {
     const ids = await grant();

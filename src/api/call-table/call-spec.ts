@@ -96,6 +96,7 @@ export interface OptionTypes {
   readonly watch: WatchOptions;
   readonly nestedTxn: MutationOptions & StateOptions;
   readonly grant: GrantOptions;
+  readonly renew: OptionsOf<Leases['renew']>;
   readonly leaseList: OptionsOf<Leases['list']>;
   readonly lock: LockOptions;
   readonly lockList: OptionsOf<Locks['list']>;

@@ -17,7 +17,7 @@ export const ROUTED_GROUPS = {
     renew: {
       number: 33,
       takes: ['lease'],
-      options: 'call',
+      options: 'renew',
       isPriority: true,
       http: 'POST /v1/leases/{id}/renew',
       returns: LEASE,

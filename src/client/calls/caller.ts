@@ -512,7 +512,7 @@ export class Caller {
           },
           async (transport, attempt) => {
             const sentAt = this.environment.now();
-            return { ...(await transport.call('leases', 'renew', [id], attempt)), sentAt };
+            return { ...(await transport.call('leases', 'renew', [id, { canWait: true }], attempt)), sentAt };
           },
         ),
       revoke: (id) => this.#revoke(id),

@@ -87,7 +87,7 @@ export class LeaseHandle implements Lease {
       what: `lease ${id}`,
       lostCode: 'ERR_LEASE_NOT_FOUND',
       ...life,
-      renew: (deadline, signal) => context.renew(this.ttlMs, deadline, signal, renewalOf(id)),
+      renew: (deadline, signal) => context.renew(this.ttlMs, deadline, signal, renewalOf(id, true)),
       onEnd: () => {
         if (!this.#isClosing) this.#forget();
       },
@@ -269,8 +269,8 @@ export function openLease(context: ClientContext, options: LeaseOptions): Promis
   });
 }
 
-function renewalOf(id: string): Send<LeaseAnswer> {
-  return (transport, attempt) => transport.call('leases', 'renew', [id], attempt);
+function renewalOf(id: string, canWait = false): Send<LeaseAnswer> {
+  return (transport, attempt) => transport.call('leases', 'renew', [id, { canWait }], attempt);
 }
 
 /** Rejects as every write. */

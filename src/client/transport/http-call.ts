@@ -19,7 +19,8 @@ export function requestOf(spec: RegularSpec, args: readonly unknown[]): HttpRequ
     if (typeof value === 'function' || typeof value === 'symbol' || (typeof value === 'object' && name !== 'owner')) {
       throw invalidOption(name, 'has another type');
     }
-    if (name !== spec.takes[0]) fields[nameInHttp(name)] = value;
+    // Nodes refuse an unknown field, and HTTP has none for `canWait`.
+    if (name !== spec.takes[0] && name !== 'canWait') fields[nameInHttp(name)] = value;
   }
   return method === 'POST' ? { method, path, json: fields } : { method, path: path + queryOf(fields as Query) };
 }

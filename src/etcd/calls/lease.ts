@@ -1,4 +1,6 @@
 /** The Lease service. */
+import { performance } from 'node:perf_hooks';
+
 import type { LeaseAnswer } from '../../api/coordination.ts';
 import { etcdCallsOf } from '../../api/etcd-calls.ts';
 import { MAX_PAGE } from '../../api/limits.ts';
@@ -15,6 +17,8 @@ const MIN_TTL_SECONDS = 2;
 const MAX_TTL_SECONDS = 9_000_000_000;
 /** Limit on the renewals of one stream that wait for their commit. */
 const MAX_PENDING_RENEWALS = 1024;
+/** Time without a renewal after which the next renewal of a connection may wait for others. */
+const PAUSE_MS = 1000;
 /** Memory of an item of a list of keys or leases, besides its key. */
 const LISTED_BYTES = 64;
 
@@ -57,7 +61,8 @@ async function keepAlive(
     for await (const { ID } of requests) {
       // The lease was alive at the revision of its header, so the header precedes the renewal.
       const header = call.header();
-      const renewal = unlessEnded<LeaseAnswer>(call.node.leases.renew(leaseIdOf(ID), { timeoutMs: call.timeoutMs }));
+      const options = { timeoutMs: call.timeoutMs, canWait: isAfterPause(call.connection) };
+      const renewal = unlessEnded<LeaseAnswer>(call.node.leases.renew(leaseIdOf(ID), options));
       answered = Promise.all([renewal, answered]).then(async ([lease]) => {
         if (!call.send({ header, ID, TTL: secondsOf(lease?.ttlMs ?? 0) })) await call.drained();
         pending--;
@@ -69,6 +74,20 @@ async function keepAlive(
     await answered;
   };
   await Promise.race([read(), failure.promise]);
+}
+
+/** Time of the last renewal of each connection. */
+const renewedAt = new WeakMap<object, number>();
+
+/**
+ * Notes a renewal, and returns whether its connection has paused before it. A client of etcd cannot
+ * say that a renewal may wait. But if it renews in a loop, only the first renewal follows a pause.
+ */
+function isAfterPause(connection: object): boolean {
+  const now = performance.now();
+  const last = renewedAt.get(connection) ?? now;
+  renewedAt.set(connection, now);
+  return now - last >= PAUSE_MS;
 }
 
 async function timeToLive(

@@ -1,4 +1,5 @@
 /** Calls for leases. */
+import type { OptionTypes } from '../../api/call-table/call-spec.ts';
 import { MAX_PAGE } from '../../api/limits.ts';
 import { MAX_LIFE, MIN_LENT_TTL_MS } from '../../api/shared-leases.ts';
 import { invalid, KvorumError } from '../../errors.ts';
@@ -25,7 +26,7 @@ import type { GrantOptions, LeaseAnswer, LeaseInfo, Leases, MutationOptions, Wri
 import { VisibleDetails } from './access/visible-details.ts';
 import type { Lessor } from './lessor.ts';
 import type { Renewals } from './renewals.ts';
-import type { CallOptions, StateOptions } from '../../api/calls.ts';
+import type { StateOptions } from '../../api/calls.ts';
 import { TtlLeases } from './ttl-leases.ts';
 
 /**
@@ -101,7 +102,7 @@ export class LeaseApi implements Leases {
     return { ...written(result), id: result.id, ttlMs: result.ttlMs };
   }
 
-  async renew(id: string, options: CallOptions = {}): Promise<LeaseAnswer> {
+  async renew(id: string, options: OptionTypes['renew'] = {}): Promise<LeaseAnswer> {
     const { leases } = this.#calls.machine.coordinator;
     // This node may not have applied the grant yet.
     if (this.#isAhead(checkLeaseId(id)) || (currentCaller() !== null && !leases.has(id)))
@@ -123,8 +124,8 @@ export class LeaseApi implements Leases {
     throw invalid(`lease ${id} is ${LENT_OWNER}: ${advice}`, { details: { lease: id } });
   }
 
-  async #renew(id: string, options: CallOptions): Promise<LeaseAnswer> {
-    const ttlMs = await this.#renewals.renew(id, checkTimeout(options.timeoutMs));
+  async #renew(id: string, options: OptionTypes['renew']): Promise<LeaseAnswer> {
+    const ttlMs = await this.#renewals.renew(id, checkTimeout(options.timeoutMs), options.canWait === true);
     if (ttlMs === null) throw gone(id);
     return { revision: this.#calls.machine.revision, id, ttlMs };
   }

@@ -5,10 +5,11 @@
  * arrive one by one, and a log entry costs several times as much as a renewal in it. So while many
  * renewals arrive, a routine renewal waits up to 50 ms for others.
  *
- * A rate cannot tell whether there are many: one caller that renews its leases one after the other
- * reaches the same rate, and would wait in vain each time. So the measure is the number of renewals
- * that were recently pending at the same time. That number cannot exceed the number of such
- * callers, and a command leaves as soon as it has that many renewals.
+ * A renewal waits only if its caller permits that. If a caller renews 200 leases one after the
+ * other, the waits would add up to 10 s, and a short lease among them would expire.
+ *
+ * The measure of many is the number of renewals that were recently pending at the same time. A
+ * command leaves as soon as it has that many renewals, because no more are likely to come.
  */
 import { maxHeldMs } from '../../api/call-timing.ts';
 import { Lookahead } from '../../machine/lookahead.ts';
@@ -24,8 +25,6 @@ const MANY = 8;
 const PEAK_PERIOD_MS = 100;
 /** Part of `maxHeldMs` that a renewal waits. It is small, because agents allow no time for it. */
 const PART_OF_MAX_HELD = 0.1;
-/** A lease that is renewed again within this time has a caller that loops, and does not wait. */
-const MIN_AGE_MS = 1000;
 
 export class Renewals {
   readonly #calls: RequestHandler;
@@ -47,16 +46,16 @@ export class Renewals {
    * Resolves with the TTL of the lease, or with null if the lease has ended. Rejects like any other
    * proposed write.
    */
-  async renew(id: string, timeoutMs: number): Promise<number | null> {
+  async renew(id: string, timeoutMs: number, canWait = false): Promise<number | null> {
     const { machine, env } = this.#calls;
     const now = env.now();
     // A follower often has not applied a grant yet, so a missing lease alone means little.
     const isDoubtful = machine.coordinator.leases.has(id) ? !new Lookahead(machine).lasts(id) : machine.isApplying;
     const peak = this.#countArrival(now);
-    const expectsMore = peak >= MANY && this.#batch.gathered + 1 < peak;
+    const expectsMore = canWait && peak >= MANY && this.#batch.gathered + 1 < peak;
     const ttlMs = await (isDoubtful
       ? this.#doubtful.add(id, timeoutMs)
-      : this.#batch.add(id, timeoutMs, expectsMore ? this.#canWait(id, timeoutMs, now) : 0));
+      : this.#batch.add(id, timeoutMs, expectsMore ? this.#waitMs(id, timeoutMs, now) : 0));
     if (ttlMs !== null) this.#lessor.renewed(id, now);
     return ttlMs;
   }
@@ -72,10 +71,10 @@ export class Renewals {
   }
 
   /** Milliseconds that a renewal can wait. None unless half of the TTL is certain to be left. */
-  #canWait(id: string, timeoutMs: number, now: number): number {
+  #waitMs(id: string, timeoutMs: number, now: number): number {
     const ttlMs = this.#calls.machine.coordinator.leases.recordOf(id)?.ttlMs ?? 0;
     const ageMs = this.#lessor.maxAgeMs(id, now);
-    if (ageMs < MIN_AGE_MS || ageMs > ttlMs / 2) return 0;
+    if (ageMs > ttlMs / 2) return 0;
     return maxHeldMs(ttlMs, timeoutMs) * PART_OF_MAX_HELD;
   }
 }

@@ -217,6 +217,7 @@ export const OPTIONS = {
   },
   grant: { ...MUTATION, ...decodersOf(OPTION_FIELDS.grant) },
   state: STATE,
+  renew: { ...CALL, canWait: boolean },
   leaseList: { ...STATE, after: text },
   lockList: { ...STATE, prefix: text, after: text },
   page: { ...STATE, after: text, limit: number },

@@ -200,6 +200,7 @@ export class HandlerClient {
       signal,
       caller,
       address: undefined,
+      connection: this,
       isSecure: false,
       get isAbandoned() {
         return signal.aborted;

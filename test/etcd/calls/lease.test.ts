@@ -1,5 +1,6 @@
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 
+import { Renewals } from '../../../src/node/api/renewals.ts';
 import { HandlerClient, startCluster, until } from './handler-client.ts';
 
 test('a lease gets at least 2 s, and lives as long as it is renewed', async () => {
@@ -31,6 +32,21 @@ test('3,000 renewals of a stream share a few commits, and are answered in order'
   // One commit for each renewal would take 30 s of simulated time.
   await until(cluster, () => stream.responses.length === ids.length, 'all answers', 1000);
   expect(stream.responses.map(({ ID, TTL }) => [ID, TTL])).toEqual(ids.map((ID) => [ID, ID === 5n ? 60 : 0]));
+});
+
+test('a renewal may wait for others only after a pause of its connection', async () => {
+  const cluster = await startCluster();
+  vi.spyOn(performance, 'now').mockImplementation(() => cluster.now);
+  const client = new HandlerClient(cluster);
+  const renew = vi.spyOn(Renewals.prototype, 'renew');
+  const { ID } = await client.call('LeaseGrant', { TTL: 60 });
+  for (const pauseMs of [0, 5000, 900, 0, 1000]) {
+    await cluster.advance(pauseMs);
+    const stream = client.stream('LeaseKeepAlive');
+    stream.write({ ID });
+    await until(cluster, () => stream.responses.length === 1, 'the answer');
+  }
+  expect(renew.mock.calls.map(([, , canWait]) => canWait)).toEqual([false, true, false, false, true]);
 });
 
 test('a renewal without a leader ends the stream, and never reports the lease as ended', async () => {

@@ -29,14 +29,14 @@ export const renewals = inArea('replica', [
     name: 'old-lease-waits',
     file: RENEWALS,
     about: 'A renewal waits only if half of the TTL is left.',
-    find: ' || ageMs > ttlMs / 2',
-    replace: '',
+    find: 'ageMs > ttlMs / 2',
+    replace: 'ageMs > ttlMs',
   },
   {
     name: 'looping-renewal-waits',
     file: RENEWALS,
-    about: 'A caller that renews a lease in a loop does not wait.',
-    find: 'ageMs < MIN_AGE_MS || ',
+    about: 'A renewal waits only if its caller permits that.',
+    find: 'canWait && ',
     replace: '',
   },
   {
