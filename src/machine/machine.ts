@@ -689,6 +689,11 @@ export class Machine {
       throw new KvorumError('ERR_DATA_VERSION', `The state has a record of unknown kind ${key[0] ?? 'none'}`);
   }
 
+  /** Stored limit of the heap, once `restore` has read it; 0 for none. */
+  get restoredHeapLimitBytes(): number {
+    return this.#restoredMeta?.heapLimitBytes ?? 0;
+  }
+
   /** Sum of the records that `restore` has read. Known before `restored` relies on them. */
   get restoredSum(): number {
     const meta = this.#restoredMeta;

@@ -32,6 +32,7 @@ export function openReplica(options: OpenReplicaOptions): Promise<Replica> {
     budget: runtime.budget,
     name,
     heapBytes: runtime.platform.heapBytes ?? Infinity,
+    warn: (message) => logger.warn({}, message),
     slicing: runtime.platform.slicing,
     send: (to, channel, parts) => transport.send(to, channel, parts),
     wake: () => loop.wake(),

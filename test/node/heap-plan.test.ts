@@ -24,6 +24,9 @@ test.for([
   { flags: '--max-old-space-size=64 --max-old-space-size-percentage=6.25', limit: 1216, memory: 16_384, size: 1024 },
   { flags: '', limit: 492, worker: WORKER, memory: 65_536, size: 300 },
   { flags: '--max-heap-size=160', limit: 160, worker: WORKER, memory: 65_536, size: 157 },
+  { flags: '--max-old-space-size=64', limit: 4288, memory: 65_536, size: 4096 },
+  { flags: '--max-old-space-size=8192', limit: 4288, memory: 65_536, size: 4096 },
+  { flags: '--max-old-space-size=32', limit: 224, memory: 65_536, size: Infinity },
   { flags: '', limit: Infinity, memory: 8192, size: 7680 },
 ])('a heap of $limit MiB with "$flags" in $memory MiB holds $size MiB', ({ flags, limit, worker, memory, size }) => {
   expect(heapSizeBytes({ flags, heapLimitBytes: limit * MIB, worker: worker ?? {}, memoryBytes: memory * MIB })).toBe(
@@ -38,7 +41,7 @@ test('the limit suits each member that can hold the state, rises only if all are
     const current = earlier === null ? 0 : limitFor(earlier);
     const planned = planLimit(current, heaps, stateMib * MIB);
     const known = heaps.filter((each) => each !== null);
-    const holders = known.filter((each) => capacityOf(each) >= stateMib * MIB);
+    const holders = known.filter((each) => current === 0 || capacityOf(each) >= stateMib * MIB);
     for (const each of holders) expect(planned).toBeLessThanOrEqual(limitFor(each));
     expect([current, ...known.map(limitFor)]).toContain(planned);
     if (known.length < heaps.length && current > 0) expect(planned).toBeLessThanOrEqual(current);

@@ -7,7 +7,7 @@ import { put } from '../../src/client/index.ts';
 import { KvorumError } from '../../src/errors.ts';
 import { newKeysBytesOf } from '../../src/kv/heap-room.ts';
 import { HEAP_LIMIT_FEATURE_LEVEL } from '../../src/machine/feature-level.ts';
-import { limitFor } from '../../src/node/replica/heap-plan.ts';
+import { capacityOf, limitFor } from '../../src/node/replica/heap-plan.ts';
 import type { Replica } from '../../src/node/replica/replica.ts';
 import { SimCluster } from '../../src/testing/sim-cluster.ts';
 import { IS_THOROUGH, TEST_SEED } from '../support/seed.ts';
@@ -162,4 +162,23 @@ test('before the upgrade is finished, members only warn', async () => {
   await cluster.advance('2s');
   const advice = expect.stringContaining('kvorum upgrade --finish');
   expect([limit(), warnings.filter((text) => String(text).includes('heap'))]).toEqual([0, [advice, advice, advice]]);
+});
+
+test('a member that has held more than its capacity starts again, before and after the upgrade', async () => {
+  const { cluster, write, restart, limit } = await start(1, true);
+  for (let bytes = 0; bytes < capacityOf(HEAPS[0]!); bytes += BATCH_BYTES) expect(await write()).toBeNull();
+  const warnings: unknown[] = [];
+  const logger = { debug() {}, info() {}, error() {}, warn: (_: unknown, text: unknown) => warnings.push(text) };
+  const small = cluster.node('n1');
+  await cluster.run(small.close());
+  small.options = { ...small.options, logger };
+  for (const name of ['n1', 'n2', 'n3']) await restart(name, name === 'n1' ? HEAPS[0]! : 64 * MIB);
+  expect(warnings).toContainEqual(expect.stringMatching(/may exhaust the memory.*--max-old-space-size=\d+$/u));
+  await cluster.advance('2s');
+  await cluster.run(cluster.leader!.call(({ members }) => members.upgrade()));
+  await cluster.advance('2s');
+  await cluster.run(small.close());
+  await restart('n1', HEAPS[0]!);
+  await cluster.advance('2s');
+  expect([limit(), small.failure, (await write())?.code]).toEqual([limitFor(HEAPS[0]!), null, 'ERR_QUOTA']);
 });

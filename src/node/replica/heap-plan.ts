@@ -31,6 +31,14 @@ export function capacityOf(heapBytes: number): number {
   return Math.max(PEAK_PART * limitFor(heapBytes), LOADED_PART * heapBytes - BASE_BYTES);
 }
 
+/**
+ * Whether a member tries to load a state that exceeds its capacity. The capacity is an estimate,
+ * and without a limit for a larger heap, this heap may well have held the state before.
+ */
+export function isWorthLoading(heapBytes: number, stateBytes: number, limitBytes: number): boolean {
+  return limitBytes <= limitFor(heapBytes) && stateBytes <= heapBytes - BASE_BYTES / 2;
+}
+
 export function cacheBytesFor(heapBytes: number): number {
   return Math.min(CACHE_BYTES, CACHE_PART * heapBytes);
 }
@@ -41,12 +49,13 @@ export function cacheBytesFor(heapBytes: number): number {
  *
  * An unknown member may have the smallest heap, so it keeps the limit from rising. A member that
  * cannot hold the state stops anyway, so it does not lower the limit and stop the writes of all.
+ * But the first limit suits every member, because each has worked without a limit.
  */
 export function planLimit(current: number, heaps: readonly (number | null)[], stateBytes: number): number {
   const known = heaps.filter((heap) => heap !== null);
   const present = current === 0 ? Infinity : current;
   const least = (some: readonly number[]): number => Math.min(...some.map(limitFor));
-  const lowered = Math.min(present, least(known.filter((heap) => capacityOf(heap) >= stateBytes)));
+  const lowered = Math.min(present, least(known.filter((heap) => current === 0 || capacityOf(heap) >= stateBytes)));
   const planned = known.length === heaps.length ? Math.max(lowered, least(known)) : lowered;
   return planned === Infinity ? 0 : planned;
 }

@@ -6,7 +6,7 @@ import { Machine } from '../../machine/machine.ts';
 import { checkSum } from '../../machine/state-sum.ts';
 import { RecordDamage } from '../../storage/record.ts';
 import type { GroupStore, StateStore } from '../../storage/types.ts';
-import { cacheBytesFor, capacityOf, heapTooSmall, limitFor } from './heap-plan.ts';
+import { cacheBytesFor, capacityOf, heapTooSmall, isWorthLoading, limitFor } from './heap-plan.ts';
 
 /** Records that are read between two looks at the heap. */
 const RECORDS_AT_ONCE = 256;
@@ -16,6 +16,8 @@ export interface LoadOptions {
   readonly name?: string | undefined;
   /** Size of the heap. Default: any size. */
   readonly heapBytes?: number | undefined;
+  /** Called before an attempt to load a state that may exhaust the heap. */
+  readonly warn?: ((message: string) => void) | undefined;
   readonly stepWork?: number | undefined;
   /** Waited for between the steps that build the index, on a node that is running. */
   readonly turn?: () => Promise<void>;
@@ -28,18 +30,42 @@ export interface LoadOptions {
   readonly isLenient?: boolean;
 }
 
+/** A state that was only counted: the heap that it takes, and its stored limit. */
+interface Excess {
+  readonly stateBytes: number;
+  readonly limitBytes: number;
+}
+
 /**
  * Rejects with ERR_CORRUPT if a record is damaged, missing or superfluous, and with ERR_CONFIG if
  * the heap is too small.
  */
 export async function loadMachine({ state }: GroupStore, options: LoadOptions = {}): Promise<Machine> {
-  const { isLenient = false, name = 'this process', heapBytes = Infinity } = options;
+  const { name = 'this process', heapBytes = Infinity } = options;
+  let machine = await readRecords(state, options, capacityOf(heapBytes));
+  while (!(machine instanceof Machine)) {
+    const error = heapTooSmall(name, heapBytes, machine.stateBytes);
+    if (!isWorthLoading(heapBytes, machine.stateBytes, machine.limitBytes)) throw error;
+    options.warn?.(`loading the keys may exhaust the memory: ${error.message}`);
+    machine = await readRecords(state, options, Infinity);
+  }
+  const { flushed } = state;
+  // Comes first, since the tables of an incomplete state may contradict each other in any way.
+  checkSum(machine.restoredSum, flushed);
+  for (const steps = machine.restoredInSteps(); steps.next().done !== true;) await options.turn?.();
+  if (machine.appliedIndex === flushed.index) return machine;
+  const message = `the records of the state are at log index ${machine.appliedIndex}, but its position is ${flushed.index}`;
+  throw new KvorumError('ERR_CORRUPT', message);
+}
+
+/** Restores the records into a machine. If they need more than `maxBytes`, it only counts them. */
+async function readRecords(state: StateStore, options: LoadOptions, maxBytes: number): Promise<Machine | Excess> {
+  const { isLenient = false, heapBytes = Infinity } = options;
   let machine = createMachine(state, options);
-  /** Heap of the records that were only counted, because they do not fit. */
-  let excessBytes = 0;
-  let count = 0;
+  let [excessBytes, limitBytes, count] = [0, 0, 0];
   const countExcess = (): void => {
-    if (machine.heapBytes <= (excessBytes === 0 ? capacityOf(heapBytes) : limitFor(heapBytes) / 8)) return;
+    limitBytes ||= machine.restoredHeapLimitBytes;
+    if (machine.heapBytes <= (excessBytes === 0 ? maxBytes : limitFor(heapBytes) / 8)) return;
     excessBytes += machine.heapBytes;
     machine = createMachine(state, options);
   };
@@ -56,14 +82,7 @@ export async function loadMachine({ state }: GroupStore, options: LoadOptions = 
     { hasOwnChecksum: isHistoryKey, isLenient },
   );
   countExcess();
-  if (excessBytes > 0) throw heapTooSmall(name, heapBytes, excessBytes + machine.heapBytes);
-  const { flushed } = state;
-  // Comes first, since the tables of an incomplete state may contradict each other in any way.
-  checkSum(machine.restoredSum, flushed);
-  for (const steps = machine.restoredInSteps(); steps.next().done !== true;) await options.turn?.();
-  if (machine.appliedIndex === flushed.index) return machine;
-  const message = `the records of the state are at log index ${machine.appliedIndex}, but its position is ${flushed.index}`;
-  throw new KvorumError('ERR_CORRUPT', message);
+  return excessBytes === 0 ? machine : { stateBytes: excessBytes + machine.heapBytes, limitBytes };
 }
 
 /** Returns a machine without records, which stands in for a state that cannot be loaded. */

@@ -35,6 +35,7 @@ export interface ReplicaOptions {
   readonly name?: string;
   /** Size of the heap of this member. Default: any size. */
   readonly heapBytes?: number;
+  readonly warn?: (message: string) => void;
   readonly slicing?: Slicing | undefined;
   send(to: NodeId, channel: Channel, parts: readonly Uint8Array[]): boolean;
   /** Asks the loop for a turn. */

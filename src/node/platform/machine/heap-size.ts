@@ -13,6 +13,8 @@ const OLD_PER_SPACE = 32;
 const MAX_SPACE_MIB = 64;
 /** V8 gives a heap of up to this size the smallest spaces. */
 const SMALL_HEAP_MIB = 259;
+/** In a smaller heap, the node itself takes too large a part for an estimate of the rest. */
+const MIN_HEAP_MIB = 64;
 /** Memory of a member outside of its heap: this part, but at most this much. */
 const OUTSIDE_PART = 0.25;
 const MAX_OUTSIDE_BYTES = 512 * MIB;
@@ -28,15 +30,23 @@ export interface HeapFacts {
   readonly memoryBytes: number;
 }
 
-/** Returns the size of the old generation, or less if the memory could not hold it. */
+/**
+ * Returns the size of the old generation, or less if the memory could not hold it. Returns Infinity
+ * for a heap that is too small to derive a limit from it.
+ */
 export function heapSizeBytes(facts: HeapFacts = ownFacts()): number {
   const { flags, heapLimitBytes, worker, memoryBytes } = facts;
   const limitMib = heapLimitBytes / MIB;
   const percent = flagValue(flags, 'max-old-space-size-percentage');
   const givenMib = percent === undefined ? flagValue(flags, 'max-old-space-size') : (percent * memoryBytes) / 100 / MIB;
   const { maxOldGenerationSizeMb: workerMib = 0, maxYoungGenerationSizeMb: workerYoungMib = 0 } = worker;
-  const youngMib = YOUNG_SPACES * (flagValue(flags, 'max-semi-space-size') ?? defaultSpaceMib(limitMib));
-  const oldMib = givenMib ?? (workerMib + workerYoungMib === limitMib ? workerMib : limitMib - youngMib);
+  const spaceMib = flagValue(flags, 'max-semi-space-size');
+  const youngMib = YOUNG_SPACES * (spaceMib ?? defaultSpaceMib(limitMib));
+  // An application may have changed NODE_OPTIONS for its children. V8 rounds a space up.
+  const maxYoungMib = Math.max(workerYoungMib, YOUNG_SPACES * Math.max(MAX_SPACE_MIB, 2 * (spaceMib ?? 0)));
+  const isInForce = givenMib !== undefined && givenMib < limitMib && limitMib - givenMib <= maxYoungMib;
+  const oldMib = isInForce ? givenMib : workerMib + workerYoungMib === limitMib ? workerMib : limitMib - youngMib;
+  if (oldMib < MIN_HEAP_MIB) return Infinity;
   const insideBytes = memoryBytes - Math.min(OUTSIDE_PART * memoryBytes, MAX_OUTSIDE_BYTES);
   return Math.floor(Math.min(oldMib, limitMib, insideBytes / MIB)) * MIB;
 }

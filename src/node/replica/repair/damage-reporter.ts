@@ -24,10 +24,10 @@ export class DamageReporter {
   readonly #options: LoadOptions;
   #lastError: Error | null = null;
 
-  constructor({ store, trust, name, heapBytes, slicing }: ReplicaOptions) {
+  constructor({ store, trust, name, heapBytes, warn, slicing }: ReplicaOptions) {
     this.#store = store;
     this.#trust = trust;
-    this.#options = { name, heapBytes, stepWork: slicing?.stepWork };
+    this.#options = { name, heapBytes, warn, stepWork: slicing?.stepWork };
   }
 
   /** Loads a machine that reports to this object. */
