@@ -103,8 +103,8 @@ test('the allowed headers of a preflight are those that the client sends, also w
   const headers = { origin: ORIGIN, 'access-control-request-method': 'PUT' };
   const preflight = await send('/v1/kv/a', { method: 'OPTIONS', headers });
   const allowed = String(preflight.headers['access-control-allow-headers']).toLowerCase().split(', ');
-  // Only pages that call the API themselves choose a request id.
-  expect(allowed.toSorted()).toEqual([...sent, 'x-request-id'].toSorted());
+  // Only pages that call the API themselves choose a request id, or the folders of a watch.
+  expect(allowed.toSorted()).toEqual([...sent, 'x-request-id', 'kvorum-folders'].toSorted());
 });
 
 test('a page of another origin is refused', async () => {

@@ -2,7 +2,7 @@
 import type { ShardSpaceOptions } from '../../api/shards.ts';
 import type { Attempt, Stream } from '../transport/api.ts';
 import { queryOf, segment } from '../transport/http-call.ts';
-import type { HttpLink } from '../transport/http-link.ts';
+import { openStream, type HttpLink } from '../transport/http-link.ts';
 import { array, boolean, jsonOf, malformed, number, object, string } from '../transport/wire-json.ts';
 import type { Json } from '../transport/wire-json.ts';
 import type {
@@ -59,7 +59,7 @@ export class ShardRequests {
     { space, idleMs }: { readonly space: string; readonly idleMs: number },
     attempt: Attempt,
   ): Promise<Stream<ShardUpdate>> {
-    return this.#link.stream(spacePath(space), null, idleMs, attempt, ({ data }) => shardUpdate(jsonOf(data)));
+    return openStream(this.#link, spacePath(space), idleMs, attempt, ({ data }) => shardUpdate(jsonOf(data)));
   }
 
   async shardsJoin({ space, ...request }: ShardsJoinRequest, attempt: Attempt): Promise<ShardsJoinAnswer> {

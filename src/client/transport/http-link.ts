@@ -82,6 +82,10 @@ export class HttpLink<A extends HttpAnswer = HttpAnswer> {
     this.#batch = batch;
   }
 
+  currentToken(): string | null {
+    return currentOf(this.#token);
+  }
+
   /**
    * Returns a successful answer of a node, with its body unread.
    *
@@ -108,7 +112,7 @@ export class HttpLink<A extends HttpAnswer = HttpAnswer> {
     const { method, json } = request;
     const headers: Record<string, string> = { accept: 'application/json', ...request.headers };
     if (json !== undefined) headers['content-type'] = 'application/json';
-    const token = currentOf(this.#token);
+    const token = this.currentToken();
     if (token !== null) headers['authorization'] = `Bearer ${token}`;
     const { once, timeoutMs } = attempt;
     if (once !== null && method !== 'GET') {
@@ -186,32 +190,32 @@ export class HttpLink<A extends HttpAnswer = HttpAnswer> {
       if (done) return text;
     }
   }
+}
 
-  /** Opens a stream of server-sent events. `after`: id of the last event that was read. */
-  async stream<T>(
-    path: string,
-    after: string | null,
-    idleMs: number,
-    attempt: Attempt,
-    parse: (event: ServerSentEvent) => T,
-    more: Readonly<Record<string, string>> = {},
-  ): Promise<Stream<T>> {
-    // The request lives as long as the stream. The attempt ends when the stream is open.
-    const request = new AbortController();
-    const abort = (): void => request.abort();
-    attempt.signal.addEventListener('abort', abort, { once: true });
-    if (attempt.signal.aborted) abort();
-    try {
-      const headers = { accept: 'text/event-stream', ...more, ...(after !== null && { 'last-event-id': after }) };
-      const token = currentOf(this.#token);
-      const isOutdated = (): boolean => currentOf(this.#token) !== token;
-      const { body } = await this.send({ method: 'GET', path, headers }, attempt, request.signal);
-      if (body === null) throw malformed('a stream without a body');
-      const { environment } = this;
-      return new EventStream<T>(body, { endpoint: this.base, environment, idleMs, abort, parse, isOutdated });
-    } finally {
-      attempt.signal.removeEventListener('abort', abort);
-    }
+/** Opens a stream of server-sent events. `more`: further headers of the request. */
+export async function openStream<T>(
+  link: HttpLink,
+  path: string,
+  idleMs: number,
+  attempt: Attempt,
+  parse: (event: ServerSentEvent) => T,
+  more?: Readonly<Record<string, string>>,
+): Promise<Stream<T>> {
+  // The request lives as long as the stream. The attempt ends when the stream is open.
+  const request = new AbortController();
+  const abort = (): void => request.abort();
+  attempt.signal.addEventListener('abort', abort, { once: true });
+  if (attempt.signal.aborted) abort();
+  try {
+    const headers = { accept: 'text/event-stream', ...more };
+    const token = link.currentToken();
+    const isOutdated = (): boolean => link.currentToken() !== token;
+    const { body } = await link.send({ method: 'GET', path, headers }, attempt, request.signal);
+    if (body === null) throw malformed('a stream without a body');
+    const { environment } = link;
+    return new EventStream<T>(body, { endpoint: link.base, environment, idleMs, abort, parse, isOutdated });
+  } finally {
+    attempt.signal.removeEventListener('abort', abort);
   }
 }
 

@@ -19,7 +19,7 @@ import type {
   WatchRequest,
 } from './api.ts';
 import { answerOf, queryOf, segment } from './http-call.ts';
-import type { HttpLink } from './http-link.ts';
+import { openStream, type HttpLink } from './http-link.ts';
 import type { ServerSentEvent } from './sse.ts';
 import { txnAnswerStep, txnJson } from './txn-wire.ts';
 import {
@@ -84,8 +84,11 @@ export class OccasionalRequests {
         ? { revision: number(json, 'revision'), events: [], position }
         : batchOfJson(json, position);
     };
-    const headers = folders === undefined ? {} : { 'kvorum-folders': folders };
-    return this.#link.stream(`/v1/watch${queryOf(query)}`, after, idleMs, attempt, parse, headers);
+    const headers = {
+      ...(after !== null && { 'last-event-id': after }),
+      ...(folders !== undefined && { 'kvorum-folders': folders }),
+    };
+    return openStream(this.#link, `/v1/watch${queryOf(query)}`, idleMs, attempt, parse, headers);
   }
 
   async leaseGet(id: string, attempt: Attempt): Promise<LeaseInfo> {
@@ -111,7 +114,7 @@ export class OccasionalRequests {
     { name, idleMs }: { readonly name: string; readonly idleMs: number },
     attempt: Attempt,
   ): Promise<Stream<ElectionInfo>> {
-    return this.#link.stream(`${electionPath(name)}/observe`, null, idleMs, attempt, ({ data }) =>
+    return openStream(this.#link, `${electionPath(name)}/observe`, idleMs, attempt, ({ data }) =>
       electionInfo(jsonOf(data)),
     );
   }
@@ -126,7 +129,7 @@ export class OccasionalRequests {
   }
 
   membersWatch({ idleMs }: { readonly idleMs: number }, attempt: Attempt): Promise<Stream<readonly MemberInfo[]>> {
-    return this.#link.stream('/v1/cluster/watch', null, idleMs, attempt, ({ data }) => memberList(jsonOf(data)));
+    return openStream(this.#link, '/v1/cluster/watch', idleMs, attempt, ({ data }) => memberList(jsonOf(data)));
   }
 
   #get(path: string, attempt: Attempt): Promise<Json> {
