@@ -15,6 +15,11 @@ export function maxHeldMs(ttlMs: number, timeoutMs: number): number {
   return Math.min(ttlMs / 20, timeoutMs / 4, MAX_HELD_MS);
 }
 
+/** Returns how long the renewal of a lease with `canWait` can be held back: at most 200 ms. */
+export function maxLeaseHeldMs(ttlMs: number, timeoutMs: number): number {
+  return 0.4 * maxHeldMs(ttlMs, timeoutMs);
+}
+
 export function uploadMs(value: Value): number {
   return value.length / BYTES_PER_MS;
 }

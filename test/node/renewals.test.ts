@@ -64,11 +64,11 @@ function inTurn(ids: readonly string[], callers: number): Promise<unknown> {
 }
 
 describe('while many renewals arrive', () => {
-  it('they share entries, and none waits longer than 50 ms', async () => {
+  it('they share entries, and none waits longer than 200 ms', async () => {
     const ids = await leases(340);
     await cluster.advance(5000);
     const entries = await entriesOf(async () => {
-      expect(Math.max(...(await crowd(ids)))).toBeLessThan(60);
+      expect(Math.max(...(await crowd(ids)))).toBeLessThan(210);
     });
     expect(entries).toBeLessThan(25);
   });
@@ -120,8 +120,8 @@ describe('while many renewals arrive', () => {
   });
 
   it.each([
-    ['TTL', 4000, undefined, 20],
-    ['timeout', TTL_MS, 200, 5],
+    ['TTL', 4000, undefined, 80],
+    ['timeout', TTL_MS, 200, 20],
   ])('a short %s shortens the wait', async (_, ttlMs, timeoutMs, waitMs) => {
     const ids = await leases(140, ttlMs);
     await cluster.advance(1300);
@@ -136,7 +136,7 @@ describe('without a crowd', () => {
     const aloneMs = await cluster.run(renew(first!));
     expect(aloneMs).toBeLessThan(10);
     await crowd(ids);
-    await cluster.advance(200);
+    await cluster.advance(800);
     expect(await cluster.run(renew(last!))).toBeCloseTo(aloneMs);
   });
 

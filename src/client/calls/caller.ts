@@ -2,6 +2,7 @@
  * Runs the calls of a client: chooses the endpoint, numbers writes, races late attempts, retries,
  * and stops at the deadline.
  */
+import { maxLeaseHeldMs } from '../../api/call-timing.ts';
 import { Backoff } from '../../base/backoff.ts';
 import type { BackoffOptions } from '../../base/backoff.ts';
 import { reasonOf, sleep, within } from '../../base/environment.ts';
@@ -501,20 +502,15 @@ export class Caller {
           throw withOutcome(asKvorumError(error), 'none');
         }
       },
-      renew: (id, deadline) =>
-        this.run(
-          'idempotent',
-          {
-            internal: true,
-            isPriority: true,
-            isRenewal: true,
-            timeoutMs: Math.max(1, deadline - this.environment.now()),
-          },
-          async (transport, attempt) => {
-            const sentAt = this.environment.now();
-            return { ...(await transport.call('leases', 'renew', [id, { canWait: true }], attempt)), sentAt };
-          },
-        ),
+      renew: (id, deadline) => {
+        const timeoutMs = Math.max(1, deadline - this.environment.now());
+        const extraMs = maxLeaseHeldMs(Infinity, timeoutMs);
+        const options = { internal: true, isPriority: true, isRenewal: true, timeoutMs, extraMs };
+        return this.run('idempotent', options, async (transport, attempt) => {
+          const sentAt = this.environment.now();
+          return { ...(await transport.call('leases', 'renew', [id, { canWait: true }], attempt)), sentAt };
+        });
+      },
       revoke: (id) => this.#revoke(id),
     };
   }

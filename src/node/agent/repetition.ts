@@ -1,5 +1,5 @@
 /** Says which calls an agent may also send to a second member, and how: see src/base/race.ts. */
-import { MAX_HELD_MS } from '../../api/call-timing.ts';
+import { MAX_HELD_MS, maxLeaseHeldMs } from '../../api/call-timing.ts';
 import type { MutationOptions } from '../../api/calls.ts';
 import type { RaceTiming } from '../../base/race.ts';
 import type { PendingCall } from '../api/pending-api.ts';
@@ -8,6 +8,7 @@ import { checkTimeout } from '../api/request-handler.ts';
 /** Options that decide how long an agent waits for a call, and whether it may repeat the call. */
 export interface ForwardedOptions extends MutationOptions {
   readonly waitMs?: number | undefined;
+  readonly canWait?: boolean | undefined;
   readonly forKey?: boolean | undefined;
 }
 
@@ -60,7 +61,9 @@ export function repetitionOf(
   if (group === 'members' || group === 'inspect' || (options.waitMs ?? 0) > 0) return null;
   if (READS.has(method)) return REPEATABLE;
   if (RENEWALS.has(method)) {
-    return { extraMs: method === 'sync' ? MAX_HELD_MS : 0, overdueMs: checkTimeout(options.timeoutMs) / 2 };
+    const timeoutMs = checkTimeout(options.timeoutMs);
+    const heldMs = options.canWait === true ? maxLeaseHeldMs(Infinity, timeoutMs) : 0;
+    return { extraMs: method === 'sync' ? MAX_HELD_MS : heldMs, overdueMs: timeoutMs / 2 };
   }
   if (options.once !== undefined || isPlainGrant({ group, method }, options)) return REPEATABLE;
   const field = RELEASES.get(`${group}.${method}`);

@@ -3,15 +3,15 @@
  *
  * The renewals of one turn always share a command. But 5,000 clients that each renew every 5 s
  * arrive one by one, and a log entry costs several times as much as a renewal in it. So while many
- * renewals arrive, a routine renewal waits up to 50 ms for others.
+ * renewals arrive, a routine renewal waits up to 200 ms for others.
  *
  * A renewal waits only if its caller permits that. If a caller renews 200 leases one after the
- * other, the waits would add up to 10 s, and a short lease among them would expire.
+ * other, the waits would add up to 40 s, and a short lease among them would expire.
  *
  * The measure of many is the number of renewals that were recently pending at the same time. A
  * command leaves as soon as it has that many renewals, because no more are likely to come.
  */
-import { maxHeldMs } from '../../api/call-timing.ts';
+import { maxLeaseHeldMs } from '../../api/call-timing.ts';
 import { Lookahead } from '../../machine/lookahead.ts';
 import type { Lessor } from './lessor.ts';
 import { typed, type RequestHandler } from './request-handler.ts';
@@ -22,9 +22,7 @@ const MAX_WAITING = 65_536;
 /** Number of renewals that must have been pending at the same time before any renewal waits. */
 const MANY = 8;
 /** A peak of pending renewals counts in its period and the next. A period covers two waits. */
-const PEAK_PERIOD_MS = 100;
-/** Part of `maxHeldMs` that a renewal waits. It is small, because agents allow no time for it. */
-const PART_OF_MAX_HELD = 0.1;
+const PEAK_PERIOD_MS = 400;
 
 export class Renewals {
   readonly #calls: RequestHandler;
@@ -75,7 +73,7 @@ export class Renewals {
     const ttlMs = this.#calls.machine.coordinator.leases.recordOf(id)?.ttlMs ?? 0;
     const ageMs = this.#lessor.maxAgeMs(id, now);
     if (ageMs > ttlMs / 2) return 0;
-    return maxHeldMs(ttlMs, timeoutMs) * PART_OF_MAX_HELD;
+    return maxLeaseHeldMs(ttlMs, timeoutMs);
   }
 }
 

@@ -57,14 +57,14 @@ export const renewals = inArea('replica', [
     name: 'renewal-ignores-its-timeout',
     file: RENEWALS,
     about: 'A renewal waits only for a small part of its timeout.',
-    find: 'maxHeldMs(ttlMs, timeoutMs)',
-    replace: 'maxHeldMs(ttlMs, Infinity)',
+    find: 'maxLeaseHeldMs(ttlMs, timeoutMs)',
+    replace: 'maxLeaseHeldMs(ttlMs, Infinity)',
   },
   {
     name: 'renewal-ignores-its-ttl',
     file: RENEWALS,
     about: 'A renewal waits only for a small part of its TTL.',
-    find: 'maxHeldMs(ttlMs, timeoutMs)',
-    replace: 'maxHeldMs(Infinity, timeoutMs)',
+    find: 'maxLeaseHeldMs(ttlMs, timeoutMs)',
+    replace: 'maxLeaseHeldMs(Infinity, timeoutMs)',
   },
 ]);
