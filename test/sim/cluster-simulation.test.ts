@@ -9,7 +9,7 @@ import { cutArguments, shrink } from './shrink.ts';
 import { IS_THOROUGH, TEST_SEED } from '../support/seed.ts';
 
 /** Few seeds that hit all marks. If a change moves a mark, the others follow until it is hit. */
-const FIRST_SEEDS = [9, 10, 20, 23, 24, 72, 70, 175, 19, 22, 7, 5, 78, 8];
+const FIRST_SEEDS = [79, 158, 9, 10, 20, 23, 24, 72, 70, 175, 19, 22, 7, 5, 78, 8];
 const FIXED_SEEDS = [...new Set([...FIRST_SEEDS, ...Array.from({ length: 64 }, (_, i) => i + 1)])];
 const FAULTS = ['crash', 'power-out', 'pause', 'wipe', 'disk-flip', 'halves', 'one-way', 'clock-jump'];
 const STATE_FAULTS = ['state-flip', 'state-drop', 'state-alter'];
