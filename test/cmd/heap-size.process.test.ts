@@ -1,4 +1,4 @@
-import { spawn, type StdioOptions } from 'node:child_process';
+import { execFileSync, spawn, type StdioOptions } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -68,6 +68,19 @@ describe.runIf(process.platform === 'linux' && MEMORY_LIMIT_BYTES >= 2048 * MIB)
   ])('the heap stays if %s', async ([, setting]) => {
     expect(await flagsOf(setting)).toEqual(setting.flags ?? []);
   });
+});
+
+test.runIf(process.platform === 'linux').for([
+  { flags: ['--max-heap-size=259'], options: '', mib: 256 },
+  { flags: [], options: '--max-old-space-size=200', mib: 200 },
+])('NODE_OPTIONS that an application sets for its children leaves its heap of $mib MiB', ({ flags, options, mib }) => {
+  const script = `
+    process.env.NODE_OPTIONS = '--max-old-space-size=128';
+    const { heapSizeBytes } = await import('${import.meta.resolve('../../src/node/platform/machine/heap-size.ts')}');
+    console.log(String(heapSizeBytes() / ${MIB}));`;
+  const args = [...flags, '--input-type=module'];
+  const env = cleanEnvironment({ NODE_OPTIONS: options });
+  expect(execFileSync(process.execPath, args, { env, input: script, encoding: 'utf8' })).toBe(`${mib}\n`);
 });
 
 test.for(['container/Dockerfile', 'systemd/kvorum.service', 'systemd/kvorum@.service'])(

@@ -55,13 +55,14 @@ async function keepAlive(
   call: StreamCall<ResponseOf<'LeaseKeepAlive'>>,
 ): Promise<void> {
   const failure = Promise.withResolvers<never>();
+  const stream = Symbol('stream');
   const read = async (): Promise<void> => {
     let answered = Promise.resolve();
     let pending = 0;
     for await (const { ID } of requests) {
       // The lease was alive at the revision of its header, so the header precedes the renewal.
       const header = call.header();
-      const options = { timeoutMs: call.timeoutMs, canWait: isAfterPause(call.connection) };
+      const options = { timeoutMs: call.timeoutMs, canWait: isRoutine(call.connection, stream, ID) };
       const renewal = unlessEnded<LeaseAnswer>(call.node.leases.renew(leaseIdOf(ID), options));
       answered = Promise.all([renewal, answered]).then(async ([lease]) => {
         if (!call.send({ header, ID, TTL: secondsOf(lease?.ttlMs ?? 0) })) await call.drained();
@@ -76,18 +77,18 @@ async function keepAlive(
   await Promise.race([read(), failure.promise]);
 }
 
-/** Time of the last renewal of each connection. */
-const renewedAt = new WeakMap<object, number>();
+/** Last renewal of each connection. `stream` identifies its stream. */
+const lastRenewals = new WeakMap<object, { readonly stream: symbol; readonly id: bigint; readonly at: number }>();
 
 /**
- * Notes a renewal, and returns whether its connection has paused before it. A client of etcd cannot
- * say that a renewal may wait. But if it renews in a loop, only the first renewal follows a pause.
+ * Notes a renewal, and returns whether it may wait for others. A client of etcd cannot say that, so
+ * it counts as routine only if its connection does nothing but keep this lease alive: the last
+ * renewal had the same stream and lease, and a pause followed it.
  */
-function isAfterPause(connection: object): boolean {
-  const now = performance.now();
-  const last = renewedAt.get(connection) ?? now;
-  renewedAt.set(connection, now);
-  return now - last >= PAUSE_MS;
+function isRoutine(connection: object, stream: symbol, id: bigint): boolean {
+  const [last, at] = [lastRenewals.get(connection), performance.now()];
+  lastRenewals.set(connection, { stream, id, at });
+  return last?.stream === stream && last.id === id && at - last.at >= PAUSE_MS;
 }
 
 async function timeToLive(

@@ -34,19 +34,28 @@ test('3,000 renewals of a stream share a few commits, and are answered in order'
   expect(stream.responses.map(({ ID, TTL }) => [ID, TTL])).toEqual(ids.map((ID) => [ID, ID === 5n ? 60 : 0]));
 });
 
-test('a renewal may wait for others only after a pause of its connection', async () => {
+test('a renewal may wait only after a pause, and if the last one had its stream and its lease', async () => {
   const cluster = await startCluster();
   vi.spyOn(performance, 'now').mockImplementation(() => cluster.now);
   const client = new HandlerClient(cluster);
   const renew = vi.spyOn(Renewals.prototype, 'renew');
-  const { ID } = await client.call('LeaseGrant', { TTL: 60 });
-  for (const pauseMs of [0, 5000, 900, 0, 1000]) {
+  for (const ID of [1n, 2n]) await client.call('LeaseGrant', { ID, TTL: 60 });
+  const [first, second] = [client.stream('LeaseKeepAlive'), client.stream('LeaseKeepAlive')];
+  const steps = [
+    [0, first, 1n, false],
+    [5000, first, 1n, true],
+    [900, first, 1n, false],
+    [5000, first, 2n, false],
+    [5000, second, 2n, false],
+    [1000, second, 2n, true],
+  ] as const;
+  for (const [pauseMs, stream, ID] of steps) {
     await cluster.advance(pauseMs);
-    const stream = client.stream('LeaseKeepAlive');
+    const count = stream.responses.length;
     stream.write({ ID });
-    await until(cluster, () => stream.responses.length === 1, 'the answer');
+    await until(cluster, () => stream.responses.length > count, 'the answer');
   }
-  expect(renew.mock.calls.map(([, , canWait]) => canWait)).toEqual([false, true, false, false, true]);
+  expect(renew.mock.calls.map((call) => call[2])).toEqual(steps.map((step) => step[3]));
 });
 
 test('a renewal without a leader ends the stream, and never reports the lease as ended', async () => {

@@ -2,6 +2,7 @@
  * Finds the size of the heap in which long-lived objects can stay: V8's old generation. Node.js
  * tells only its sum with the young generation, which may be the larger part.
  */
+import { readFileSync } from 'node:fs';
 import { getHeapStatistics } from 'node:v8';
 import { resourceLimits, type ResourceLimits } from 'node:worker_threads';
 import { MEMORY_LIMIT_BYTES } from './default-budget.ts';
@@ -62,11 +63,27 @@ function flagValue(flags: string, name: string): number | undefined {
   return Number([...values].at(-1)?.[1]) || undefined;
 }
 
+/**
+ * Returns NODE_OPTIONS as V8 has read it. Linux keeps the variables of the start, but not those
+ * that Node.js has taken from a file.
+ */
+function initialNodeOptions(): string {
+  const present = process.env['NODE_OPTIONS'] ?? '';
+  if (process.execArgv.some((flag) => flag.startsWith('--env-file'))) return present;
+  try {
+    const variables = readFileSync('/proc/self/environ', 'utf8').split('\0');
+    return variables.find((each) => each.startsWith('NODE_OPTIONS=')) ?? '';
+  } catch {
+    // Other systems have no such file, and the permission model may deny it.
+    return present;
+  }
+}
+
 function ownFacts(): HeapFacts {
   // The heap of Bun has no limit.
   const isBun = 'bun' in process.versions;
   return {
-    flags: isBun ? '' : `${process.env['NODE_OPTIONS'] ?? ''} ${process.execArgv.join(' ')}`,
+    flags: isBun ? '' : `${initialNodeOptions()} ${process.execArgv.join(' ')}`,
     heapLimitBytes: isBun ? Infinity : getHeapStatistics().heap_size_limit,
     worker: isBun ? {} : (resourceLimits ?? {}),
     memoryBytes: MEMORY_LIMIT_BYTES,
