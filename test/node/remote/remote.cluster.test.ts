@@ -196,16 +196,11 @@ test('leases, locks, elections, barriers and counters', async () => {
 
 test('the requests of one turn are sent in one frame, and so are the answers', async () => {
   await remote.put('batch', 'x');
-  // A busy machine spreads a burst over more turns of the node, so the best of five counts.
-  const answers: number[] = [];
-  for (let burst = 0; burst < 5; burst++) {
-    wire.sent.requests = 0;
-    wire.sent.answers = 0;
-    await Promise.all(Array.from({ length: 100 }, (_, i) => remote.put(`batch/${i}`, 'x')));
-    expect(wire.sent.requests).toBe(1);
-    answers.push(wire.sent.answers);
-  }
-  expect(Math.min(...answers)).toBeLessThanOrEqual(3);
+  wire.sent.requests = 0;
+  wire.sent.answers = 0;
+  await Promise.all(Array.from({ length: 100 }, (_, i) => remote.put(`batch/${i}`, 'x')));
+  expect(wire.sent.requests).toBe(1);
+  expect(wire.sent.answers).toBeLessThanOrEqual(3);
 });
 
 test('an aborted wait reaches the node, which leaves the queue', async () => {
