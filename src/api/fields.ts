@@ -106,6 +106,9 @@ const GRANT = {
   forKey: flag(
     'The lease is for one put, and from 50,000 leases on, other keys may share it. Then it lasts up to an eighth longer than ttl, and cannot be renewed or revoked',
   ),
+  forRecords: flag(
+    'The lease is for records of requests that have taken effect. From feature level 9 on, it holds only keys, survives a restore, cannot be revoked, and is not listed',
+  ),
 } satisfies FieldsOf<GrantOptions>;
 
 const ACQUIRE = {

@@ -41,6 +41,17 @@ export interface Lease {
 /** Stored form; the id is the name of the record. */
 export type LeaseRecord = Omit<Lease, 'id'>;
 
+/**
+ * Ends the stored owner of a lease that holds records of `once`. Such a lease has only keys, cannot
+ * be revoked, and survives a restore, because the writes that its records guard survive too. The
+ * text is not JSON, so no caller can give it to another lease.
+ */
+export const OF_RECORDS = 'for the records of transactions with once';
+
+export function holdsRecords({ owner }: Pick<Lease, 'owner'>): boolean {
+  return owner?.endsWith(OF_RECORDS) === true;
+}
+
 export class LeaseTable {
   readonly #records: RecordsOf<LeaseRecord>;
   readonly #sorted: SortedNames;
@@ -101,11 +112,12 @@ export class LeaseTable {
   }
 
   /** Leases in the order of their ids, up to `limit` after `after`. */
-  list(after: string | null, limit: number): readonly Lease[] {
+  list(after: string | null, limit: number, isListed?: (lease: LeaseRecord) => boolean): readonly Lease[] {
     const leases: Lease[] = [];
     for (const id of this.#sorted.from(after?.replace(/^0+(?=\d)/u, '') ?? null)) {
       if (leases.length === limit) break;
-      leases.push({ id, ...(this.#records.get(id) as LeaseRecord) });
+      const record = this.#records.get(id)!;
+      if (isListed?.(record) !== false) leases.push({ id, ...record });
     }
     return leases;
   }

@@ -5,7 +5,7 @@
  * instances. When a lease ends, all of these end in the same entry.
  */
 import type { KvorumError } from '../errors.ts';
-import { LeaseTable } from '../kv/leases.ts';
+import { holdsRecords, LeaseTable, OF_RECORDS } from '../kv/leases.ts';
 import { DedupTable } from '../kv/dedup-table.ts';
 import { SMALL_DELETION_KEYS } from '../kv/heap-room.ts';
 import { finish, type Sliced } from '../kv/slices.ts';
@@ -223,7 +223,7 @@ export class Coordinator {
   /** Whether a lease exists that can hold locks and be a session. */
   hasUniqueLease(id: string): boolean {
     const lease = this.leases.recordOf(id);
-    return lease !== undefined && lease.isReusable !== true;
+    return lease !== undefined && lease.isReusable !== true && !holdsRecords(lease);
   }
 
   #grant(ttlMs: number, owner: string | null, ofLock: boolean, { index }: At): string {
@@ -250,7 +250,12 @@ export class Coordinator {
   }
 
   revoke({ lease }: OperationOf<'leaseRevoke'>, at: At): CommandResult {
-    if (!this.leases.has(lease)) return this.noLease(lease);
+    const record = this.leases.recordOf(lease);
+    if (record === undefined) return this.noLease(lease);
+    if (holdsRecords(record)) {
+      const advice = 'without which a repeated request takes effect again: delete a single record instead';
+      return this.#refuse('ERR_INVALID_ARGUMENT', `lease ${lease} is ${OF_RECORDS}, ${advice}`, { lease });
+    }
     const space = this.shards.table.spaceOf(Number(lease));
     if (space === undefined) return this.#end([lease], false, at);
     // The instance works on its shards until it learns that it has to stop. So it leaves, and the
@@ -297,12 +302,12 @@ export class Coordinator {
   }
 
   /**
-   * Ends all leases at once, and returns their number. Deleting all their keys at one revision
-   * could take more memory than there is, so this deletes many keys in parts, and yields after
-   * each.
+   * Ends all leases at once, except those of records, and returns their number. Deleting all their
+   * keys at one revision could take more memory than there is, so this deletes many keys in parts,
+   * and yields after each.
    */
   *endAll(at: At): Sliced<number> {
-    const ids = [...this.leases.all()].map(({ id }) => id);
+    const ids = [...this.leases.all()].flatMap((lease) => (holdsRecords(lease) ? [] : lease.id));
     let [first, keys] = [0, 0];
     for (const [place, id] of ids.entries()) {
       if (keys >= SMALL_DELETION_KEYS) {
@@ -336,7 +341,8 @@ export class Coordinator {
     const ttlMs = own ? given.ttlMs : this.leases.recordOf(given)?.ttlMs;
     if (ttlMs === undefined) return this.noLease(lease);
     if (!own && !this.hasUniqueLease(lease)) {
-      return this.#refuse('ERR_LEASE_NOT_FOUND', `lease ${lease} is of etcd's API, and holds keys only`);
+      const kind = holdsRecords(this.leases.recordOf(lease)!) ? OF_RECORDS : "of etcd's API";
+      return this.#refuse('ERR_LEASE_NOT_FOUND', `lease ${lease} is ${kind}, and holds keys only`);
     }
     const shortage = own ? this.#leaseShortage() : null;
     if (shortage !== null) return shortage;

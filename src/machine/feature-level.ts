@@ -34,6 +34,12 @@ export const RANGE_CONDITION_FEATURE_LEVEL = 8;
 /** From this level on, the state has a limit that follows the heap of the members (ADR 0086). */
 export const HEAP_LIMIT_FEATURE_LEVEL = 9;
 
+/** From this level on, a transaction can add to a number, and have a condition on a number. */
+export const NUMBERS_FEATURE_LEVEL = 9;
+
+/** From this level on, the records of `once` have leases that survive a restore (ADR 0087). */
+export const RECORD_LEASES_FEATURE_LEVEL = 9;
+
 /** Lowest level that reads all records of the state. Raise it with a new kind of record. */
 export const RECORDS_FEATURE_LEVEL = 6;
 

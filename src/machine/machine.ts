@@ -550,8 +550,8 @@ export class Machine {
   /**
    * Continues this state in another cluster, outside any log. Every later revision, lease id, wait
    * id and fencing token is larger than `above`, and earlier revisions count as compacted. Keys
-   * that were written after `committedRevision` get new ones. All
-   * leases end, so nobody holds a lock without knowing it. Returns their number.
+   * that were written after `committedRevision` get new ones. All leases end, so nobody holds a
+   * lock without knowing it. Only those of records stay. Returns the number of ended leases.
    */
   enterCluster(next: NextCluster): number {
     return finish(this.enterClusterInSteps(next));

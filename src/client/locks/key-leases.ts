@@ -18,18 +18,10 @@ import { ownerOf } from './owner.ts';
 
 /** Number of puts for which a client borrows a lease. */
 const BORROWED_PUTS = 1000;
+/** A record of 24 hours may expire this much earlier. That saves a renewal before each commit. */
+const RECORD_SLACK_MS = 60_000;
 
 type Granted = Pick<LeaseAnswer, 'id' | 'ttlMs'>;
-
-interface LeaseUse {
-  /** Number of keys that the write attaches to the lease. */
-  readonly puts: number;
-  /**
-   * Time by which keys with a TTL near the longest one may expire early. Without it, each such
-   * write must renew its lease first.
-   */
-  readonly slackMs: number;
-}
 
 /** Throws ERR_INVALID_ARGUMENT for a TTL that no key can have. */
 export function checkKeyTtl(option: string, ttlMs: number): number {
@@ -37,17 +29,23 @@ export function checkKeyTtl(option: string, ttlMs: number): number {
   throw invalidOption(option, "must be from '1s' to '24h'; a number is milliseconds");
 }
 
-const BY_CLIENT = new WeakMap<Calls, KeyLeases>();
+const OF_KEYS = new WeakMap<Calls, KeyLeases>();
+const OF_RECORDS = new WeakMap<Calls, KeyLeases>();
 
-/** `caller`: that of the client without a scope, so that its scopes share the leases. */
-export function keyLeasesOf(caller: Calls): KeyLeases {
-  let leases = BY_CLIENT.get(caller);
-  if (leases === undefined) BY_CLIENT.set(caller, (leases = new KeyLeases(caller)));
+/**
+ * `caller`: that of the client without a scope, so that its scopes share the leases. The records of
+ * `once` have leases of their own, which survive a restore.
+ */
+export function keyLeasesOf(caller: Calls, isForRecords = false): KeyLeases {
+  const byClient = isForRecords ? OF_RECORDS : OF_KEYS;
+  let leases = byClient.get(caller);
+  if (leases === undefined) byClient.set(caller, (leases = new KeyLeases(caller, isForRecords)));
   return leases;
 }
 
 export class KeyLeases {
   readonly #caller: Calls;
+  readonly #isForRecords: boolean;
   readonly #shared: SharedLeases;
   #borrowsLeft = BORROWED_PUTS;
   /** The first request for a loan, which shows whether the members lend. Never rejects. */
@@ -55,17 +53,18 @@ export class KeyLeases {
   /** Last renewal that was acknowledged. */
   #renewal: { readonly lease: string; readonly sentAt: number } | null = null;
 
-  constructor(caller: Calls) {
+  constructor(caller: Calls, isForRecords: boolean) {
     this.#caller = caller;
+    this.#isForRecords = isForRecords;
     this.#shared = new SharedLeases(() => leaseNow(caller.environment));
   }
 
-  /** Calls `write` with a lease that lasts for at least `ttlMs`. */
+  /** Calls `write` with a lease that lasts for at least `ttlMs`, for `puts` keys. */
   async use<T>(
     ttlMs: number,
     run: RunOptions,
     write: (lease: string, run: RunOptions) => Promise<T>,
-    { puts, slackMs }: LeaseUse = { puts: 1, slackMs: 0 },
+    puts = 1,
   ): Promise<T> {
     checkKeyTtl('ttl', ttlMs);
     const caller = this.#caller;
@@ -92,15 +91,15 @@ export class KeyLeases {
         // Other puts may wait for the grant, so a short time limit of this one must not end it.
         grant: (leaseMs) => this.grant(leaseMs, { timeoutMs: Math.max(run.timeoutMs ?? 0, options.timeoutMs) }),
         wait: (granted) => withErrorOutcome('none', caller.waitFor(granted, remaining())),
-        renew: (lease) => this.#renew(lease, slackMs, remaining()),
+        renew: (lease) => this.#renew(lease, remaining()),
       },
       (lease) => write(lease, remaining()),
       puts,
     );
   }
 
-  /** Renews a lease, unless that was done in the last `slackMs`. */
-  async #renew(lease: string, slackMs: number, run: RunOptions): Promise<void> {
+  async #renew(lease: string, run: RunOptions): Promise<void> {
+    const slackMs = this.#isForRecords ? RECORD_SLACK_MS : 0;
     const sentAt = leaseNow(this.#caller.environment);
     if (this.#renewal?.lease === lease && sentAt < this.#renewal.sentAt + slackMs) return;
     await withErrorOutcome(
@@ -139,10 +138,16 @@ export class KeyLeases {
     return (await this.#request('write', { ttlMs }, run)).id;
   }
 
-  #request(kind: CallKind, lease: Pick<GrantOptions, 'ttlMs' | 'forKey'>, run: RunOptions): Promise<Granted> {
+  async #request(kind: CallKind, lease: Pick<GrantOptions, 'ttlMs' | 'forKey'>, run: RunOptions): Promise<Granted> {
     const owner = ownerOf(this.#caller, run);
-    return this.#caller.run(kind, run, (transport, attempt) =>
-      transport.call('leases', 'grant', [{ ...lease, owner }], attempt),
-    );
+    const send = (options: GrantOptions): Promise<Granted> =>
+      this.#caller.run(kind, run, (transport, attempt) => transport.call('leases', 'grant', [options], attempt));
+    try {
+      if (this.#isForRecords) return await send({ ...lease, owner, forRecords: true });
+    } catch (error) {
+      // A node of 0.8.0 refuses the option over HTTP.
+      if (!KvorumError.is(error, 'ERR_INVALID_ARGUMENT')) throw error;
+    }
+    return await send({ ...lease, owner });
   }
 }

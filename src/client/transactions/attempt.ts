@@ -66,6 +66,8 @@ export class Attempt implements KitAttempt {
   isRunning = false;
   /** The revision of the snapshot cannot be read any more, so the outcome means nothing. */
   isObsolete = false;
+  writtenAt: number | null = null;
+  #isRepetition = false;
   readonly #environment: ClientEnvironment;
   readonly #request: TransactionRequest;
   readonly #earlier: ReadonlyMap<string, Write> | undefined;
@@ -112,12 +114,20 @@ export class Attempt implements KitAttempt {
       this.#callFunction(),
     ]);
     this.outcome = stored ?? outcome;
+    this.#isRepetition = stored !== null && 'value' in stored;
     if (stored === null && record !== null && 'value' in outcome) this.outcome = this.#writeRecord(record, outcome);
     if (stored !== null || 'error' in this.outcome) {
       this.writes.clear();
       this.commitTasks.length = 0;
     }
     this.#beginWait();
+  }
+
+  /** `revision`: that of the commit; null if the attempt has needed none. */
+  committed(revision: number | null): void {
+    const { record } = this.#request;
+    if (this.#isRepetition) this.writtenAt = this.checks.get(record!.key)?.entry?.modRevision ?? revision;
+    else if (this.writes.size > (record === null ? 0 : 1)) this.writtenAt = revision;
   }
 
   async #callFunction(): Promise<Outcome> {

@@ -18,8 +18,6 @@ const MAX_SHARED_BYTES = 2 ** 20;
 const LARGE_BYTES = 16 * 1024;
 /** A failed commit returns its keys up to this size, since the cluster stores that response. */
 const MAX_RETURNED_BYTES = 64 * 1024;
-/** A record of 24 hours may expire this much earlier. That saves a renewal before each commit. */
-const RECORD_SLACK_MS = 60_000;
 /**
  * Refusals of a range condition by a node of 0.7.0 or earlier: over HTTP, and over a stream. Their
  * `details` do not tell them from an invalid prefix. Later nodes use the code ERR_FEATURE_LEVEL.
@@ -36,6 +34,8 @@ export interface Conflict {
 export class Commit {
   readonly snapshot: Snapshot;
   readonly writes = new Map<string, Write>();
+  /** Null until the writes are committed. */
+  revision: number | null = null;
   readonly #caller: Calls;
   readonly #checks = new Map<string, Check>();
   readonly #keys = new Set<string>();
@@ -94,7 +94,10 @@ export class Commit {
         return await this.#send(this.#request(leases, returned), run);
       }
     });
-    if (answer.succeeded) return null;
+    if (answer.succeeded) {
+      this.revision = answer.revision;
+      return null;
+    }
     if (returned.length === 0) return { snapshot: null, changed: new Set() };
     const snapshot = new Snapshot(this.#caller).take(returned, answer);
     const changed = [...this.#checks].flatMap(([key, { entry }]) =>
@@ -112,11 +115,11 @@ export class Commit {
     const ttls = [...this.writes.values()].map((write) => write.lease).filter((each) => typeof each === 'number');
     const ttlMs = ttls.find((each) => !leases.has(each));
     if (ttlMs === undefined) return send(leases, run);
-    return keyLeasesOf(this.#caller).use(
+    return keyLeasesOf(this.#caller, true).use(
       ttlMs,
       run,
       (id, rest) => this.#withLeases(new Map([...leases, [ttlMs, id]]), rest, send),
-      { puts: ttls.filter((each) => each === ttlMs).length, slackMs: RECORD_SLACK_MS },
+      ttls.filter((each) => each === ttlMs).length,
     );
   }
 

@@ -43,6 +43,11 @@ export interface TransactOptions {
 /** @internal Further calls of an attempt, with which the kit starts runs and sends messages. */
 export interface KitAttempt {
   /**
+   * Revision of the writes, once this attempt is committed. Null if the function has written
+   * nothing. For a repetition, it is the revision of the first call, whatever that has written.
+   */
+  readonly writtenAt: number | null;
+  /**
    * Resolves with the text of a key, or null. Only its creation or deletion is a conflict. If
    * `isUnlikely`, a key that was not read yet is taken as missing, which the commit then checks.
    */

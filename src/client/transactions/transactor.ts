@@ -136,7 +136,7 @@ export class Transactor {
     await runAttempt(call, attempt);
     if (call.isAnswered) return;
     if (attempt.isObsolete) return this.#dispatch([call]);
-    if (attempt.writes.size === 0) return answerCommitted(call);
+    if (attempt.writes.size === 0) return answerCommitted(call, null);
     const [blocker, other] = this.#blockersOf(call);
     if (blocker === undefined) {
       call.isTaken = true;
@@ -298,7 +298,7 @@ export class Transactor {
       const conflict =
         commit.writes.size === 0 ? null : await commit.send(timeoutMs, conflicts > 1 || calls.length > 1);
       if (conflict === null) {
-        for (const call of calls) answerCommitted(call);
+        for (const call of calls) answerCommitted(call, commit.revision);
         if (commit.writes.size > 0 && this.#mustYield(group)) await this.#backOff(sentAt);
         return null;
       }
@@ -408,7 +408,8 @@ function mayHaveEffect({ last, record }: Call): boolean {
   return last!.writes.size > 0 || record !== null;
 }
 
-function answerCommitted(call: Call): void {
+function answerCommitted(call: Call, revision: number | null): void {
+  call.last!.committed(revision);
   const { outcome, commitTasks } = call.last!;
   call.answer(outcome);
   for (const task of commitTasks) void Promise.resolve().then(task);

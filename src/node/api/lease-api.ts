@@ -3,11 +3,11 @@ import type { OptionTypes } from '../../api/call-table/call-spec.ts';
 import { MAX_PAGE } from '../../api/limits.ts';
 import { MAX_LIFE, MIN_LENT_TTL_MS } from '../../api/shared-leases.ts';
 import { invalid, KvorumError } from '../../errors.ts';
-import type { Lease } from '../../kv/leases.ts';
+import { holdsRecords, OF_RECORDS, type Lease } from '../../kv/leases.ts';
 import type { Sliced } from '../../kv/slices.ts';
 import type { Coordinator } from '../../machine/coordinator.ts';
 import { needsOfGrant } from '../../machine/access/needs.ts';
-import { LONG_LIFE_FEATURE_LEVEL } from '../../machine/feature-level.ts';
+import { LONG_LIFE_FEATURE_LEVEL, RECORD_LEASES_FEATURE_LEVEL } from '../../machine/feature-level.ts';
 import { MAX_LEASES } from '../../machine/limits.ts';
 import type { Machine } from '../../machine/machine.ts';
 import type { Operation } from '../../machine/types.ts';
@@ -46,21 +46,28 @@ export class LeaseApi implements Leases {
   readonly #renewals: Renewals;
   /** Leases that this member lends to clients, for their keys with a TTL. */
   readonly #lent: TtlLeases;
+  readonly #lentForRecords: TtlLeases;
 
   constructor(calls: RequestHandler, lessor: Lessor, renewals: Renewals) {
     this.#calls = calls;
     this.#lessor = lessor;
     this.#renewals = renewals;
+    this.#lent = this.#leasesOf(LENT_OWNER);
+    this.#lentForRecords = this.#leasesOf(`${LENT_OWNER}, ${OF_RECORDS}`);
+  }
+
+  #leasesOf(owner: string): TtlLeases {
     const leases: Pick<Leases, 'grant' | 'renew'> = {
-      grant: (options = {}) =>
-        this.#propose({ type: 'leaseGrant', ttlMs: checkTtl(options.ttlMs), owner: LENT_OWNER }, options),
+      grant: (options = {}) => this.#propose({ type: 'leaseGrant', ttlMs: checkTtl(options.ttlMs), owner }, options),
       renew: (id, options = {}) => this.#renew(id, options),
     };
-    this.#lent = new TtlLeases({ leases }, calls.env);
+    return new TtlLeases({ leases }, this.#calls.env);
   }
 
   async grant(options: GrantOptions = {}): Promise<LeaseAnswer> {
-    const grant = { type: 'leaseGrant', ttlMs: checkTtl(options.ttlMs), owner: encodeOwner(options.owner) } as const;
+    const isMarked = options.forRecords === true && this.#calls.machine.featureLevel >= RECORD_LEASES_FEATURE_LEVEL;
+    const owner = isMarked ? OF_RECORDS : encodeOwner(options.owner);
+    const grant = { type: 'leaseGrant', ttlMs: checkTtl(options.ttlMs), owner } as const;
     if (options.forKey !== true || !this.#lends(grant, options)) return await this.#propose(grant, options);
     try {
       return await this.#lend(grant, options);
@@ -72,7 +79,8 @@ export class LeaseApi implements Leases {
   }
 
   #lend(grant: Grant, options: GrantOptions): Promise<LeaseAnswer> {
-    return this.#lent.use(grant.ttlMs, checkTimeout(options.timeoutMs), async (id, timeoutMs) => {
+    const lent = holdsRecords(grant) ? this.#lentForRecords : this.#lent;
+    return lent.use(grant.ttlMs, checkTimeout(options.timeoutMs), async (id, timeoutMs) => {
       const exists = (): boolean => this.#calls.machine.coordinator.leases.has(id);
       // This node may not have applied the grant yet.
       if (!exists()) await this.#calls.confirm({ timeoutMs, signal: options.signal });
@@ -119,7 +127,7 @@ export class LeaseApi implements Leases {
   }
 
   #refuseIfLent(id: string, advice: string): void {
-    if (this.#calls.machine.coordinator.leases.get(id)?.owner !== LENT_OWNER) return;
+    if (this.#calls.machine.coordinator.leases.get(id)?.owner?.startsWith(LENT_OWNER) !== true) return;
     this.#calls.checkLeaseOwner(id);
     throw invalid(`lease ${id} is ${LENT_OWNER}: ${advice}`, { details: { lease: id } });
   }
@@ -154,7 +162,9 @@ export class LeaseApi implements Leases {
 
   async list(options: StateOptions & { readonly after?: string } = {}): Promise<readonly LeaseInfo[]> {
     const after = options.after === undefined ? null : checkLeaseId(options.after);
-    const page = ({ coordinator }: Machine): readonly Lease[] => coordinator.leases.list(after, MAX_PAGE);
+    // A program may revoke all that it lists, and the leases of records cannot be revoked.
+    const page = ({ coordinator }: Machine): readonly Lease[] =>
+      coordinator.leases.list(after, MAX_PAGE, (lease) => !holdsRecords(lease));
     return await this.#calls.read(
       options,
       (machine) =>
