@@ -30,9 +30,9 @@ export interface MutationOptions extends CallOptions {
   /**
    * Makes the call idempotent: repetitions with the same key or sequence number have no second
    * effect. Rejects ERR_IDEMPOTENCY_MISMATCH, ERR_SESSION_EXPIRED (outcome unknown),
-   * ERR_OVERLOADED.
+   * ERR_OVERLOADED. A string is the same as `{ key }`.
    */
-  readonly once?: Once | undefined;
+  readonly once?: Once | string | undefined;
 }
 
 /** Part of every answer to a call that can change the state. */

@@ -40,7 +40,19 @@ export type TxnCompare =
    * No key of the range was written or deleted after the revision `value`. It does not hold for a
    * compacted revision. Needs feature level 8.
    */
-  | (KeySpan & { readonly target: 'range'; readonly operator: '='; readonly value: number });
+  | (KeySpan & { readonly target: 'range'; readonly operator: '='; readonly value: number })
+  /**
+   * The key holds a safe integer as JSON, of at least `min` and at most `max`. A missing key counts
+   * as 0. Needs feature level 9.
+   */
+  | {
+      readonly key: Key;
+      readonly target: 'number';
+      readonly min?: number | undefined;
+      readonly max?: number | undefined;
+      readonly operator?: never;
+      readonly value?: never;
+    };
 
 /** Keys with a prefix, or the keys in [start, end); `end` null or empty: no upper bound. */
 export type KeySpan = { readonly prefix: Key } | { readonly start: Key; readonly end: Key | null };
@@ -57,6 +69,11 @@ export type TxnRequestStep =
       };
     }
   | { readonly delete: { readonly key: Key; readonly prev?: boolean | undefined } | KeySpan }
+  /**
+   * Adds to the integer of a key, which keeps its lease. The response is that of a put. Any other
+   * value, or an overflow, rejects ERR_INVALID_ARGUMENT. Needs feature level 9.
+   */
+  | { readonly add: { readonly key: Key; readonly amount: number } }
   | { readonly get: { readonly key: Key } }
   /** `limit`: 100 by default, at most 1000. */
   | { readonly range: KeySpan & { readonly limit?: number | undefined; readonly keysOnly?: boolean | undefined } };

@@ -131,12 +131,12 @@ export interface CallOptions {
    *
    * - absent: by a sequence number of the client's session. The client retries the write until it
    *   is answered.
-   * - `{ key }`: by an idempotency key of yours, so that another process can repeat the write. 1 to
-   *   255 printable ASCII characters, remembered for an hour.
+   * - a string, or `{ key }`: by an idempotency key of yours, so that another process can repeat
+   *   the write. 1 to 255 printable ASCII characters, remembered for an hour.
    * - `false`: not at all. The client does not retry the write after an unknown outcome. The
    *   `fetch` of Deno and of browsers may send it again by itself if the connection is reset.
    */
-  readonly once?: { readonly key: string } | false | undefined;
+  readonly once?: string | { readonly key: string } | false | undefined;
 }
 
 /** Options of `client.deleteRange`. */

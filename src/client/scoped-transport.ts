@@ -164,6 +164,7 @@ class Scope {
 
   step = (step: TxnRequestStep): TxnRequestStep => {
     if ('put' in step) return { put: { ...step.put, key: this.key(step.put.key) } };
+    if ('add' in step) return { add: { ...step.add, key: this.key(step.add.key) } };
     if ('get' in step) return { get: { key: this.key(step.get.key) } };
     if ('range' in step) return { range: { ...step.range, ...this.span(step.range) } };
     const { delete: deleted } = step;

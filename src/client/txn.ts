@@ -36,7 +36,7 @@ import { checkNames } from './calls/unknown-options.ts';
  * compares the bytes.
  */
 export type Guard<I = string> =
-  | Exclude<TxnCompare, { readonly target: 'value' }>
+  | Exclude<TxnCompare, { readonly target: 'value' | 'number' }>
   | { readonly target: 'value'; readonly key: Key; readonly operator: CompareOperator; readonly value: I };
 
 /** Compares the value of a key, by the order of bytes. For a missing key, only `isNot` holds. */

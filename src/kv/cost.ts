@@ -83,7 +83,7 @@ export class CostEstimate implements Cost {
 
   txn({ compare, then, otherwise }: TxnOperation): this {
     for (const each of compare) {
-      if (each.target === 'value') this.work += workOfRecord(this.#sizeOf(each.key));
+      if (each.target === 'value' || each.target === 'number') this.work += workOfRecord(this.#sizeOf(each.key));
       else if (each.target === 'range') this.work += this.#index.extent(each.start, each.end);
     }
     for (const step of then) this.#step(step);
@@ -107,6 +107,7 @@ export class CostEstimate implements Cost {
     if (step.type === 'deleteRange') this.deleteRange(step);
     else if (step.type === 'range')
       this.page({ ...step, after: null, countOnly: false, maxBytes: MAX_TXN_RANGE_BYTES });
+    else if (step.type === 'add') this.work += workOfRecord(this.#sizeOf(step.key));
     else if (step.type === 'get' || step.prev) this.get(step.key);
   }
 

@@ -19,10 +19,11 @@
  * store.put(put); // { ok: true, revision: 1, created: true }
  * store.get('a')?.modRevision; // 1
  */
+import { textOf } from '../base/utf8.ts';
 import { invariant } from '../errors.ts';
 import { storedChecksum } from './checksum.ts';
 import { DELETION_MESSAGE, SMALL_DELETION_KEYS, type Writes } from './heap-room.ts';
-import { compareKeys, isRegistryKey } from './keys.ts';
+import { compareKeys, isRegistryKey, keyToBytes } from './keys.ts';
 import { evaluate, type Evaluation } from './nested/evaluation.ts';
 import type { NestedTxn } from './nested/types.ts';
 import { decodeSettings, encodeSettings, settingsKey, type StoreSettings } from './settings.ts';
@@ -35,6 +36,8 @@ import {
   MAX_TXN_ANSWER_BYTES,
   MAX_TXN_RANGE_BYTES,
   resultBytes,
+  withSums,
+  type PlainStep,
 } from './txn.ts';
 import type {
   ByteKey,
@@ -257,9 +260,9 @@ export class KvStore extends StoreReader {
   /**
    * Applies a transaction, or refuses it without any effect.
    *
-   * Refused with ERR_INVALID_ARGUMENT (see `checkTxn`), ERR_LEASE_NOT_FOUND (`details.lease`),
-   * ERR_TOO_LARGE (size of the result; `details.limit`) or ERR_QUOTA (`details`: quotaBytes,
-   * bytes). The last three are checked for the chosen branch only. Versions that were dropped early
+   * Refused with ERR_INVALID_ARGUMENT (see `checkTxn` and `withSums`), ERR_LEASE_NOT_FOUND
+   * (`details.lease`), ERR_TOO_LARGE (size of the result; `details.limit`) or ERR_QUOTA (`details`:
+   * quotaBytes, bytes). Only `checkTxn` looks at both branches. Versions that were dropped early
    * to make room stay dropped. `ownsShards`: result of the conditions on shards, if there are any.
    */
   *txn(operation: TxnOperation, context: TxnContext, ownsShards?: boolean): Sliced<TxnResult | CommandRefusal> {
@@ -272,7 +275,11 @@ export class KvStore extends StoreReader {
     for (const compare of operation.compare) {
       if (compare.target === 'range') succeeded &&= yield* this.isUnchanged(compare, compare.revision);
     }
-    const steps = succeeded ? operation.then : operation.otherwise;
+    const steps = withSums(succeeded ? operation.then : operation.otherwise, this);
+    if ('failed' in steps) {
+      const key = JSON.stringify(textOf(keyToBytes(steps.failed)) ?? steps.failed);
+      return this.#refuse('ERR_INVALID_ARGUMENT', `Cannot add to the key ${key}: ${steps.problem}`);
+    }
     let bytes = 0;
     for (const step of steps) {
       if (step.type !== 'put') continue;
@@ -339,7 +346,7 @@ export class KvStore extends StoreReader {
     return result;
   }
 
-  #step(step: Exclude<TxnStep, KeyRange>, revision: number, subOperation: number): TxnResponse {
+  #step(step: Exclude<PlainStep, KeyRange>, revision: number, subOperation: number): TxnResponse {
     switch (step.type) {
       case 'put': {
         const found = this.index.find(step.key);

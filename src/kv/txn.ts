@@ -4,6 +4,8 @@
  */
 import { bisect } from '../base/bisect.ts';
 import { compareBytes } from '../base/bytes.ts';
+import { storedInteger } from '../base/stored-integer.ts';
+import { utf8 } from '../base/utf8.ts';
 import type {
   ByteKey,
   Compare,
@@ -58,7 +60,7 @@ function checkBranch(steps: readonly TxnStep[]): string | null {
     if (step.type === 'range' && !(Number.isSafeInteger(step.limit) && step.limit >= 0)) {
       return 'The limit of a range is a whole number';
     }
-    if (step.type !== 'put') continue;
+    if (step.type !== 'put' && step.type !== 'add') continue;
     if (puts.has(step.key)) return 'A transaction puts a key twice';
     puts.add(step.key);
   }
@@ -79,12 +81,44 @@ function containsAny(sorted: readonly ByteKey[], start: ByteKey, end: ByteKey | 
   return first !== undefined && (end === null || first < end);
 }
 
+export type PlainStep = Exclude<TxnStep, { type: 'add' }>;
+
+/**
+ * Replaces each addition by the put of its sum. No earlier step writes that key, so the sum is
+ * known before the first write. Returns the first addition that has no safe integer as its sum.
+ */
+export function withSums(
+  steps: readonly TxnStep[],
+  keys: ComparedKeys,
+): readonly PlainStep[] | { readonly failed: ByteKey; readonly problem: string } {
+  if (steps.every((step) => step.type !== 'add')) return steps;
+  const plain: PlainStep[] = [];
+  for (const step of steps) {
+    if (step.type !== 'add') {
+      plain.push(step);
+      continue;
+    }
+    const { key, amount } = step;
+    const stored = integerOf(key, keys);
+    if (stored === null) return { failed: key, problem: 'its value is not a safe integer as JSON' };
+    const sum = stored + amount;
+    if (!Number.isSafeInteger(sum)) return { failed: key, problem: `${stored} + ${amount} is not a safe integer` };
+    const lease = keys.meta(key)?.lease ?? null;
+    plain.push({ type: 'put', key, value: utf8(String(sum)), contentType: 'application/json', lease, prev: false });
+  }
+  return plain;
+}
+
+function integerOf(key: ByteKey, keys: ComparedKeys): number | null {
+  return storedInteger(keys.get(key)?.value);
+}
+
 /**
  * Upper bound of the bytes that the steps return. Ranges have a limit of their own. A value that
  * one step deletes and a later one reads is counted as well. `sizeOf` returns the size of a stored
  * value.
  */
-export function resultBytes(steps: readonly TxnStep[], sizeOf: (key: ByteKey) => number): number {
+export function resultBytes(steps: readonly PlainStep[], sizeOf: (key: ByteKey) => number): number {
   let bytes = 0;
   const written = new Map<ByteKey, number>();
   for (const step of steps) {
@@ -118,6 +152,10 @@ export function compareHolds(compare: Exclude<Compare, KeyRange>, keys: Compared
       const entry = keys.get(compare.key);
       if (entry === null) return compare.operator === '!=';
       return satisfies(compareBytes(entry.value, compare.value), compare.operator);
+    }
+    case 'number': {
+      const number = integerOf(compare.key, keys);
+      return number !== null && number >= compare.min && number <= compare.max;
     }
     case 'token':
       return satisfies(context.lockToken(compare.lock) - compare.value, compare.operator);

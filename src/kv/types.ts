@@ -221,7 +221,9 @@ export type Compare =
       readonly value: number;
     }
   /** No key of the range was written or deleted after `revision`: see `StoreReader.isUnchanged`. */
-  | ({ readonly target: 'range'; readonly revision: number } & KeyRange);
+  | ({ readonly target: 'range'; readonly revision: number } & KeyRange)
+  /** The key holds an integer from `min` to `max`: see `storedInteger`. */
+  | { readonly target: 'number'; readonly key: ByteKey; readonly min: number; readonly max: number };
 
 /** One step of a transaction. Reads see the writes of earlier steps. */
 export type TxnStep =
@@ -234,6 +236,8 @@ export type TxnStep =
       readonly prev: boolean;
     }
   | { readonly type: 'delete'; readonly key: ByteKey; readonly prev: boolean }
+  /** Puts the sum of `amount` and the integer of the key, which keeps its lease. */
+  | { readonly type: 'add'; readonly key: ByteKey; readonly amount: number }
   | ({ readonly type: 'deleteRange' } & KeyRange)
   | { readonly type: 'get'; readonly key: ByteKey }
   | ({ readonly type: 'range'; readonly limit: number; readonly keysOnly: boolean } & KeyRange);

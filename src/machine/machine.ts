@@ -740,7 +740,7 @@ function onlyFrees(operation: Operation): boolean {
   return operation.then.every(isNoPut) && operation.otherwise.every(isNoPut);
 }
 
-const isNoPut = ({ type }: TxnStep): boolean => type !== 'put';
+const isNoPut = ({ type }: TxnStep): boolean => type !== 'put' && type !== 'add';
 
 /** Returns the body of a command without the part that the proposing member has chosen. */
 function requestOf({ operation, body }: DecodedCommand): Uint8Array | null {

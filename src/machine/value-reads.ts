@@ -16,7 +16,9 @@ export function valueReadsOf(operation: Operation): readonly ValueRead[] {
     case 'txn':
     case 'shardsTxn':
       return [
-        ...operation.compare.flatMap((compare) => (compare.target === 'value' ? [ofKey(compare.key)] : [])),
+        ...operation.compare.flatMap((compare) =>
+          compare.target === 'value' || compare.target === 'number' ? [ofKey(compare.key)] : [],
+        ),
         ...[...operation.then, ...operation.otherwise].flatMap(ofStep),
       ];
     case 'nestedTxn':
@@ -33,7 +35,7 @@ function ofKey(key: ByteKey): ValueRead {
 function ofStep(step: TxnStep): readonly ValueRead[] {
   if (step.type === 'range') return step.keysOnly ? [] : [step];
   if (step.type === 'deleteRange') return [];
-  return step.type === 'get' || step.prev ? [ofKey(step.key)] : [];
+  return step.type === 'get' || step.type === 'add' || step.prev ? [ofKey(step.key)] : [];
 }
 
 function ofCompares({ compare }: NestedTxn): readonly ValueRead[] {

@@ -63,6 +63,11 @@ export const queryArbitrary: fc.Arbitrary<RangeQuery> = fc.record({
   maxBytes: fc.constantFrom(1, 50, 1_000_000),
 });
 
+const integerArbitrary = fc.constantFrom(0, 1, -1, 2, -3, Number.MAX_SAFE_INTEGER, Number.MIN_SAFE_INTEGER);
+const numberTextArbitrary = fc
+  .constantFrom('0', '-0', '7', ' -2\r\n', '\uFEFF3', '4.00', '1.5', '01', '"1"', '', '9007199254740992')
+  .map((text) => new TextEncoder().encode(text));
+
 const compareArbitrary: fc.Arbitrary<Compare> = fc.oneof(
   {
     weight: 3,
@@ -80,6 +85,15 @@ const compareArbitrary: fc.Arbitrary<Compare> = fc.oneof(
       start: fc.oneof(fc.constant(''), keyArbitrary),
       end: endArbitrary,
       revision: fc.nat(20),
+    }),
+  },
+  {
+    weight: 2,
+    arbitrary: fc.record({
+      target: fc.constant('number' as const),
+      key: keyArbitrary,
+      min: integerArbitrary,
+      max: integerArbitrary,
     }),
   },
   fc.record({
@@ -108,7 +122,7 @@ const stepArbitrary: fc.Arbitrary<TxnStep> = fc.oneof(
     arbitrary: fc.record({
       type: fc.constant('put' as const),
       key: keyArbitrary,
-      value: fc.uint8Array({ maxLength: 40 }),
+      value: fc.oneof(fc.uint8Array({ maxLength: 40 }), numberTextArbitrary),
       contentType: fc.constantFrom(null, 'text/plain'),
       lease: fc.oneof({ weight: 30, arbitrary: leaseArbitrary }, { weight: 1, arbitrary: fc.constant('404') }),
       prev: fc.boolean(),
@@ -119,6 +133,10 @@ const stepArbitrary: fc.Arbitrary<TxnStep> = fc.oneof(
     arbitrary: fc.record({ type: fc.constant('delete' as const), key: keyArbitrary, prev: fc.boolean() }),
   },
   fc.record({ type: fc.constant('deleteRange' as const), start: keyArbitrary, end: endArbitrary }),
+  {
+    weight: 3,
+    arbitrary: fc.record({ type: fc.constant('add' as const), key: keyArbitrary, amount: integerArbitrary }),
+  },
   fc.record({ type: fc.constant('get' as const), key: keyArbitrary }),
   fc.record({
     type: fc.constant('range' as const),

@@ -2,7 +2,7 @@
  * Simple model of the store: it keeps all versions of all keys, and answers each question with a
  * full scan.
  */
-import { checkTxn } from '../../src/kv/txn.ts';
+import { checkTxn, type PlainStep } from '../../src/kv/txn.ts';
 import type {
   Compare,
   CompareOperator,
@@ -279,7 +279,8 @@ export class Model {
   #txn(operation: TxnOperation): object {
     if (checkTxn(operation) !== null) return { ...this.#refusal('ERR_INVALID_ARGUMENT'), details: {} };
     const succeeded = operation.compare.every((compare) => this.#compare(compare));
-    const steps = succeeded ? operation.then : operation.otherwise;
+    const steps = (succeeded ? operation.then : operation.otherwise).map((step) => this.#withSum(step));
+    if (!steps.every((step) => step !== null)) return { ...this.#refusal('ERR_INVALID_ARGUMENT'), details: {} };
     const puts = steps.filter((step) => step.type === 'put');
     if (puts.some(({ lease }) => lease === '404')) {
       return { ...this.#refusal('ERR_LEASE_NOT_FOUND'), details: { lease: '404' } };
@@ -297,7 +298,27 @@ export class Model {
     return { ok: true, type: 'txn', revision: this.revision, succeeded, responses };
   }
 
-  #step(step: TxnStep, revision: number, written: number): object {
+  #withSum(step: TxnStep): PlainStep | null {
+    if (step.type !== 'add') return step;
+    const { key, amount } = step;
+    const sum = this.#numberOf(key) + amount;
+    if (!Number.isSafeInteger(sum)) return null;
+    const [value, lease] = [new TextEncoder().encode(`${sum}`), this.get(key)?.lease ?? null];
+    return { type: 'put', key, value, lease, contentType: 'application/json', prev: false };
+  }
+
+  /** NaN unless the value is a safe integer. */
+  #numberOf(key: string): number {
+    const entry = this.get(key);
+    try {
+      const value: unknown = entry === null ? 0 : JSON.parse(new TextDecoder().decode(entry.value));
+      return Number.isSafeInteger(value) ? (value as number) : Number.NaN;
+    } catch {
+      return Number.NaN;
+    }
+  }
+
+  #step(step: PlainStep, revision: number, written: number): object {
     if (step.type === 'get') return { type: 'get', entry: this.get(step.key) };
     if (step.type === 'range') {
       const query = { ...step, after: null, countOnly: false };
@@ -335,6 +356,8 @@ export class Model {
         if (entry === null) return compare.operator === '!=';
         return operate(Buffer.compare(entry.value, compare.value), compare.operator, 0);
       }
+      case 'number':
+        return this.#numberOf(compare.key) >= compare.min && this.#numberOf(compare.key) <= compare.max;
       case 'lease':
         return operate(BigInt(entry?.lease ?? 0), compare.operator, BigInt(compare.value ?? 0));
       default:

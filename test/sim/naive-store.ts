@@ -4,6 +4,8 @@
  */
 import type { Compare, CompareOperator, Condition, TxnStep } from '../../src/kv/types.ts';
 
+const NO_WORKLOAD = 'no workload of this simulation has an addition, or a condition on a range or a number';
+
 export interface Version {
   readonly revision: number;
   readonly createRevision: number;
@@ -111,7 +113,7 @@ export class NaiveStore {
 
   holds(compare: Compare, tokenOf: (lock: string) => number): boolean {
     if (compare.target === 'token') return ordered(tokenOf(compare.lock), compare.operator, compare.value);
-    if (compare.target === 'range') throw new Error('no workload of this simulation has a condition on a range');
+    if (compare.target === 'range' || compare.target === 'number') throw new Error(NO_WORKLOAD);
     const found = this.get(compare.key);
     const { operator } = compare;
     switch (compare.target) {
@@ -142,6 +144,8 @@ export class NaiveStore {
       }
       case 'delete':
         return { deleted: this.delete(step.key, revision) ? 1 : 0 };
+      case 'add':
+        throw new Error(NO_WORKLOAD);
       case 'deleteRange':
         return { deleted: this.deleteRange(step.start, step.end, revision) };
       case 'get':

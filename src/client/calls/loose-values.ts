@@ -45,6 +45,11 @@ export const TYPES: Readonly<Record<string, keyof typeof CONVERSIONS>> = {
   lease: 'string',
 };
 
+export function warnOfMissingKey(problem: string): void {
+  if (!hasWarned) warn(`${problem}, so a write that you repeat is applied again`);
+  hasWarned = true;
+}
+
 /** Converts the loose values among the options, and hides those that are not in `known`. */
 export function convertOptions(options: Readonly<Record<string, unknown>>, known: object): object {
   let changes: Record<string, unknown> | undefined;
@@ -53,13 +58,15 @@ export function convertOptions(options: Readonly<Record<string, unknown>>, known
     if (value === null || typeof value === TYPES[name] || (name === 'lease' && typeof value === 'object')) continue;
     (changes ??= {})[name] = name in known ? CONVERSIONS[TYPES[name]!](value) : undefined;
   }
-  const key = (options['once'] as { readonly key?: unknown } | null | undefined)?.key;
+  const once = options['once'] as { readonly key?: unknown } | string | boolean | null | undefined;
+  const key = typeof once === 'object' ? once?.key : undefined;
   // As the text `null` or `false`, a missing key would make all such writes repeat the first one.
   if (key === null) {
-    if (!hasWarned) warn('once.key is null, so a write that you repeat is applied again');
-    hasWarned = true;
+    warnOfMissingKey('once.key is null');
     (changes ??= {})['once'] = undefined;
-  } else if (typeof key !== 'boolean' && asText(key) !== key) (changes ??= {})['once'] = { key: asText(key) };
+  } else if (typeof key !== 'boolean' && asText(key) !== key) {
+    (changes ??= {})['once'] = { ...(once as object), key: asText(key) };
+  } else if (typeof once === 'string' && once !== '') (changes ??= {})['once'] = { key: once };
   // The prototype keeps the options that an instance of a class inherits.
   return changes === undefined ? options : { __proto__: options, ...options, ...changes };
 }

@@ -2,7 +2,7 @@
 import { durationMs } from '../../base/duration-option.ts';
 import { invalidOption } from '../../errors.ts';
 import type { CallOptions } from '../options.ts';
-import { TYPES } from './loose-values.ts';
+import { TYPES, warnOfMissingKey } from './loose-values.ts';
 
 /**
  * Throws ERR_INVALID_ARGUMENT for an option of another type, or text that UTF-8 cannot encode. Each
@@ -22,14 +22,23 @@ export function checkType(name: string, value: unknown, type: string): void {
   }
 }
 
+/** A missing header may be the empty string, and a number may be a flag, so neither is a key. */
+function onceOf(once: CallOptions['once']): { readonly key: string } | false | undefined {
+  if (once === undefined || once === false || typeof once === 'object') return once;
+  if (typeof once === 'string' && once !== '') return { key: once };
+  warnOfMissingKey(`once is ${once === '' ? 'empty' : `a ${typeof once} instead of a string`}`);
+  return undefined;
+}
+
 /** Throws ERR_INVALID_ARGUMENT for an invalid option. */
 export function runOptions(options: CallOptions): {
   readonly timeoutMs?: number | undefined;
   readonly signal?: AbortSignal | undefined;
   readonly once?: { readonly key: string } | false | undefined;
 } {
-  const { timeout, signal, once } = options;
+  const { timeout, signal } = options;
   checkTypes(options);
+  const once = onceOf(options.once);
   if (once && typeof once === 'object') checkType('once.key', once.key, 'string');
   return {
     ...(timeout !== undefined && { timeoutMs: durationMs('timeout', timeout) }),

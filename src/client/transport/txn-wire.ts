@@ -30,6 +30,7 @@ export function txnJson(request: TxnRequest): Json {
 }
 
 function compareJson(compare: TxnCompare): Json {
+  if (compare.target === 'number') return { ...compare, ...keyJson('key', compare.key) };
   const { target, operator: op } = compare;
   if (target === 'token') return { lock: compare.lock, target, op, value: compare.value };
   if (target === 'range') return { ...spanJson(compare), target, op, value: compare.value };
@@ -52,6 +53,7 @@ function stepJson(step: TxnRequestStep): Json {
     const { delete: what } = step;
     return { delete: 'key' in what ? { ...keyJson('key', what.key), prev: what.prev } : spanJson(what) };
   }
+  if ('add' in step) return { add: { ...step.add, ...keyJson('key', step.add.key) } };
   if ('get' in step) return { get: keyJson('key', step.get.key) };
   const { limit, keysOnly, ...span } = step.range;
   return { range: { ...spanJson(span), limit, keysOnly } };

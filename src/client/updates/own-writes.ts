@@ -101,8 +101,8 @@ function itself<T extends Target>(request: T): readonly T[] {
 }
 
 function targetsOfTxn(request: TxnRequest): readonly Target[] {
-  return [...request.then, ...request.else].flatMap((step) =>
-    'put' in step ? [step.put] : 'delete' in step ? [step.delete] : [],
+  return [...request.then, ...request.else].flatMap((step): Target[] =>
+    'put' in step ? [step.put] : 'add' in step ? [step.add] : 'delete' in step ? [step.delete] : [],
   );
 }
 

@@ -20,6 +20,7 @@ import {
   integerField,
   listField,
   numbersField,
+  type Field,
   objectField,
   required,
   textField,
@@ -137,6 +138,17 @@ export const TXN_PUT = {
   contentType: textField('Media type, stored with the value', { minBytes: 1, maxBytes: MAX_CONTENT_TYPE_LENGTH }),
   lease: idField('Id of a lease: the key is deleted when it ends'),
   prev,
+};
+
+const anyInteger = (description: string): Field<number> => integerField(description, Number.MIN_SAFE_INTEGER);
+
+export const TXN_ADD = { key, keyEncoding, amount: required(anyInteger('Integer to add; may be negative')) };
+
+export const TXN_NUMBER = {
+  key,
+  keyEncoding,
+  min: anyInteger('Smallest number for which the condition holds'),
+  max: anyInteger('Largest number for which the condition holds'),
 };
 
 export const TXN_GET = { key, keyEncoding };

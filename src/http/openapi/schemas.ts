@@ -45,8 +45,10 @@ import {
   REPORT,
   SYNC_SHARDS,
   TRANSFER,
+  TXN_ADD,
   TXN_DELETE,
   TXN_GET,
+  TXN_NUMBER,
   TXN_PUT,
   TXN_RANGE,
 } from './requests.ts';
@@ -217,6 +219,16 @@ const TxnCompare = Type.Union(
       },
       strict,
     ),
+    Type.Object(
+      {
+        key: Type.String({ description: 'Key that must hold a safe integer as JSON. A missing key counts as 0' }),
+        keyEncoding: Type.Optional(Type.Enum(['utf8', 'base64url'])),
+        target: Type.Literal('number'),
+        min: Type.Optional(TXN_NUMBER.min.schema),
+        max: Type.Optional(TXN_NUMBER.max.schema),
+      },
+      strict,
+    ),
   ],
   { description: 'One condition' },
 );
@@ -227,6 +239,7 @@ const TxnOperation = Type.Union(
     of('delete', TXN_DELETE, 'Delete a key, or all keys of a range'),
     of('get', TXN_GET, 'Read a key; sees what the operations before it wrote'),
     of('range', TXN_RANGE, 'Read a range of keys; needs prefix or start'),
+    of('add', TXN_ADD, 'Add to the integer of a key, which keeps its lease. The response is that of a put'),
   ],
   { description: 'One operation' },
 );

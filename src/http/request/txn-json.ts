@@ -19,12 +19,21 @@ import { entriesJson, entryJson } from './entry-json.ts';
 import { keyOfOption } from './key-path.ts';
 import type { KeyEncoding } from './key-path.ts';
 import { checkName } from './name-path.ts';
-import { MOVE_SHARD, TXN_DELETE, TXN_GET, TXN_PUT, TXN_RANGE, TXN_SPAN } from '../openapi/requests.ts';
+import {
+  MOVE_SHARD,
+  TXN_ADD,
+  TXN_DELETE,
+  TXN_GET,
+  TXN_NUMBER,
+  TXN_PUT,
+  TXN_RANGE,
+  TXN_SPAN,
+} from '../openapi/requests.ts';
 
 const OPERATORS: readonly CompareOperator[] = ['=', '!=', '<', '>'];
 const NUMERIC = ['version', 'createRevision', 'modRevision'] as const;
-const TARGETS = ['value', ...NUMERIC, 'lease'];
-const STEPS = ['put', 'delete', 'get', 'range'];
+const TARGETS = ['value', ...NUMERIC, 'lease', 'number'];
+const STEPS = ['put', 'delete', 'get', 'range', 'add'];
 
 const text = textField('');
 
@@ -69,6 +78,11 @@ function compareOf(item: unknown, path: string): TxnCompare {
   }
   if (Object.hasOwn(given, 'space')) return shardCompareOf(given, path);
   if (given['target'] === 'range') return rangeCompareOf(given, path);
+  if (given['target'] === 'number') {
+    const { target, ...fields } = given;
+    const { key, keyEncoding, ...bounds } = parseFields(fields, TXN_NUMBER, path);
+    return { key: keyOf(key, keyEncoding, at('key')), target: target as 'number', ...bounds };
+  }
   refuseOthers(given, ['key', 'keyEncoding', 'target', 'op', 'value', 'encoding'], path);
   if (!Object.hasOwn(given, 'key')) throw invalidField(at('key'), 'is missing (or "lock" or "space")');
   const key = keyOf(text.parse(given['key'], at('key')), encodingOf(given, path), at('key'));
@@ -148,6 +162,10 @@ function stepOf(item: unknown, path: string): TxnRequestStep {
       return putOf(given[name], inner);
     case 'delete':
       return deleteOf(given[name], inner);
+    case 'add': {
+      const { key, keyEncoding, amount } = parseFields(given[name], TXN_ADD, inner);
+      return { add: { key: keyOf(key, keyEncoding, join(inner, 'key')), amount } };
+    }
     case 'get': {
       const { key, keyEncoding } = parseFields(given[name], TXN_GET, inner);
       return { get: { key: keyOf(key, keyEncoding, join(inner, 'key')) } };

@@ -242,7 +242,7 @@ async function putFor(
   options: PutOptions,
 ): Promise<PutAnswer> {
   const { once, timeoutMs = DEFAULT_TIMEOUT_MS } = options;
-  if (once === undefined || !('key' in once)) {
+  if (typeof once !== 'object' || !('key' in once)) {
     return await ttlLeases.use(ttlMs, timeoutMs, (lease, leftMs) =>
       node.put(key, body, { ...options, lease, timeoutMs: leftMs }),
     );

@@ -185,6 +185,9 @@ function needOfStep(step: TxnStep): Need {
       return needWrite(step.key, !step.prev);
     case 'deleteRange':
       return blind(needRange('write', step.start, step.end));
+    case 'add':
+      // A refusal shows the number.
+      return needWrite(step.key, false);
     case 'get':
       return needKey('read', step.key);
     case 'range':

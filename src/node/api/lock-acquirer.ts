@@ -332,8 +332,8 @@ export class LockAcquirer {
  * derives the same key, so the next retry finds the new wait. Without that, the caller would be in
  * the queue twice: a barrier would open too early, and a lock would go to nobody for a TTL.
  */
-function nextOnce(once: Once, { lease, waitId }: LockResult): Once {
-  const request = 'key' in once ? once.key : [once.session, once.sequence];
+function nextOnce(once: Once | string, { lease, waitId }: LockResult): Once {
+  const request = typeof once === 'string' ? once : 'key' in once ? once.key : [once.session, once.sequence];
   return { key: `kvorum-wait-${hash('sha256', JSON.stringify([request, lease, waitId]), 'base64url')}` };
 }
 

@@ -44,7 +44,7 @@ export type Done = CommandResult & { ok: true };
 export const IS_ABANDONED = Symbol('kvorum.isAbandoned');
 
 export type ProposeOptions = CallOptions & {
-  readonly once?: Once | undefined;
+  readonly once?: Once | string | undefined;
   readonly [IS_ABANDONED]?: () => boolean;
 };
 
@@ -121,7 +121,8 @@ export function checkText(name: string, text: string): string {
   return text;
 }
 
-function checkOnce(once: Once): Once {
+function checkOnce(once: Once | string): Once {
+  if (typeof once === 'string') return checkOnce({ key: once });
   if ('key' in once) {
     const { key } = once;
     if (typeof key === 'string' && key.length > 0 && key.length <= MAX_ONCE_KEY && key.isWellFormed()) return { key };

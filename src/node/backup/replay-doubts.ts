@@ -91,6 +91,7 @@ function targetsOf(operation: Operation): readonly (ByteKey | KeyRange)[] {
         ? allSteps(operation)
         : [operation];
   return steps.flatMap((step): (ByteKey | KeyRange)[] => {
+    if (step.type === 'add') return [step.key];
     if (step.type !== 'put' && step.type !== 'delete' && step.type !== 'deleteRange') return [];
     return ['key' in step ? step.key : step];
   });

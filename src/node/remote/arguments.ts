@@ -64,8 +64,8 @@ export function contentType(given: unknown): string {
 }
 
 /** Null, a key, or [session, sequence, lowestUnanswered]. */
-export function encodeOnce(once: Once | null | undefined): unknown {
-  if (once === null || once === undefined) return null;
+export function encodeOnce(once: Once | string | null | undefined): unknown {
+  if (once === null || once === undefined || typeof once === 'string') return once ?? null;
   return 'key' in once ? once.key : [once.session, once.sequence, once.lowestUnanswered];
 }
 
@@ -336,6 +336,7 @@ function txnRequest(given: unknown): TxnRequest {
 function compare(given: unknown): TxnCompare {
   const fields = plain(given, 'condition');
   const { target, operator, value: wanted } = fields;
+  if (target === 'number') return { target, key: key(fields['key']), ...options(fields, { min: number, max: number }) };
   const known = OPERATORS.find((one) => one === operator);
   if (known === undefined) throw wrong('operator');
   switch (target) {
@@ -384,6 +385,10 @@ function step(given: unknown): TxnRequestStep {
     const what = plain(fields['delete'], 'delete');
     if ('key' in what) return { delete: { key: key(what['key']), ...options(what, { prev: boolean }) } };
     return { delete: span(what) };
+  }
+  if ('add' in fields) {
+    const add = plain(fields['add'], 'add');
+    return { add: { key: key(add['key']), amount: number(add['amount'], 'amount') } };
   }
   if ('get' in fields) return { get: { key: key(plain(fields['get'], 'get')['key']) } };
   const range = plain(fields['range'], 'step');

@@ -179,13 +179,14 @@ function subjectOfTxn([request]: readonly TxnRequest[], answer: TxnAnswer | null
   return {
     changes: steps.filter(isChange).map((step) => {
       if ('put' in step) return { put: textOfKey(step.put.key) };
+      if ('add' in step) return { put: textOfKey(step.add.key) };
       return { delete: 'key' in step.delete ? textOfKey(step.delete.key) : textOfSpan(step.delete) };
     }),
   };
 }
 
-function isChange(step: TxnRequestStep): step is Extract<TxnRequestStep, { put: unknown } | { delete: unknown }> {
-  return 'put' in step || 'delete' in step;
+function isChange(step: TxnRequestStep): step is Exclude<TxnRequestStep, { get: unknown } | { range: unknown }> {
+  return 'put' in step || 'add' in step || 'delete' in step;
 }
 
 function recordedOfNested(txn: NestedTxn): RecordedWhen {
