@@ -26,6 +26,8 @@ const NEW_KEYS_PART = 0.95;
 const ALLOWANCE_PART = 1 / 64;
 /** Part of the limit that the state never exceeds: the limit, and the allowances. */
 export const PEAK_PART = 1 + 4 * ALLOWANCE_PART;
+/** Part of a dropped version that is free at once. The rest is free when the drop is on disk. */
+const FREED_PART = 1 / 2;
 /** A deletion of up to this many keys is never refused. */
 export const SMALL_DELETION_KEYS = 10_000;
 
@@ -93,9 +95,19 @@ export class HeapRoom {
     return this.limitBytes > 0 && this.bytes + this.#parts.leaseKeys.reserveBytes > this.limitBytes;
   }
 
-  /** Memory that a deletion of more than `SMALL_DELETION_KEYS` may take. */
+  /** Memory that a deletion of more than `SMALL_DELETION_KEYS` may take, if history makes room. */
   get deletionBytes(): number {
+    const { history } = this.#parts;
+    return this.#freeBytes + Math.floor((history.heapBytes - history.liveHeapBytes) * FREED_PART);
+  }
+
+  get #freeBytes(): number {
     return this.limitBytes === 0 ? Infinity : Math.floor(PEAK_PART * this.limitBytes) - this.bytes;
+  }
+
+  /** Returns the value of `bytes` down to which history is dropped before such a deletion. */
+  bytesBeforeDeletion(deletionBytes: number): number {
+    return this.bytes - Math.max(0, deletionBytes - this.#freeBytes) / FREED_PART;
   }
 
   /** Whether another table, which has `ownBytes`, may grow. */
@@ -169,13 +181,17 @@ export class HeapRoom {
     return isOfOwner || compare.some((each) => 'key' in each && isOpenRun(each.key));
   }
 
-  /** Whether the deletion of all keys in the ranges fits. */
-  *takesDeletion(ranges: readonly KeyRange[]): Sliced<boolean> {
+  /**
+   * Returns the memory that the deletion of all keys in the ranges takes; 0 if it always fits, and
+   * null if it does not fit.
+   */
+  *bytesOfDeletion(ranges: readonly KeyRange[]): Sliced<number | null> {
     const { index, meter } = this.#parts;
-    if (this.limitBytes === 0) return true;
+    if (this.limitBytes === 0) return 0;
     const count = ranges.reduce((sum, { start, end }) => sum + index.count(start, end), 0);
-    if (count <= SMALL_DELETION_KEYS) return true;
-    let leftBytes = this.deletionBytes;
+    if (count <= SMALL_DELETION_KEYS) return 0;
+    const { deletionBytes } = this;
+    let leftBytes = deletionBytes;
     for (const { start, end } of ranges) {
       for (let from: ByteKey | null = start; from !== null && leftBytes >= 0;) {
         const first = from;
@@ -188,7 +204,7 @@ export class HeapRoom {
         if (from !== null) yield;
       }
     }
-    return leftBytes >= 0;
+    return leftBytes >= 0 ? deletionBytes - leftBytes : null;
   }
 }
 

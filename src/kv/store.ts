@@ -57,6 +57,7 @@ import type {
   TxnResult,
   TxnStep,
 } from './types.ts';
+import { heapOfDeletion } from './versions/heap-cost.ts';
 import { costOf, EMPTY_REVISION } from './versions/history.ts';
 import { type KeyVersion, versionClass } from './versions/key-version.ts';
 import { Restoration, shared } from './versions/restoration.ts';
@@ -216,7 +217,7 @@ export class KvStore extends StoreReader {
    */
   *deleteRange(range: KeyRange): Sliced<DeleteResult | CommandRefusal> {
     this.#assertReady();
-    if (!(yield* this.heap.takesDeletion([range]))) return this.#deletionRefused();
+    if (!(yield* this.#makeRoomToDelete([range]))) return this.#deletionRefused();
     const revision = this.lastRevision + 1;
     const deleted = yield* this.#writeTombstones(range, revision, 0);
     if (deleted > 0) {
@@ -294,7 +295,7 @@ export class KvStore extends StoreReader {
       return this.#refuse(code, message, details);
     }
     const ranges = steps.filter((step) => step.type === 'deleteRange');
-    if (ranges.length > 0 && !(yield* this.heap.takesDeletion(ranges))) return this.#deletionRefused();
+    if (ranges.length > 0 && !(yield* this.#makeRoomToDelete(ranges))) return this.#deletionRefused();
     const refusal =
       this.#refusalByHeap({
         puts: steps.filter((step) => step.type === 'put'),
@@ -332,10 +333,13 @@ export class KvStore extends StoreReader {
     const { result, writes } = yield* evaluate(txn, this.source, context);
     if (writes.length === 0) return result;
     const puts = writes.filter((write) => typeof write !== 'string');
-    const deletions = puts.length === 0 ? [] : writes.filter((write) => typeof write === 'string');
+    const deletions = writes.filter((write) => typeof write === 'string');
     const needed = puts.reduce((sum, { key, value }) => sum + costOf(key, value.length), 0);
     const refusal = this.#refusalByHeap({ puts, deletions }) ?? (this.#fits(needed) ? null : this.#makeRoom(needed));
     if (refusal !== null) return refusal;
+    if (deletions.length > SMALL_DELETION_KEYS) {
+      yield* this.#dropBeforeDeletion(deletions.reduce((sum, key) => sum + heapOfDeletion(key), 0));
+    }
     this.lastRevision = result.revision;
     for (const [subOperation, write] of writes.entries()) {
       if (typeof write === 'string') this.#writeTombstone(this.index.find(write)!, result.revision, subOperation);
@@ -611,7 +615,22 @@ export class KvStore extends StoreReader {
    */
   *dropForHeap(bytesBefore: number): Sliced<void> {
     const targetBytes = bytesBefore - EXTRA_DROPPED_BYTES;
-    const isNeeded = (): boolean => this.heap.isExceeded && this.heap.bytes > targetBytes;
+    yield* this.#dropWhile(() => this.heap.isExceeded && this.heap.bytes > targetBytes);
+  }
+
+  /** Returns false if the deletion does not fit, even without the history. */
+  *#makeRoomToDelete(ranges: readonly KeyRange[]): Sliced<boolean> {
+    const bytes = yield* this.heap.bytesOfDeletion(ranges);
+    if (bytes !== null && bytes > 0) yield* this.#dropBeforeDeletion(bytes);
+    return bytes !== null;
+  }
+
+  #dropBeforeDeletion(deletionBytes: number): Sliced<void> {
+    const targetBytes = this.heap.bytesBeforeDeletion(deletionBytes);
+    return this.#dropWhile(() => this.heap.bytes > targetBytes);
+  }
+
+  *#dropWhile(isNeeded: () => boolean): Sliced<void> {
     while (this.history.superseded > 0 && isNeeded()) {
       this.history.dropWhile(isNeeded, DROPS_AT_ONCE);
       if (this.meter.endsStep()) yield;

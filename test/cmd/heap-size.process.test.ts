@@ -72,6 +72,7 @@ describe.runIf(process.platform === 'linux' && MEMORY_LIMIT_BYTES >= 2048 * MIB)
 
 test.runIf(process.platform === 'linux').for([
   { flags: ['--max-heap-size=259'], options: '', mib: 256 },
+  { flags: ['--max-heap-size=259', '--env-file', '/dev/null'], options: '', mib: 256 },
   { flags: [], options: '--max-old-space-size=200', mib: 200 },
 ])('NODE_OPTIONS that an application sets for its children leaves its heap of $mib MiB', ({ flags, options, mib }) => {
   const script = `

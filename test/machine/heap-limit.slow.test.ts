@@ -217,12 +217,26 @@ describe('a large deletion', () => {
     d.do({ type: 'heapLimit', bytes: 1 });
     const part = { type: 'deleteRange', start: 'k/', end: numbered('k/', SMALL_DELETION_KEYS) } as const;
     expect(d.do(part)).toMatchObject({ deleted: SMALL_DELETION_KEYS });
+    d.do({ type: 'compact', revision: d.machine.revision });
     const neededBytes = d.machine.heapBytes + (COUNT - SMALL_DELETION_KEYS) * (256 + 8);
     d.do({ type: 'heapLimit', bytes: Math.floor(neededBytes / PEAK_PART) - 1 });
     expect(d.do(ways[0]!)).toMatchObject(FULL);
     d.do({ type: 'heapLimit', bytes: Math.ceil(neededBytes / PEAK_PART) + 1 });
     expect(d.do(ways[0]!)).toMatchObject({ deleted: COUNT - SMALL_DELETION_KEYS });
     expect(d.machine.kv.heap.isExceeded).toBe(false);
+  });
+
+  test.each(ways)('by $type drops as much history as it needs', (way) => {
+    const d = limited(24 * MIB);
+    putMany(d, 'k/', COUNT);
+    for (let round = 0; round < 150; round++) putMany(d, 'h/', 1000);
+    expect(d.machine.heapBytes).toBeGreaterThan(23 * MIB);
+    const versions = d.machine.kv.supersededVersions;
+    expect([d.do(way).ok, d.machine.kv.keyCount]).toEqual([true, 1000]);
+    const dropped = versions + COUNT - d.machine.kv.supersededVersions;
+    // Each dropped version frees half of its 144 bytes at once.
+    expect(dropped * 72).toBeGreaterThan(COUNT * (256 + 8) - (PEAK_PART * 24 - 23) * MIB);
+    expect(dropped).toBeLessThan(versions);
   });
 
   test('by the end of a lease cannot be refused, so its memory stays free', () => {

@@ -86,6 +86,16 @@ describe('while many renewals arrive', () => {
     expect(await cluster.run(looping)).toBeLessThan(50 * 6);
   });
 
+  it('a revocation does not overtake the waiting renewal of its lease', async () => {
+    const ids = await leases(40);
+    await cluster.advance(5000);
+    await crowd(ids);
+    const renewal = renew(ids[0]!);
+    await cluster.advance(20);
+    await on(member, (node) => node.leases.revoke(ids[0]!));
+    expect(await cluster.run(renewal)).toBeGreaterThanOrEqual(20);
+  });
+
   it('the handles of clients share entries', async () => {
     const client = cluster.client();
     const grants = Array.from({ length: 40 }, () => client.lease({ ttl: TTL_MS }));

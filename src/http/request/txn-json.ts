@@ -81,7 +81,7 @@ function compareOf(item: unknown, path: string): TxnCompare {
   if (given['target'] === 'number') {
     const { target, ...fields } = given;
     const { key, keyEncoding, ...bounds } = parseFields(fields, TXN_NUMBER, path);
-    return { key: keyOf(key, keyEncoding, at('key')), target: target as 'number', ...bounds };
+    return { key: keyOf(key, keyEncoding, at('key')), target, ...bounds };
   }
   refuseOthers(given, ['key', 'keyEncoding', 'target', 'op', 'value', 'encoding'], path);
   if (!Object.hasOwn(given, 'key')) throw invalidField(at('key'), 'is missing (or "lock" or "space")');

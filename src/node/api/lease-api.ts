@@ -142,6 +142,7 @@ export class LeaseApi implements Leases {
     const operation = { type: 'leaseRevoke', lease: checkLeaseId(id) } as const;
     if (this.#isAhead(id)) await this.#calls.confirm(options);
     this.#refuseIfLent(id, 'delete the key instead');
+    this.#renewals.hurry(id);
     const result = typed(await this.#calls.propose(operation, options), 'ended');
     return { ...written(result), deleted: result.deleted };
   }

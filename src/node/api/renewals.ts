@@ -58,6 +58,11 @@ export class Renewals {
     return ttlMs;
   }
 
+  /** Called before the revocation of a lease, which must not overtake a waiting renewal. */
+  hurry(id: string): void {
+    this.#batch.hurry(id);
+  }
+
   /** Returns the most renewals that were recently pending at the same time, with the new one. */
   #countArrival(now: number): number {
     const period = Math.floor(now / PEAK_PERIOD_MS);

@@ -91,6 +91,11 @@ export class TurnBatch<I, O> {
     });
   }
 
+  /** Proposes the gathered requests now, if one of them is `request`. */
+  hurry(request: I): void {
+    if (this.#next.some((each) => each.request === request)) this.#flush();
+  }
+
   #flushAfterTurn(): void {
     if (this.#isScheduled) return;
     this.#isScheduled = true;

@@ -3,6 +3,7 @@
  * tells only its sum with the young generation, which may be the larger part.
  */
 import { readFileSync } from 'node:fs';
+import { parseEnv } from 'node:util';
 import { getHeapStatistics } from 'node:v8';
 import { resourceLimits, type ResourceLimits } from 'node:worker_threads';
 import { MEMORY_LIMIT_BYTES } from './default-budget.ts';
@@ -64,18 +65,21 @@ function flagValue(flags: string, name: string): number | undefined {
 }
 
 /**
- * Returns NODE_OPTIONS as V8 has read it. Linux keeps the variables of the start, but not those
- * that Node.js has taken from a file.
+ * Returns NODE_OPTIONS as V8 has read it, since an application may change the variable for its
+ * children. Linux keeps the variables of the start, but not those that Node.js took from a file.
  */
 function initialNodeOptions(): string {
-  const present = process.env['NODE_OPTIONS'] ?? '';
-  if (process.execArgv.some((flag) => flag.startsWith('--env-file'))) return present;
   try {
     const variables = readFileSync('/proc/self/environ', 'utf8').split('\0');
-    return variables.find((each) => each.startsWith('NODE_OPTIONS=')) ?? '';
+    const files = process.execArgv.flatMap((flag, at, all) => {
+      const [isFile, path = all[at + 1]!] = /^--env-file(?:-if-exists)?(?:=(.*))?$/su.exec(flag) ?? [];
+      return isFile === undefined ? [] : [parseEnv(readFileSync(path, 'utf8'))];
+    });
+    const ofFiles = files.findLast((each) => 'NODE_OPTIONS' in each)?.['NODE_OPTIONS'];
+    return variables.find((each) => each.startsWith('NODE_OPTIONS=')) ?? ofFiles ?? '';
   } catch {
     // Other systems have no such file, and the permission model may deny it.
-    return present;
+    return process.env['NODE_OPTIONS'] ?? '';
   }
 }
 

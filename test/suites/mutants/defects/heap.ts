@@ -55,8 +55,15 @@ const inState = inArea('machine', [
     name: 'large-deletion-always-taken',
     file: 'src/kv/heap-room.ts',
     about: 'A large deletion must fit.',
-    find: 'return leftBytes >= 0;',
-    replace: 'return true;',
+    find: 'deletionBytes - leftBytes : null;',
+    replace: 'deletionBytes - leftBytes : 0;',
+  },
+  {
+    name: 'history-blocks-a-deletion',
+    file: 'src/kv/heap-room.ts',
+    about: 'History makes room for a large deletion.',
+    find: 'const FREED_PART = 1 / 2;',
+    replace: 'const FREED_PART = 1e-9;',
   },
   {
     name: 'tables-have-no-allowance',
