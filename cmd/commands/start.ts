@@ -37,6 +37,7 @@ import {
   type ParseContext,
 } from '../parsing/parse.ts';
 import { readChanging } from '../start/changing-file.ts';
+import { tolerateFullHeap } from '../v8/full-heap.ts';
 import { limitOldGeneration } from '../v8/old-generation.ts';
 import { registeredTracer } from '../start/registered-tracer.ts';
 import { withOriginalFlags } from '../v8/v8-flags.ts';
@@ -339,6 +340,7 @@ second is ignored too, because a Ctrl-C often arrives twice.`,
 async function runNode({ values, given, overridden, saveCodeCache }: Invocation<typeof OPTIONS>): Promise<ExitCode> {
   const options = nodeOptions(values);
   limitYoungGeneration();
+  tolerateFullHeap();
   const { refuseHiddenDirectory, refuseNestedDirectory } = await import('../start/nested-directory.ts');
   if (values.dataDir !== undefined) {
     refuseNestedDirectory(values.dataDir);

@@ -8,13 +8,15 @@ import { setFlagsFromString } from 'node:v8';
 /** Versions of Node.js whose V8 has the flags. V8 prints an error for unknown flags. */
 const TRIED_VERSIONS = ['v22.', 'v24.', 'v26.'];
 
-const changed = new Map<string, { readonly value: number; readonly original: number }>();
+type Value = number | boolean;
+
+const changed = new Map<string, { readonly value: Value; readonly original: Value }>();
 
 /**
  * Sets a flag, given without dashes in front. `original` is V8's default. Does nothing on an
  * untried version of Node.js, or if the user has set the flag.
  */
-export function setV8Flag(name: string, value: number, original: number): void {
+export function setV8Flag(name: string, value: Value, original: Value): void {
   const ofUser = `${process.env['NODE_OPTIONS'] ?? ''} ${process.execArgv.join(' ')}`.replaceAll('_', '-');
   if (ofUser.includes(name) || !TRIED_VERSIONS.some((version) => process.version.startsWith(version))) return;
   changed.set(name, { value, original });
@@ -31,6 +33,6 @@ export function withOriginalFlags(action: () => void): void {
   }
 }
 
-function apply(name: string, value: number): void {
-  setFlagsFromString(`--${name}=${value}`);
+function apply(name: string, value: Value): void {
+  setFlagsFromString(typeof value === 'number' ? `--${name}=${value}` : `--${value ? '' : 'no-'}${name}`);
 }

@@ -42,3 +42,26 @@ test('a changed flag of V8 is reset while a code cache is created', () => {
   expect(changed).not.toBe(original);
   expect([reset, last]).toEqual([original, changed]);
 });
+
+test('a process with a full heap survives collections that take all of its time', () => {
+  const program = `
+    import { setImmediate } from 'node:timers/promises';
+    import { getHeapStatistics } from 'node:v8';
+    import { tolerateFullHeap } from ${moduleOf('full-heap.ts')};
+    tolerateFullHeap();
+    const kept = [];
+    while (getHeapStatistics().used_heap_size < 56 * 2 ** 20) {
+      kept.push(Array.from({ length: 50_000 }, (_, at) => ({ at })));
+      gc({ type: 'minor' });
+      await setImmediate();
+      await setImmediate();
+    }
+    for (let left = 12; left > 0; left--) gc();
+    console.log(kept.length);
+  `;
+  const flags = ['--max-old-space-size=64', '--expose-gc', '--no-warnings', '--input-type=module'];
+  const { status } = spawnSync(process.execPath, [...flags, '--eval', program], {
+    env: { ...process.env, NODE_OPTIONS: '' },
+  });
+  expect(status).toBe(0);
+});
