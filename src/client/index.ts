@@ -110,7 +110,12 @@ export type { ShardWatchOptions } from './shards/space.ts';
 export type { ShardInstance } from './shards/instance.ts';
 export type { ShardCheck, ShardJoinOptions, ShardSpaceOptions } from './shards/options.ts';
 export type { EndOfShard, Shard, ShardErrorContext } from './shards/shard.ts';
-export type { KeyTransaction, TransactOptions } from './transactions/transaction-types.ts';
+export type {
+  AddBounds,
+  KeyTransaction,
+  TransactionListOptions,
+  TransactOptions,
+} from './transactions/transaction-types.ts';
 export type { Change, UpdateOptions } from './updates/change.ts';
 export type { Entities, EntityOptions } from './updates/entity-types.ts';
 export type { RouteTarget, ShardOwner } from './shards/routing.ts';

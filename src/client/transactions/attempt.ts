@@ -1,32 +1,46 @@
 /**
  * Attempt runs the function of a transaction once, and notes what it reads and writes. Its reads
  * see a snapshot, then the writes of earlier attempts in the same commit, and then its own writes.
+ *
+ * An addition tells the function only whether its bounds hold. So the attempt relies only on an
+ * interval of numbers for that key: after `add('stock', -2, { min: 0 })`, on a stock of at least 2.
  */
 import { MAX_TXN_OPERATIONS } from '../../api/limits.ts';
+import { durationMs } from '../../base/duration-option.ts';
 import type { ClientEnvironment } from '../../base/environment.ts';
 import { jsonText } from '../../base/stored-json.ts';
-import { textOf } from '../../base/utf8.ts';
-import { invalid, KvorumError } from '../../errors.ts';
-import { byteKeyOfText, checkedBound, checkedKey, textOfByteKey } from '../bytes.ts';
-import { refuseOthers } from '../calls/unknown-options.ts';
-import { decoded, json, text as textCodec } from '../codec.ts';
+import { textOf, utf8 } from '../../base/utf8.ts';
+import { invalid, invalidOption, KvorumError } from '../../errors.ts';
+import { checkedKey, textOfByteKey } from '../bytes.ts';
+import { checkNames, refuseOthers } from '../calls/unknown-options.ts';
+import { decoded, text as textCodec } from '../codec.ts';
+import { checkKeyTtl } from '../locks/key-leases.ts';
 import type { RawEntry } from '../transport/api.ts';
-import type { Snapshot } from './snapshot.ts';
-import type { KeyTransaction, KitAttempt, KitWork } from './transaction-types.ts';
+import { Stopwatch, type FunctionClock } from './function-clock.ts';
+import { includes, longer, precedes, rangeOf, type ListedRange } from './listed-range.ts';
+import { withDigits } from './long-numbers.ts';
+import { recordText, resultOf, type OnceRecord, type StoredRecord } from './once-record.ts';
+import { OverlappingReads } from './overlapping-reads.ts';
+import { isObsolete, type Snapshot } from './snapshot.ts';
+import type { AddBounds, KeyTransaction, KitAttempt, KitWork, TransactionListOptions } from './transaction-types.ts';
+import {
+  additionOf,
+  amountOf,
+  contains,
+  integerOf,
+  isPut,
+  JSON_CODEC,
+  MAX_INTEGER,
+  narrowed,
+  overwritten,
+  putOf,
+  SAFE_INTEGERS,
+  type Interval,
+  type Write,
+} from './writes.ts';
 
 /** Limit on the keys and values that a transaction writes. With escapes, they fit a request. */
 const MAX_WRITTEN_BYTES = 4 * 2 ** 20;
-const JSON_CODEC = json();
-
-export interface Write {
-  /** Null deletes the key. */
-  readonly text: string | null;
-  readonly contentType: string;
-  /** Size of the key and the value. */
-  readonly bytes: number;
-  /** `kept`: that of the stored key. A number: a lease with this TTL, in milliseconds. */
-  readonly lease: 'kept' | 'none' | number;
-}
 
 /** State of a key on which an attempt has relied. */
 export interface Check {
@@ -41,15 +55,16 @@ export interface TransactionRequest {
   readonly work: KitWork<unknown>;
   /** Prefix of the client. The keys of an attempt include it, and those of `tx` do not. */
   readonly scope: string;
-  /** Key that stores the result of a transaction with `once`, and its TTL. */
-  readonly record: { readonly key: string; readonly ttlMs: number } | null;
+  readonly record: OnceRecord | null;
+  /** See `OverlappingReads`. */
+  readonly orderedKeys: Set<string>;
   /** Calls the function of the user in the asynchronous context of its caller. */
   inContext<T>(attempt: Attempt, call: () => T): T;
 }
 
-/** A later put keeps the lease that an earlier write has left. */
-export function overwritten(earlier: Write | undefined, later: Write): Write {
-  return later.lease === 'kept' && earlier !== undefined ? { ...later, lease: earlier.lease } : later;
+export interface AttemptTime {
+  readonly environment: ClientEnvironment;
+  readonly clock: FunctionClock;
 }
 
 export class Attempt implements KitAttempt {
@@ -57,52 +72,60 @@ export class Attempt implements KitAttempt {
   readonly keys = new Set<string>();
   /** Keys that were read from the snapshot or from an earlier attempt. */
   readonly reads = new Set<string>();
-  readonly prefixes = new Set<string>();
+  /** By their names. */
+  readonly ranges = new Map<string, ListedRange>();
   readonly checks = new Map<string, Check>();
+  /** For the numbers that the keys had before this attempt. */
+  readonly intervals = new Map<string, Interval>();
   readonly writes = new Map<string, Write>();
   readonly commitTasks: (() => void)[] = [];
+  readonly stopwatch: Stopwatch;
   outcome: Outcome = { value: undefined };
   /** The function has been called, and has not ended. */
   isRunning = false;
-  /** The revision of the snapshot cannot be read any more, so the outcome means nothing. */
-  isObsolete = false;
   writtenAt: number | null = null;
-  #isRepetition = false;
-  readonly #environment: ClientEnvironment;
   readonly #request: TransactionRequest;
   readonly #earlier: ReadonlyMap<string, Write> | undefined;
   readonly #openSnapshot: () => Snapshot;
-  #snapshot: Snapshot | null = null;
+  readonly #overlaps: OverlappingReads;
+  readonly #rangeNames = new Set<string>();
+  /** JSON that the function has got, by key. */
+  readonly #values = new Map<string, Uint8Array | string>();
   readonly #endTasks: (() => Promise<void>)[] = [];
+  #snapshot: Snapshot | null = null;
   #failure: { readonly error: unknown } | null = null;
+  #isRepetition = false;
+  #isCompacted = false;
   #writtenBytes = 0;
   /** Reads of `tx` that have not ended. */
   #openReads = 0;
-  #waits = 0;
-  #ownMs = 0;
-  #ownSince: number;
 
   /** `openSnapshot` is called at the first read. */
   constructor(
-    environment: ClientEnvironment,
+    { environment, clock }: AttemptTime,
     request: TransactionRequest,
     openSnapshot: () => Snapshot,
     earlier?: ReadonlyMap<string, Write>,
   ) {
-    this.#environment = environment;
     this.#request = request;
     this.#openSnapshot = openSnapshot;
     this.#earlier = earlier;
-    this.#ownSince = environment.now();
+    this.stopwatch = new Stopwatch(clock);
+    this.#overlaps = new OverlappingReads(environment, this.stopwatch, request.orderedKeys);
   }
 
   get snapshot(): Snapshot {
     return (this.#snapshot ??= this.#openSnapshot());
   }
 
-  /** Time that the function has taken so far, without its waits for the cluster. */
-  get ownMs(): number {
-    return this.#ownMs + (this.#waits > 0 ? 0 : this.#environment.now() - this.#ownSince);
+  /** The outcome means nothing, so the function must run again. */
+  get isObsolete(): boolean {
+    return this.#isCompacted || this.#overlaps.needsRepetition;
+  }
+
+  /** Whether the attempt has read nothing but this snapshot. */
+  restsOn(snapshot: Snapshot): boolean {
+    return this.#earlier === undefined && (this.#snapshot ?? snapshot) === snapshot;
   }
 
   /** Sets `outcome`. Never rejects. An attempt that has failed or is a repetition has no writes. */
@@ -110,7 +133,7 @@ export class Attempt implements KitAttempt {
     const { record } = this.#request;
     // The function does not wait for the record, so that its first reads share that request.
     const [stored, outcome] = await Promise.all([
-      record === null ? null : this.#readRecord(record.key),
+      record === null ? null : this.#readRecord(record),
       this.#callFunction(),
     ]);
     this.outcome = stored ?? outcome;
@@ -120,7 +143,7 @@ export class Attempt implements KitAttempt {
       this.writes.clear();
       this.commitTasks.length = 0;
     }
-    this.#beginWait();
+    this.stopwatch.pause();
   }
 
   /** `revision`: that of the commit; null if the attempt has needed none. */
@@ -132,21 +155,21 @@ export class Attempt implements KitAttempt {
 
   async #callFunction(): Promise<Outcome> {
     const tx: KeyTransaction = {
-      get: (key) => this.#tracked(() => this.#get(this.#fullKey(key))) as never,
+      get: (key) => this.#tracked(() => this.#getValue(this.#fullKey(key))) as never,
       list: (range) => this.#tracked(() => this.#list(range)) as never,
-      put: (key, value) =>
-        this.guarded(() => {
-          const text = jsonText(`the value of ${JSON.stringify(key)}`, value);
-          this.#write(this.#fullKey(key), text, JSON_CODEC.contentType, 'kept');
-        }),
-      delete: (key) => this.guarded(() => this.#write(this.#fullKey(key), null, '', 'none')),
+      put: (key, value, options) => this.guarded(() => this.#put(key, value, options)),
+      add: (key, amount, bounds) => this.guarded(() => this.#add(this.#fullKey(key), amount, bounds)),
+      delete: (key) => this.guarded(() => this.#write(this.#fullKey(key), putOf(this.#fullKey(key), null, 'none'))),
     };
     try {
       this.isRunning = true;
       const value: unknown = await this.#request.inContext(this, () => this.#request.work(tx, this));
       this.isRunning = false;
       if (this.#openReads > 0) {
-        throw invalid('the function of transact() has returned before its reads: await each tx.get() and tx.list()');
+        throw invalid(
+          'the function of transact() has returned before its reads: await each tx.get() and tx.list(), and ' +
+            'each tx.add() with a bound',
+        );
       }
       if (this.#failure === null) for (const task of this.#endTasks) await this.#request.inContext(this, task);
       return this.#failure ?? { value };
@@ -157,20 +180,20 @@ export class Attempt implements KitAttempt {
     }
   }
 
-  async #readRecord(key: string): Promise<Outcome | null> {
+  async #readRecord(record: OnceRecord): Promise<Outcome | null> {
     try {
-      const record = (await this.#get(key)) as { readonly result?: unknown } | null;
-      return record === null ? null : { value: record.result };
+      const stored = (await this.#get(record.key)) as StoredRecord | null;
+      return stored === null ? null : { value: resultOf(record, stored) };
     } catch (error) {
       return { error };
     }
   }
 
   /** The first caller gets the same value as all later ones. */
-  #writeRecord({ key, ttlMs }: NonNullable<TransactionRequest['record']>, { value }: { value: unknown }): Outcome {
+  #writeRecord(record: OnceRecord, { value }: { value: unknown }): Outcome {
     try {
       const result = value === undefined ? null : jsonText('the result of the transaction', value);
-      this.#write(key, result === null ? '{}' : `{"result":${result}}`, JSON_CODEC.contentType, ttlMs);
+      this.#write(record.key, putOf(record.key, recordText(record, result), { ttlMs: record.ttlMs, isRecord: true }));
       return { value: result === null ? undefined : JSON.parse(result) };
     } catch (error) {
       return { error };
@@ -202,16 +225,17 @@ export class Attempt implements KitAttempt {
 
   async find(given: string, isUnlikely = false): Promise<string | null> {
     const key = this.#fullKey(given);
-    const written = this.#written(key);
-    if (written !== undefined) return written.text;
+    const written = this.#pending(key);
+    if (isPut(written)) return written.text;
     const known = this.snapshot.peek(key);
     const entry = known === undefined && !isUnlikely ? await this.#waitFor(this.snapshot.get(key)) : (known ?? null);
     if (!this.checks.has(key)) this.checks.set(key, { entry, isOfExistence: true });
     return entry === null ? null : (textOf(entry.value) ?? '');
   }
 
-  putText(key: string, text: string): void {
-    this.#write(this.#fullKey(key), text, textCodec.contentType, 'none');
+  putText(given: string, text: string): void {
+    const key = this.#fullKey(given);
+    this.#write(key, putOf(key, text, 'none', textCodec.contentType));
   }
 
   onCommit(task: () => void): void {
@@ -222,72 +246,153 @@ export class Attempt implements KitAttempt {
     this.#endTasks.push(work);
   }
 
+  #getValue(key: string): Promise<unknown> {
+    return this.#overlaps.read(key, () => this.#get(key));
+  }
+
   async #get(key: string): Promise<unknown> {
-    const written = this.#written(key);
-    if (written !== undefined) return written.text === null ? null : JSON.parse(written.text);
+    const written = this.#pending(key);
+    if (isPut(written)) return this.#valueOf(key, null, written);
     this.reads.add(key);
     const entry = await this.#waitFor(this.snapshot.get(key));
     this.checks.set(key, { entry, isOfExistence: false });
-    return entry === null ? null : await this.#valueOf(key, entry);
+    return await this.#valueOf(key, entry, written);
   }
 
-  /** Returns the last write of a key that a read sees. */
-  #written(key: string): Write | undefined {
+  /** Returns the change of a key that a read sees. */
+  #pending(key: string): Write | undefined {
     this.#count(this.keys, key);
-    if (this.writes.has(key)) return this.writes.get(key);
-    const write = this.#earlier?.get(key);
-    if (write !== undefined) this.reads.add(key);
-    return write;
+    const [earlier, own] = [this.#earlier?.get(key), this.writes.get(key)];
+    if (own !== undefined) return overwritten(earlier, own);
+    if (isPut(earlier)) this.reads.add(key);
+    return earlier;
   }
 
-  async #list(range: { readonly prefix: string }): Promise<{ key: string; value: unknown }[]> {
-    if (typeof range?.prefix !== 'string') throw invalid("tx.list() needs a prefix, for example { prefix: 'orders/' }");
-    refuseOthers(range, ['prefix']);
-    const { scope } = this.#request;
-    const prefix = scope + checkedBound(range.prefix);
-    this.#count(this.prefixes, prefix);
+  /** Returns the value of a stored entry after a pending write, or a promise of it. */
+  #valueOf(key: string, entry: RawEntry | null, written: Write | undefined): unknown {
+    if (written !== undefined && !isPut(written)) return Number(this.#sum(key, integerOf(entry), written.amount));
+    const value = written === undefined ? entry?.value : written.text;
+    if (value === undefined || value === null) return null;
+    this.#values.set(key, value);
+    return typeof value === 'string' ? JSON.parse(value) : decoded(JSON_CODEC, value, this.#innerKey(key));
+  }
+
+  async #list(options: TransactionListOptions): Promise<{ key: string; value: unknown }[]> {
+    let range = rangeOf(this.#request.scope, options);
+    const { limit } = range;
+    this.#count(this.#rangeNames, range.name);
     // Like `get`, the list sees the writes that precede its call.
-    const writes = [...(this.#earlier ?? []), ...this.writes].filter(([key]) => key.startsWith(prefix));
-    const found = new Map<string, RawEntry | Write>();
-    for (const entry of await this.#waitFor(this.snapshot.list(prefix))) {
-      const key = textOfByteKey(entry.key);
-      if (key === null) throw invalid(`the prefix ${JSON.stringify(range.prefix)} has a key that is not UTF-8`);
-      found.set(key, entry);
+    const writes = new Map<string, Write>();
+    for (const [key, write] of [...(this.#earlier ?? []), ...this.writes]) {
+      if (includes(range, key)) writes.set(key, overwritten(writes.get(key), write));
     }
-    for (const [key, write] of writes) {
-      if (write.text === null) found.delete(key);
-      else found.set(key, write);
+    const deleted = [...writes].filter(([, write]) => isPut(write) && write.text === null);
+    try {
+      const stored = new Map<string, RawEntry | null>();
+      // With this many entries, the page is full even if all deleted keys are among them.
+      for (const entry of await this.#waitFor(this.snapshot.list(range, limit && limit + deleted.length))) {
+        const key = textOfByteKey(entry.key);
+        if (key === null) throw invalid(`the prefix ${JSON.stringify(options.prefix)} has a key that is not UTF-8`);
+        stored.set(key, entry);
+      }
+      for (const key of writes.keys()) if (!stored.has(key)) stored.set(key, null);
+      for (const [key] of deleted) stored.delete(key);
+      const all = [...stored.keys()];
+      const page = (writes.size === 0 ? all : all.toSorted((a, b) => (precedes(a, b) ? -1 : 1))).slice(0, limit);
+      if (page.length === limit) range = { ...range, last: page.at(-1)! };
+      return await Promise.all(
+        page.map(async (key) => ({
+          key: this.#innerKey(key),
+          value: await this.#valueOf(key, stored.get(key)!, writes.get(key)),
+        })),
+      );
+    } finally {
+      this.ranges.set(range.name, longer(this.ranges.get(range.name), range));
     }
-    const sorted =
-      writes.length === 0
-        ? [...found]
-        : [...found].toSorted(([a], [b]) => (byteKeyOfText(a) < byteKeyOfText(b) ? -1 : 1));
-    return await Promise.all(
-      sorted.map(async ([key, stored]) => ({
-        key: key.slice(scope.length),
-        value: 'text' in stored ? (JSON.parse(stored.text!) as unknown) : await this.#valueOf(key, stored),
-      })),
-    );
   }
 
-  #valueOf(key: string, { value }: RawEntry): Promise<unknown> {
-    return decoded(JSON_CODEC, value, key.slice(this.#request.scope.length));
+  #put(given: string, value: unknown, options: Parameters<KeyTransaction['put']>[2]): void {
+    const json = jsonText(`the value of ${JSON.stringify(given)}`, value);
+    const key = this.#fullKey(given);
+    checkNames('tx.put', options ?? {}, { ttl: 1 });
+    const ttl = options?.ttl;
+    const lease = ttl === undefined ? 'kept' : { ttlMs: checkKeyTtl('ttl', durationMs('ttl', ttl)), isRecord: false };
+    this.#write(key, putOf(key, withDigits(key, json, this.#values), lease));
+    this.#overlaps.put(key, value);
   }
 
-  #write(key: string, text: string | null, contentType: string, lease: Write['lease']): void {
+  /** Without bounds, the addition is complete when this returns, so it needs no `await`. */
+  #add(key: string, amount: number, bounds: AddBounds = {}): Promise<boolean> {
+    if (!Number.isSafeInteger(amount)) throw invalidOption('amount', `must be a safe integer, not ${String(amount)}`);
+    if (typeof bounds !== 'object' || bounds === null) throw invalidOption('bounds', 'must be like { min: 0 }');
+    // A misspelled bound would sell more than there is.
+    refuseOthers(bounds, ['min', 'max']);
+    const [min, max] = [boundOf('min', bounds.min, -Infinity), boundOf('max', bounds.max, Infinity)];
+    if (min !== null && max !== null && min > max) throw invalidOption('min', 'must not be larger than max');
+    const add = (): boolean => this.#addWithin(key, BigInt(amount), min, max);
+    if (min === null && max === null) return Promise.resolve(add());
+    return this.#tracked(async () => {
+      if (!isPut(this.#pending(key))) await this.#waitFor(this.snapshot.get(key));
+      return add();
+    });
+  }
+
+  #addWithin(key: string, amount: bigint, min: bigint | null, max: bigint | null): boolean {
+    const written = this.#pending(key);
+    const entry = isPut(written) ? entryOf(written.text) : this.#knownEntry(key);
+    let allowed: Interval = { low: min ?? -MAX_INTEGER, high: max ?? MAX_INTEGER };
+    let isAdded = true;
+    if (entry !== undefined) {
+      const stored = integerOf(entry);
+      const sum = (stored ?? 0n) + amountOf(written) + amount;
+      // A refusal stays the same for all numbers beyond the bound.
+      const outside = 4n * MAX_INTEGER;
+      if (min !== null && sum < min) [isAdded, allowed] = [false, { low: -outside, high: min - 1n }];
+      if (max !== null && sum > max) [isAdded, allowed] = [false, { low: max + 1n, high: outside }];
+      if (stored === null || !contains(allowed, sum)) {
+        // The error rests on the stored value.
+        if (!isPut(written)) this.#noteRead(key);
+        this.#sum(key, stored, amountOf(written) + amount);
+      }
+      if (isPut(written) && isAdded) this.#write(key, putOf(key, String(sum), 'kept'));
+    }
+    if (isPut(written)) return isAdded;
+    this.intervals.set(key, narrowed(this.intervals.get(key), allowed, amountOf(this.writes.get(key)) + amount));
+    if (isAdded) this.#write(key, additionOf(key, amount));
+    return isAdded;
+  }
+
+  /** Returns undefined if the key was not read. An attempt in a group has the group's snapshot. */
+  #knownEntry(key: string): RawEntry | null | undefined {
+    return (this.#earlier === undefined ? this.#snapshot : this.snapshot)?.peek(key);
+  }
+
+  #noteRead(key: string): void {
+    this.reads.add(key);
+    this.checks.set(key, { entry: this.snapshot.peek(key)!, isOfExistence: false });
+  }
+
+  /** Throws ERR_INVALID_ARGUMENT unless both the stored value and the sum are safe integers. */
+  #sum(key: string, stored: bigint | null, amount: bigint): bigint {
+    if (stored !== null && contains(SAFE_INTEGERS, stored + amount)) return stored + amount;
+    const problem = stored === null ? 'its value is' : `the sum ${stored + amount} is`;
+    const inner = this.#innerKey(key);
+    throw invalid(`cannot add to ${JSON.stringify(inner)}: ${problem} not a safe integer`, { details: { key: inner } });
+  }
+
+  #write(key: string, write: Write): void {
     this.#count(this.keys, key);
     const earlier = this.writes.get(key);
-    const bytes = byteKeyOfText(key).length + byteKeyOfText(text ?? '').length;
-    this.#writtenBytes += bytes - (earlier?.bytes ?? 0);
+    this.#writtenBytes += write.bytes - (earlier?.bytes ?? 0);
     if (this.#writtenBytes > MAX_WRITTEN_BYTES)
       throw tooLarge(`writes more than ${MAX_WRITTEN_BYTES} bytes`, MAX_WRITTEN_BYTES);
-    this.writes.set(key, overwritten(earlier, { text, contentType, bytes, lease }));
+    this.writes.set(key, overwritten(earlier, write));
   }
 
   /** Each key and each list takes at most one condition and one operation of the commit. */
   #count(names: Set<string>, name: string): void {
     if (names.has(name)) return;
-    if (this.keys.size + this.prefixes.size === MAX_TXN_OPERATIONS) {
+    if (this.keys.size + this.#rangeNames.size === MAX_TXN_OPERATIONS) {
       throw tooLarge(`uses more than ${MAX_TXN_OPERATIONS} keys and lists`, MAX_TXN_OPERATIONS);
     }
     names.add(name);
@@ -298,22 +403,32 @@ export class Attempt implements KitAttempt {
     return this.#request.scope + (checkedKey(key) as string);
   }
 
+  #innerKey(key: string): string {
+    return key.slice(this.#request.scope.length);
+  }
+
   async #waitFor<T>(reading: Promise<T>): Promise<T> {
-    this.#beginWait();
+    this.stopwatch.pause();
     try {
       return await reading;
     } catch (error) {
-      this.isObsolete ||= KvorumError.is(error, 'ERR_COMPACTED') || KvorumError.is(error, 'ERR_FUTURE_REVISION');
+      this.#isCompacted ||= isObsolete(error);
       throw error;
     } finally {
-      if (--this.#waits === 0) this.#ownSince = this.#environment.now();
+      this.stopwatch.resume();
     }
   }
+}
 
-  #beginWait(): void {
-    this.#ownMs = this.ownMs;
-    this.#waits++;
-  }
+/** Returns null for no bound. */
+function boundOf(name: string, given: number | undefined, none: number): bigint | null {
+  if (given === undefined || given === none) return null;
+  if (!Number.isSafeInteger(given)) throw invalidOption(name, `must be a safe integer, not ${String(given)}`);
+  return BigInt(given);
+}
+
+function entryOf(text: string | null): Pick<RawEntry, 'value'> | null {
+  return text === null ? null : { value: utf8(text) };
 }
 
 function tooLarge(problem: string, limit: number): KvorumError {

@@ -1,16 +1,35 @@
 /**
  * Commit turns attempts that have run one after another into one `txn`. Its conditions say that
  * all that the attempts have read from the snapshot is still the same.
+ *
+ * The additions to a key become one, and so do their intervals: if two attempts each take 1 from a
+ * stock of at least 1, the commit takes 2 from a stock of at least 2.
  */
 import { txnUploadMs } from '../../api/call-timing.ts';
 import { MAX_TXN_OPERATIONS } from '../../api/limits.ts';
+import { withErrorOutcome } from '../../base/retry.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Calls, RunOptions } from '../calls/caller.ts';
 import { keyLeasesOf } from '../locks/key-leases.ts';
 import type { TxnAnswer, TxnCompare, TxnRequest, TxnRequestStep } from '../transport/api.ts';
 import { exists, lease, modRevision, unchanged } from '../txn.ts';
-import { overwritten, type Attempt, type Check, type Write } from './attempt.ts';
-import { Snapshot } from './snapshot.ts';
+import type { Attempt, Check } from './attempt.ts';
+import { includes, longer, spanOf, type ListedRange } from './listed-range.ts';
+import { mayBeTooOld, type NumberSupport } from './number-support.ts';
+import { isObsolete, Snapshot } from './snapshot.ts';
+import {
+  amountOf,
+  contains,
+  integerOf,
+  isPut,
+  narrowed,
+  overwritten,
+  putOf,
+  SAFE_INTEGERS,
+  type Interval,
+  type KeyTtl,
+  type Write,
+} from './writes.ts';
 
 /** No further attempt joins a commit that has this many bytes. */
 const MAX_SHARED_BYTES = 2 ** 20;
@@ -22,7 +41,7 @@ const MAX_RETURNED_BYTES = 64 * 1024;
  * Refusals of a range condition by a node of 0.7.0 or earlier: over HTTP, and over a stream. Their
  * `details` do not tell them from an invalid prefix. Later nodes use the code ERR_FEATURE_LEVEL.
  */
-const UNKNOWN_CONDITION = /"if\[\d+\]\.prefix" is unknown|^target /u;
+const UNKNOWN_CONDITION = /"if\[\d+\]\.(?:prefix|start)" is unknown|^target /u;
 
 export interface Conflict {
   /** State right after the failed commit. Null if the response does not have it. */
@@ -31,40 +50,66 @@ export interface Conflict {
   readonly changed: ReadonlySet<string>;
 }
 
+const UNKNOWN_CONFLICT: Conflict = { snapshot: null, changed: new Set() };
+
 export class Commit {
   readonly snapshot: Snapshot;
   readonly writes = new Map<string, Write>();
   /** Null until the writes are committed. */
   revision: number | null = null;
   readonly #caller: Calls;
+  readonly #numbers: NumberSupport;
   readonly #checks = new Map<string, Check>();
+  /** For the stored numbers. */
+  readonly #intervals = new Map<string, Interval>();
   readonly #keys = new Set<string>();
-  readonly #prefixes = new Set<string>();
+  readonly #ranges = new Map<string, ListedRange>();
   #bytes = 0;
 
-  constructor(caller: Calls, snapshot: Snapshot) {
+  constructor(caller: Calls, numbers: NumberSupport, snapshot: Snapshot) {
     this.#caller = caller;
+    this.#numbers = numbers;
     this.snapshot = snapshot;
+  }
+
+  /** Whether an attempt that has not seen `writes` would have had the same outcome with them. */
+  leavesUnchanged(attempt: Attempt): boolean {
+    if (!attempt.restsOn(this.snapshot)) return false;
+    for (const key of attempt.keys) {
+      const write = this.writes.get(key);
+      if (write === undefined) continue;
+      const interval = attempt.intervals.get(key);
+      if (interval === undefined || isPut(write) || attempt.checks.has(key)) return false;
+      const entry = this.snapshot.peek(key);
+      if (entry !== undefined && !contains(narrowed(undefined, interval, write.amount), integerOf(entry))) return false;
+    }
+    for (const range of attempt.ranges.values()) {
+      for (const key of this.writes.keys()) if (includes(range, key)) return false;
+    }
+    return true;
   }
 
   /** Adds an attempt that has seen `writes`. Returns false if it needs a later commit. */
   add(attempt: Attempt): boolean {
-    const { keys, prefixes, checks, writes } = attempt;
+    const { keys, ranges, checks, intervals, writes } = attempt;
     let bytes = this.#bytes;
     for (const write of writes.values()) bytes += write.bytes;
-    if (this.#keys.size + this.#prefixes.size > 0 && (bytes > MAX_SHARED_BYTES || !this.#fits(attempt))) return false;
+    if (this.#keys.size + this.#ranges.size > 0 && (bytes > MAX_SHARED_BYTES || !this.#fits(attempt))) return false;
     this.#bytes = bytes;
     for (const key of keys) this.#keys.add(key);
-    for (const prefix of prefixes) this.#prefixes.add(prefix);
+    for (const [name, range] of ranges) this.#ranges.set(name, longer(this.#ranges.get(name), range));
     for (const [key, check] of checks) if (!check.isOfExistence || !this.#checks.has(key)) this.#checks.set(key, check);
+    for (const [key, interval] of intervals) {
+      this.#intervals.set(key, narrowed(this.#intervals.get(key), interval, amountOf(this.writes.get(key))));
+    }
     for (const [key, write] of writes) this.writes.set(key, overwritten(this.writes.get(key), write));
     return true;
   }
 
-  #fits({ keys, prefixes, checks, writes }: Attempt): boolean {
-    let count = this.#keys.size + this.#prefixes.size;
+  #fits({ keys, ranges, checks, writes }: Attempt): boolean {
+    let count = this.#keys.size + this.#ranges.size;
     for (const key of keys) if (!this.#keys.has(key)) count++;
-    for (const prefix of prefixes) if (!this.#prefixes.has(prefix)) count++;
+    for (const name of ranges.keys()) if (!this.#ranges.has(name)) count++;
     for (const [key, { entry }] of checks) {
       // An earlier attempt has taken the key as missing, and this one has read it.
       if (entry !== null && this.#checks.get(key)?.entry === null) return false;
@@ -81,10 +126,62 @@ export class Commit {
    * current keys, so that the next attempts need no read.
    */
   async send(timeoutMs: number, expectsConflict: boolean): Promise<Conflict | null> {
+    const [number] = this.#intervals.keys();
+    if (number === undefined) return await this.#commit(timeoutMs, expectsConflict);
+    const { environment } = this.#caller;
+    const deadline = environment.now() + timeoutMs;
+    const commit = async (canAdd: boolean): Promise<Conflict | null> => {
+      if (!(await withErrorOutcome('none', this.#readNumbers(canAdd, deadline)))) return UNKNOWN_CONFLICT;
+      return await this.#commit(Math.max(1, deadline - environment.now()), expectsConflict);
+    };
+    try {
+      if (await withErrorOutcome('none', this.#numbers.isPresent(number, timeoutMs))) return await commit(true);
+    } catch (error) {
+      if (!mayBeTooOld(error) || error.outcome !== 'none') throw error;
+      this.#numbers.doubt();
+    }
+    return await commit(false);
+  }
+
+  /**
+   * Replaces intervals by reads, and their additions by puts: all of them for an older cluster, and
+   * otherwise those whose key needs another condition anyway. Resolves with false if a stored
+   * number is outside its interval. The attempts then run again, and know that number.
+   */
+  async #readNumbers(canAdd: boolean, deadline: number): Promise<boolean> {
+    const replaced = [...this.#intervals].filter(([key, { low, high }]) => {
+      const write = this.writes.get(key);
+      return (
+        !canAdd || this.#checks.has(key) || isPut(write) || low > high || !contains(SAFE_INTEGERS, amountOf(write))
+      );
+    });
+    if (replaced.length === 0) return true;
+    this.snapshot.extendTo(deadline);
+    try {
+      await Promise.all(replaced.map(([key]) => this.snapshot.get(key)));
+    } catch (error) {
+      if (isObsolete(error)) return false;
+      throw error;
+    }
+    for (const [key, interval] of replaced) {
+      const [entry, write] = [this.snapshot.peek(key)!, this.writes.get(key)];
+      const stored = integerOf(entry);
+      if (!contains(interval, stored)) return false;
+      this.#intervals.delete(key);
+      this.#checks.set(key, { entry, isOfExistence: false });
+      if (write !== undefined && !isPut(write)) this.writes.set(key, putOf(key, `${stored! + write.amount}`, 'kept'));
+    }
+    return true;
+  }
+
+  async #commit(timeoutMs: number, expectsConflict: boolean): Promise<Conflict | null> {
     const keys = [...this.#keys];
     const bytes = keys.reduce((sum, key) => sum + (this.snapshot.peek(key)?.value.length ?? 0), 0);
     let returned = expectsConflict && bytes <= MAX_RETURNED_BYTES ? keys : [];
-    const answer = await this.#withLeases(new Map(), { timeoutMs }, async (leases, run) => {
+    const ttls = [...this.writes.values()].flatMap((write) =>
+      isPut(write) && typeof write.lease === 'object' ? write.lease : [],
+    );
+    const answer = await this.#withLeases(ttls, new Map(), { timeoutMs }, async (leases, run) => {
       try {
         return await this.#send(this.#request(leases, returned), run);
       } catch (error) {
@@ -98,41 +195,49 @@ export class Commit {
       this.revision = answer.revision;
       return null;
     }
-    if (returned.length === 0) return { snapshot: null, changed: new Set() };
+    if (returned.length === 0) return UNKNOWN_CONFLICT;
     const snapshot = new Snapshot(this.#caller).take(returned, answer);
-    const changed = [...this.#checks].flatMap(([key, { entry }]) =>
-      snapshot.peek(key)?.modRevision === entry?.modRevision ? [] : key,
-    );
-    return { snapshot, changed: new Set(changed.length > 0 ? changed : this.#prefixes) };
+    const changed = new Set<string>();
+    for (const [key, { entry }] of this.#checks) {
+      if (snapshot.peek(key)?.modRevision !== entry?.modRevision) changed.add(key);
+    }
+    for (const [key, interval] of this.#intervals) {
+      if (!contains(interval, integerOf(snapshot.peek(key)!))) changed.add(key);
+    }
+    if (changed.size === 0) for (const { prefix } of this.#ranges.values()) changed.add(prefix);
+    return { snapshot, changed };
   }
 
-  /** Calls `send` with a lease for each TTL of the records. */
+  /** Calls `send` with a lease for each of `ttls`, besides those of `leases`. */
   #withLeases(
-    leases: ReadonlyMap<number, string>,
+    ttls: readonly KeyTtl[],
+    leases: ReadonlyMap<KeyTtl, string>,
     run: RunOptions,
-    send: (leases: ReadonlyMap<number, string>, run: RunOptions) => Promise<TxnAnswer>,
+    send: (leases: ReadonlyMap<KeyTtl, string>, run: RunOptions) => Promise<TxnAnswer>,
   ): Promise<TxnAnswer> {
-    const ttls = [...this.writes.values()].map((write) => write.lease).filter((each) => typeof each === 'number');
-    const ttlMs = ttls.find((each) => !leases.has(each));
-    if (ttlMs === undefined) return send(leases, run);
-    return keyLeasesOf(this.#caller, true).use(
-      ttlMs,
-      run,
-      (id, rest) => this.#withLeases(new Map([...leases, [ttlMs, id]]), rest, send),
-      ttls.filter((each) => each === ttlMs).length,
-    );
+    const next = ttls.find((each) => !leases.has(each));
+    if (next === undefined) return send(leases, run);
+    const alike = ttls.filter(({ ttlMs, isRecord }) => ttlMs === next.ttlMs && isRecord === next.isRecord);
+    const write = (id: string, rest: RunOptions): Promise<TxnAnswer> =>
+      this.#withLeases(ttls, new Map([...leases, ...alike.map((each) => [each, id] as const)]), rest, send);
+    return keyLeasesOf(this.#caller, next.isRecord).use(next.ttlMs, run, write, alike.length);
   }
 
-  #request(leases: ReadonlyMap<number, string>, returned: readonly string[]): TxnRequest {
+  #request(leases: ReadonlyMap<KeyTtl, string>, returned: readonly string[]): TxnRequest {
     const conditions: TxnCompare[] = [];
     for (const [key, { entry, isOfExistence }] of this.#checks) {
       conditions.push(isOfExistence && entry !== null ? exists(key) : modRevision(key).is(entry?.modRevision ?? 0));
     }
+    for (const [key, { low, high }] of this.#intervals) {
+      conditions.push({ key, target: 'number', min: Number(low), max: Number(high) });
+    }
     // A list that has failed has no revision, and its attempt has no writes.
-    for (const prefix of this.#prefixes) conditions.push(unchanged({ prefix }, this.snapshot.revision ?? 0));
-    const then = Array.from(this.writes, ([key, { text, contentType, lease: wanted }]): TxnRequestStep => {
+    for (const range of this.#ranges.values()) conditions.push(unchanged(spanOf(range), this.snapshot.revision ?? 0));
+    const then = Array.from(this.writes, ([key, write]): TxnRequestStep => {
+      if (!isPut(write)) return { add: { key, amount: Number(write.amount) } };
+      const { text, contentType, lease: wanted } = write;
       if (text === null) return { delete: { key } };
-      let id = typeof wanted === 'number' ? leases.get(wanted)! : null;
+      let id = typeof wanted === 'object' ? leases.get(wanted)! : null;
       if (wanted === 'kept') {
         // Most keys have no lease, so a key that was not read is not read for its lease either.
         id = this.snapshot.peek(key)?.lease ?? null;
@@ -148,7 +253,7 @@ export class Commit {
       const options = { ...run, extraMs: txnUploadMs(request), prefersBatch: true };
       return await this.#caller.run('write', options, (transport, attempt) => transport.txn(request, attempt));
     } catch (error) {
-      if (this.#prefixes.size === 0 || !KvorumError.is(error)) throw error;
+      if (this.#ranges.size === 0 || !KvorumError.is(error)) throw error;
       const isOldNode = error.code === 'ERR_INVALID_ARGUMENT' && UNKNOWN_CONDITION.test(error.message);
       if (!isOldNode && error.code !== 'ERR_FEATURE_LEVEL') throw error;
       const message =

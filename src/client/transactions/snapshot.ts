@@ -7,17 +7,35 @@
  */
 import { MAX_PAGE, MAX_TXN_OPERATIONS } from '../../api/limits.ts';
 import type { ClientEnvironment } from '../../base/environment.ts';
+import { isTransient } from '../../base/retry.ts';
 import { KvorumError } from '../../errors.ts';
+import { bytesOfByteKey, keyAfter, tidyKey } from '../bytes.ts';
 import type { Calls, Send } from '../calls/caller.ts';
 import type { Consistency, RawEntry, TxnAnswer } from '../transport/api.ts';
 import { builtin } from '../transport/builtin.ts';
 import { hasFakeTimers } from '../transport/surroundings.ts';
+import { spanOf, type ListedRange } from './listed-range.ts';
 
 const timers = builtin('node:timers');
 
 interface AtRevision {
   readonly revision?: number;
   readonly consistency?: Consistency;
+}
+
+/** First entries of a range. */
+interface Page {
+  readonly entries: RawEntry[];
+  /** Number of the keys in the range. */
+  count: number;
+  /** The next entries would have exceeded the size of a response. */
+  isCut: boolean;
+  reading: Promise<void> | null;
+}
+
+/** Whether a read has failed because the revision of its snapshot cannot be read any more. */
+export function isObsolete(error: unknown): boolean {
+  return KvorumError.is(error, 'ERR_COMPACTED') || KvorumError.is(error, 'ERR_FUTURE_REVISION');
 }
 
 export class Snapshot {
@@ -28,7 +46,7 @@ export class Snapshot {
   #deadline = 0;
   readonly #entries = new Map<string, RawEntry | null>();
   readonly #gets = new Map<string, Promise<RawEntry | null>>();
-  readonly #lists = new Map<string, Promise<readonly RawEntry[]>>();
+  readonly #pages = new Map<string, Page>();
   /** Keys of the first request. Null once it is too late to add one. */
   #firstKeys: string[] | null = [];
   #first: Promise<unknown> | null = null;
@@ -63,17 +81,35 @@ export class Snapshot {
     return this.#entries.get(key);
   }
 
+  /** A read that has failed is made again for the next caller, which may have more time. */
   get(key: string): Promise<RawEntry | null> {
     let entry = this.#gets.get(key);
-    if (entry === undefined) this.#gets.set(key, (entry = this.#get(key)));
+    if (entry === undefined) {
+      this.#gets.set(key, (entry = this.#get(key)));
+      entry.catch(() => this.#gets.delete(key));
+    }
     return entry;
   }
 
-  /** Rejects with ERR_TOO_LARGE if the entries exceed one page. */
-  list(prefix: string): Promise<readonly RawEntry[]> {
-    let entries = this.#lists.get(prefix);
-    if (entries === undefined) this.#lists.set(prefix, (entries = this.#list(prefix)));
-    return entries;
+  /**
+   * Resolves with the first `count` entries of a range, or with all if there are fewer. Rejects
+   * with ERR_TOO_LARGE if they exceed the size of a page, or without `count` its number of keys.
+   */
+  async list(range: ListedRange, count: number | undefined): Promise<readonly RawEntry[]> {
+    const page = this.#pages.get(range.name) ?? { entries: [], count: Infinity, isCut: false, reading: null };
+    this.#pages.set(range.name, page);
+    const isTooLarge = (): boolean => count === undefined && page.count > MAX_PAGE && page.count < Infinity;
+    while (page.entries.length < Math.min(count ?? MAX_PAGE, page.count) || isTooLarge()) {
+      if (page.isCut || isTooLarge()) {
+        const message =
+          `the prefix ${JSON.stringify(range.prefix)} has ${page.count} keys, but a transaction can list at most ` +
+          `${MAX_PAGE} keys and 8 MiB: list a part of them, with a smaller limit or a longer prefix`;
+        throw new KvorumError('ERR_TOO_LARGE', message, { details: { limit: MAX_PAGE } });
+      }
+      page.reading ??= this.#readOn(page, range, count ?? MAX_PAGE).finally(() => (page.reading = null));
+      await page.reading;
+    }
+    return page.entries.slice(0, count);
   }
 
   async #get(key: string): Promise<RawEntry | null> {
@@ -89,19 +125,24 @@ export class Snapshot {
     return this.#entries.get(key) ?? null;
   }
 
-  async #list(prefix: string): Promise<readonly RawEntry[]> {
+  /** Doubles a page at least, since each pop of a shared commit needs one more entry. */
+  async #readOn(page: Page, range: ListedRange, count: number): Promise<void> {
     if (this.revision === null) await (this.#first ??= this.#readFirstKeys());
-    const { entries, count, nextCursor } = await this.#read(async (at) => {
-      const request = { prefix: prefix === '' ? undefined : prefix, limit: MAX_PAGE, ...at };
-      const page = await this.#send((transport, attempt) => transport.list(request, attempt));
-      this.revision ??= page.revision;
-      return page;
+    const { length } = page.entries;
+    const limit = Math.min(MAX_PAGE, Math.max(count - length, length));
+    let span: object = range.prefix === '' && range.after === null ? {} : spanOf({ ...range, last: null });
+    if (length > 0) {
+      const start = tidyKey(keyAfter(bytesOfByteKey(page.entries.at(-1)!.key)));
+      span = { ...spanOf({ ...range, after: '', last: null }), start };
+    }
+    const answer = await this.#read(async (at) => {
+      const listed = await this.#send((transport, attempt) => transport.list({ ...span, limit, ...at }, attempt));
+      this.revision ??= listed.revision;
+      return listed;
     });
-    if (nextCursor === null) return entries as readonly RawEntry[];
-    const message =
-      `the prefix ${JSON.stringify(prefix)} has ${count} keys, but a transaction can list at most ` +
-      `${MAX_PAGE} keys and 8 MiB: use a longer prefix, or client.entries() outside the transaction`;
-    throw new KvorumError('ERR_TOO_LARGE', message, { details: { limit: MAX_PAGE } });
+    page.entries.push(...(answer.entries as readonly RawEntry[]));
+    page.count = answer.nextCursor === null ? page.entries.length : length + answer.count;
+    page.isCut = answer.nextCursor !== null && answer.entries.length < limit;
   }
 
   /** Never rejects: one forbidden key fails the request, so each key is then read separately. */
@@ -135,9 +176,17 @@ export class Snapshot {
     }
   }
 
-  #send<T>(send: Send<T>): Promise<T> {
-    const timeoutMs = Math.max(1, this.#deadline - this.#caller.environment.now());
-    return this.#caller.run('read', { timeoutMs, prefersBatch: true }, send);
+  /** A shared read lasts as long as its most patient caller, which may come during the read. */
+  async #send<T>(send: Send<T>): Promise<T> {
+    for (;;) {
+      const deadline = this.#deadline;
+      const timeoutMs = Math.max(1, deadline - this.#caller.environment.now());
+      try {
+        return await this.#caller.run('read', { timeoutMs, prefersBatch: true }, send);
+      } catch (error) {
+        if (this.#deadline === deadline || !KvorumError.is(error) || !isTransient(error)) throw error;
+      }
+    }
   }
 }
 

@@ -1,14 +1,13 @@
 /** `client.transact`: checks the arguments, and hands the call to the transactor of the client. */
-import { MAX_TTL_MS } from '../../api/call-table/client-limits.ts';
 import { durationMs } from '../../base/duration-option.ts';
 import { invalid, invalidOption } from '../../errors.ts';
 import { refuseOthers } from '../calls/unknown-options.ts';
 import type { ClientContext } from '../client-context.ts';
-import { checkKeyTtl } from '../locks/key-leases.ts';
 import { sharedState } from '../shared-state.ts';
 import { builtin } from '../transport/builtin.ts';
 import type { Attempt, TransactionRequest } from './attempt.ts';
 import { enclosingTransaction } from './enclosing-transaction.ts';
+import { recordOf } from './once-record.ts';
 import type { KitWork, TransactOptions } from './transaction-types.ts';
 import { Transactor } from './transactor.ts';
 
@@ -39,22 +38,13 @@ export function transact<T>(
   const timeoutMs = timeout === undefined ? caller.options.timeoutMs : durationMs('timeout', timeout);
   const transactor = transactors.get(root) ?? new Transactor(caller);
   transactors.set(root, transactor);
-  return transactor.run({ work, scope, record, timeoutMs, signal, inContext: contextOfCaller() }) as Promise<T>;
+  const request = { work, scope, record, orderedKeys: new Set<string>(), inContext: contextOfCaller() };
+  return transactor.run({ ...request, timeoutMs, signal }) as Promise<T>;
 }
 
 function refuseWrite(): void {
   if (attempts?.getStore()?.isRunning !== true) return;
   throw invalid('a write inside transact() would be repeated with each attempt: use tx, or write afterwards');
-}
-
-function recordOf(prefix: string, once: TransactOptions['once']): TransactionRequest['record'] {
-  if (once === undefined) return null;
-  const { key, ttl = MAX_TTL_MS } = typeof once === 'object' && once !== null ? once : { key: once };
-  if (typeof key !== 'string' || key === '' || !key.isWellFormed()) {
-    throw invalidOption('once', 'must be an idempotency key of at least one character, or { key, ttl }');
-  }
-  if (typeof once === 'object') refuseOthers(once, ['key', 'ttl']);
-  return { key: prefix + key, ttlMs: checkKeyTtl('once.ttl', durationMs('once.ttl', ttl)) };
 }
 
 /** Otherwise a later attempt would find the user of another request in an `AsyncLocalStorage`. */

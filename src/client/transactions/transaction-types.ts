@@ -10,30 +10,60 @@ export interface KeyTransaction {
   /** Reads a key. Resolves with null if it does not exist. `V` is not validated. */
   get<V = unknown>(this: void, key: string): Promise<V | null>;
   /**
-   * Reads all keys with a prefix, at most 1000, ordered by their bytes. A key that another writer
-   * adds there or deletes is a conflict too. A transaction that lists and writes needs feature
-   * level 8.
+   * Reads keys with a prefix, ordered by their bytes: all of them, which must be at most 1000, or a
+   * page of `limit` keys. A key that another writer adds there or deletes is a conflict too, unless
+   * it follows a full page. A transaction that lists and writes needs feature level 8.
    */
   // oxlint-disable-next-line typescript/no-unnecessary-type-parameters -- as for `get`
-  list<V = unknown>(this: void, range: { readonly prefix: string }): Promise<{ key: string; value: V }[]>;
+  list<V = unknown>(this: void, range: TransactionListOptions): Promise<{ key: string; value: V }[]>;
   /**
-   * Writes a key at the commit. An existing key keeps its lease. Throws ERR_INVALID_ARGUMENT for a
-   * value that JSON would change, such as a `Map` or `NaN`. A `Date` is stored as text.
+   * Writes a key at the commit. An existing key keeps its lease, unless `ttl` gives it a new time
+   * to live, from `'1s'` to `'24h'`. Throws ERR_INVALID_ARGUMENT for a value that JSON would
+   * change, such as a `Map` or `NaN`. A `Date` is stored as text.
    */
-  put(this: void, key: string, value: unknown): void;
+  put(this: void, key: string, value: unknown, options?: { readonly ttl?: Duration | undefined }): void;
+  /**
+   * Adds to the integer of a key, unless the sum would be outside `bounds`. Resolves with whether
+   * it has added. A missing key is 0, and an existing key keeps its lease. Unlike a `get` and a
+   * `put`, it conflicts with other writers only if they change that answer. Any other value than a
+   * safe integer, or an overflow, fails the transaction with ERR_INVALID_ARGUMENT.
+   *
+   * @example
+   * if (!(await tx.add('stock/cup', -1, { min: 0 }))) return { refused: 'sold out' };
+   */
+  add(this: void, key: string, amount: number, bounds?: AddBounds): Promise<boolean>;
   /** Deletes a key at the commit. A missing key is no error. */
   delete(this: void, key: string): void;
+}
+
+/** Keys of `tx.list`. */
+export interface TransactionListOptions {
+  readonly prefix: string;
+  /** Largest number of keys, from 1 to 1000. A shorter page is the last one. */
+  readonly limit?: number | undefined;
+  /** The page begins after this key, which has the prefix: usually the last key of a page. */
+  readonly after?: string | undefined;
+}
+
+/** Bounds of `tx.add`. The sum may equal them. */
+export interface AddBounds {
+  readonly min?: number | undefined;
+  readonly max?: number | undefined;
 }
 
 /** Options of `transact`. */
 export interface TransactOptions {
   /**
    * Idempotency key. The transaction takes effect once, and a repetition from any process gets the
-   * first result, which must be JSON. The requests are not compared, so put the id of the customer
-   * into the key. The record lasts for `ttl`: from `'1s'` to the default of `'24h'`. A transaction
-   * that throws leaves no record, and its repetition may succeed, so return a final refusal.
+   * first result, which must be JSON. Put the id of the customer into the key. With `request`, any
+   * JSON, a repetition with another request rejects with ERR_IDEMPOTENCY_MISMATCH. The record lasts
+   * for `ttl`: from `'1s'` to the default of `'24h'`. A transaction that throws leaves no record,
+   * and its repetition may succeed, so return a final refusal.
    */
-  readonly once?: string | { readonly key: string; readonly ttl?: Duration | undefined } | undefined;
+  readonly once?:
+    | string
+    | { readonly key: string; readonly ttl?: Duration | undefined; readonly request?: unknown }
+    | undefined;
   /** Time limit, including all attempts. Default: `timeout` of the client. */
   readonly timeout?: Duration | undefined;
   /** Ends the transaction without effect. If its commit has begun, the call waits for that. */

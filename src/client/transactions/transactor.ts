@@ -10,15 +10,22 @@
  * caller gets an outcome, not even its own error, before the commit of its group has succeeded.
  * Only a group without writes needs no commit. Invariant: the revision of its snapshot was chosen
  * after each of its calls began.
+ *
+ * Additions do not conflict, so they wait for no commit. Those that are ready together share one,
+ * and their functions need not run again.
  */
 import { MAX_TXN_OPERATIONS } from '../../api/limits.ts';
 import { reasonOf, sleep, type ClientEnvironment } from '../../base/environment.ts';
 import { isTransient, withOutcome } from '../../base/retry.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Calls } from '../calls/caller.ts';
-import { Attempt, type Outcome, type TransactionRequest } from './attempt.ts';
+import { Attempt, type AttemptTime, type Outcome, type TransactionRequest } from './attempt.ts';
+import { Claims, type Footprint } from './claims.ts';
 import { Commit, type Conflict } from './commit.ts';
+import { FunctionClock } from './function-clock.ts';
+import { NumberSupport } from './number-support.ts';
 import { Snapshot } from './snapshot.ts';
+import { isPut } from './writes.ts';
 
 /** Limits on the calls that wait for one group, and on all calls. A flooded key leaves room. */
 const MAX_WAITING = 10_000;
@@ -50,8 +57,13 @@ interface Call extends TransactionCall {
   readonly deadline: number;
   /** Last attempt that has ended. It predicts the keys of the next one. */
   last: Attempt | null;
-  /** Keys and ranges that the last attempt has read and written. */
-  footprint: { readonly reads: readonly string[]; readonly writes: readonly string[] };
+  /** Attempt that is under way, or else the last one. */
+  current: Attempt | null;
+  footprint: Footprint;
+  /** Group that the call waits for. */
+  blocker: Group | null;
+  /** A list has kept the call waiting. `over`: for half of its time, so lists no longer do. */
+  waitForList: 'begun' | 'over' | null;
   /** The last attempt is part of a commit that has no outcome yet. */
   isTaken: boolean;
   isAnswered: boolean;
@@ -72,15 +84,14 @@ interface Group {
   /** Keys and ranges of these calls. Null when no further call can join. */
   names: Set<string> | null;
   readonly waiting: Call[];
-  readonly claims: [Map<string, Group>, string][];
 }
 
 export class Transactor {
   readonly #caller: Calls;
   readonly #environment: ClientEnvironment;
-  /** Groups by the keys and ranges that they write, and slow groups by those that they read. */
-  readonly #writers = new Map<string, Group>();
-  readonly #slowReaders = new Map<string, Group>();
+  readonly #time: AttemptTime;
+  readonly #numbers: NumberSupport;
+  readonly #claims = new Claims<Group>();
   /** Keys and ranges of the last conflicts, the oldest first, with the end of their contention. */
   readonly #contended = new Map<string, number>();
   /** Snapshot of the first attempts that begin now. */
@@ -90,6 +101,8 @@ export class Transactor {
   constructor(caller: Calls) {
     this.#caller = caller;
     this.#environment = caller.environment;
+    this.#time = { environment: caller.environment, clock: new FunctionClock(caller.environment) };
+    this.#numbers = new NumberSupport(caller);
   }
 
   run(request: TransactionCall): Promise<unknown> {
@@ -101,7 +114,10 @@ export class Transactor {
       ...request,
       deadline: this.#environment.now() + timeoutMs,
       last: null,
-      footprint: { reads: [], writes: [] },
+      current: null,
+      footprint: { reads: [], prefixes: [], numbers: [], puts: [], additions: [] },
+      blocker: null,
+      waitForList: null,
       isTaken: false,
       isAnswered: false,
       conflicts: 0,
@@ -113,6 +129,8 @@ export class Transactor {
         call.isAnswered = true;
         this.#count--;
         cancel();
+        // A function that hangs must not count as running.
+        call.current?.stopwatch.pause();
         signal?.removeEventListener('abort', onAbort);
         if ('value' in outcome) resolve(outcome.value);
         else reject(outcome.error);
@@ -128,7 +146,7 @@ export class Transactor {
 
   /** Makes the first attempt, which shows the keys of a call. Never rejects. */
   async #begin(call: Call): Promise<void> {
-    const attempt = new Attempt(this.#environment, call, () => {
+    const attempt = new Attempt(this.#time, call, () => {
       if (this.#snapshot?.isOpen !== true) this.#snapshot = new Snapshot(this.#caller);
       this.#snapshot.extendTo(call.deadline);
       return this.#snapshot;
@@ -139,10 +157,11 @@ export class Transactor {
     if (attempt.writes.size === 0) return answerCommitted(call, null);
     const [blocker, other] = this.#blockersOf(call);
     if (blocker === undefined) {
-      call.isTaken = true;
-      this.#open(call, attempt);
+      const adding = this.#claims.adderOf(call.footprint);
+      if (adding !== undefined && admits(adding, call)) this.#add(adding, call);
+      else this.#open(call, attempt.snapshot);
     } else if (other === undefined && admits(blocker, call)) this.#add(blocker, call);
-    else if (blocker.waiting.length < MAX_WAITING) blocker.waiting.push(call);
+    else if (blocker.waiting.length < MAX_WAITING) this.#wait(call, blocker);
     else {
       const problem = `${MAX_WAITING} transactions are waiting for ${JSON.stringify(call.contended)}`;
       call.answer({ error: overloaded(problem, MAX_WAITING) });
@@ -153,59 +172,62 @@ export class Transactor {
   #dispatch(calls: readonly Call[]): void {
     let shared: Group | undefined;
     for (const call of calls) {
+      call.blocker = null;
       if (call.isAnswered) continue;
       const blocker = this.#blockersOf(call).find((group) => group !== shared || !admits(group, call));
-      if (blocker !== undefined) this.#waitAgain(call, blocker);
-      else if (shared !== undefined && admits(shared, call)) this.#add(shared, call);
+      if (blocker !== undefined) {
+        this.#wait(call, blocker);
+        // A call that needs two busy keys would be passed between their groups without end, because
+        // each key is claimed again at once. So later calls for either key queue behind it.
+        if (!blocker.isSlow) this.#claims.redirect(call.awaited, blocker, (holder) => !holder.isSlow);
+      } else if (shared !== undefined && admits(shared, call)) this.#add(shared, call);
       else if (isSlow(call)) this.#open(call);
       else shared = this.#open(call);
     }
   }
 
-  /**
-   * A call that needs two busy keys would be passed between their groups without end, because each
-   * key is claimed again at once. So later calls for either key queue behind it.
-   */
-  #waitAgain(call: Call, blocker: Group): void {
+  #wait(call: Call, blocker: Group): void {
     blocker.waiting.push(call);
-    if (blocker.isSlow) return;
-    for (const name of call.awaited) {
-      const holder = this.#writers.get(name);
-      if (holder === blocker || holder?.isSlow === true) continue;
-      this.#writers.set(name, blocker);
-      blocker.claims.push([this.#writers, name]);
-    }
+    call.blocker = blocker;
   }
 
-  /** Returns the groups that write what a call reads, and the slow ones that read its writes. */
   #blockersOf(call: Call): Group[] {
     const groups: Group[] = [];
-    const { reads, writes } = call.footprint;
-    for (const [claims, names] of [
-      [this.#writers, reads],
-      [this.#slowReaders, writes],
-    ] as const) {
-      for (const name of names) {
-        const group = claims.get(name);
-        if (group === undefined) continue;
-        call.awaited.add(name);
-        if (!groups.includes(group) && groups.push(group) === 1) call.contended = name;
-      }
-    }
+    const note = (group: Group, name: string): void => {
+      call.awaited.add(name);
+      if (!groups.includes(group) && groups.push(group) === 1) call.contended = name;
+    };
+    this.#claims.findByKeys(call.footprint, this.#readsNumbers(call), note);
+    if (call.waitForList === 'over') return groups;
+    this.#claims.findByLists(call.footprint, (group, prefix) => {
+      note(group, prefix);
+      if (group.isSlow) this.#limitWaitForList(call);
+    });
     return groups;
   }
 
-  /** `first`: attempt of the call that can be committed as it is. */
-  #open(call: Call, first?: Attempt): Group {
-    const group: Group = {
-      isSlow: isSlow(call),
-      calls: [],
-      names: isSlow(call) ? null : new Set(),
-      waiting: [],
-      claims: [],
+  /** A slow list may take longer than the writers of its range can wait. It then loses again. */
+  #limitWaitForList(call: Call): void {
+    if (call.waitForList !== null) return;
+    call.waitForList = 'begun';
+    const goAhead = (): void => {
+      call.waitForList = 'over';
+      const at = call.blocker?.waiting.indexOf(call) ?? -1;
+      if (at >= 0) this.#dispatch(call.blocker!.waiting.splice(at, 1));
     };
+    this.#environment.after((call.deadline - this.#environment.now()) / 2, goAhead, true);
+  }
+
+  /** Whether the additions of a call conflict like reads. Near a bound they do, and so it loses. */
+  #readsNumbers(call: Call): boolean {
+    return call.conflicts > 0 || this.#numbers.isAbsent;
+  }
+
+  /** `snapshot`: that of the first attempt of the call, which can be committed as it is. */
+  #open(call: Call, snapshot?: Snapshot): Group {
+    const group: Group = { isSlow: isSlow(call), calls: [], names: isSlow(call) ? null : new Set(), waiting: [] };
     this.#add(group, call);
-    void this.#serve(group, first);
+    void this.#serve(group, snapshot);
     return group;
   }
 
@@ -216,48 +238,56 @@ export class Transactor {
   }
 
   #claim(group: Group, call: Call): void {
-    const claim = (claims: Map<string, Group>, name: string): void => {
-      if (claims.has(name)) return;
-      claims.set(name, group);
-      group.claims.push([claims, name]);
-    };
-    for (const name of call.footprint.writes) claim(this.#writers, name);
-    if (isSlow(call)) for (const name of call.footprint.reads) claim(this.#slowReaders, name);
+    const hasLost = call.conflicts > 0;
+    this.#claims.claimWrites(group, call.footprint, this.#readsNumbers(call));
+    if (hasLost || isSlow(call)) this.#claims.claimReads(group, call.footprint, hasLost);
   }
 
   /** Commits a group, and dispatches the calls that are left. Never rejects. */
-  async #serve(group: Group, first?: Attempt): Promise<void> {
+  async #serve(group: Group, first?: Snapshot): Promise<void> {
     // Calls that have shared a snapshot end their first attempts together, and can still join.
     await Promise.resolve();
     group.names = null;
-    let snapshot: Snapshot | null = first?.snapshot ?? new Snapshot(this.#caller);
-    for (let kept = first; snapshot !== null; kept = undefined) {
-      snapshot = await this.#commit(group, await this.#execute(group, snapshot, kept));
+    let snapshot: Snapshot | null = first ?? new Snapshot(this.#caller);
+    while (snapshot !== null) {
+      snapshot = await this.#commit(group, await this.#execute(group, snapshot, snapshot === first));
     }
-    for (const [claims, name] of group.claims) if (claims.get(name) === group) claims.delete(name);
-    this.#dispatch([...group.calls, ...group.waiting]);
+    this.#claims.release(group);
+    const { calls, waiting } = group;
+    // A slow call that keeps losing against other clients lets those of its own client pass.
+    const yields = group.isSlow && calls.some(({ conflicts }) => conflicts % CONFLICTS_IN_A_ROW === 0);
+    this.#dispatch(yields ? [...waiting.splice(0), ...calls] : [...calls, ...waiting.splice(0)]);
   }
 
-  /** Runs the functions of a group. Calls that do not fit into the commit wait for the next one. */
-  async #execute(group: Group, snapshot: Snapshot, first?: Attempt): Promise<Commit> {
-    const commit = new Commit(this.#caller, snapshot);
-    const calls = group.calls;
-    group.calls = calls.splice(0, first === undefined ? 0 : 1);
-    if (first !== undefined) commit.add(first);
+  /**
+   * Runs the functions of a group. Calls that do not fit into the commit wait for the next one.
+   * `isFirst`: the calls have just made their first attempts.
+   */
+  async #execute(group: Group, snapshot: Snapshot, isFirst: boolean): Promise<Commit> {
+    const commit = new Commit(this.#caller, this.#numbers, snapshot);
+    const take = (call: Call): void => {
+      call.isTaken = true;
+      group.calls.push(call);
+    };
+    const calls: Call[] = [];
+    for (const call of group.calls.splice(0)) {
+      if (call.isAnswered) continue;
+      if (isFirst && commit.leavesUnchanged(call.last!) && commit.add(call.last!)) take(call);
+      else calls.push(call);
+    }
     if (calls.length === 0) return commit;
     await prefetch(snapshot, calls);
     const endsAt = this.#environment.now() + SLOW_MS;
     for (let call = calls.shift(); call !== undefined; call = calls.shift()) {
       if (call.isAnswered) continue;
-      const attempt = new Attempt(this.#environment, call, () => snapshot, commit.writes);
+      const attempt = new Attempt(this.#time, call, () => snapshot, commit.writes);
       if (!(await this.#runUnlessSlow(call, attempt))) break;
       if (call.isAnswered) continue;
       if (attempt.isObsolete || !commit.add(attempt)) {
         calls.unshift(call);
         break;
       }
-      call.isTaken = true;
-      group.calls.push(call);
+      take(call);
       this.#claim(group, call);
       if (this.#environment.now() >= endsAt) break;
     }
@@ -270,11 +300,11 @@ export class Transactor {
    * without it, and the call is dispatched again when the function has ended.
    */
   #runUnlessSlow(call: Call, attempt: Attempt): Promise<boolean> {
-    const limitMs = SLOW_MS + 2 * call.last!.ownMs;
+    const limitMs = SLOW_MS + 2 * call.last!.stopwatch.ms;
     return new Promise((resolve) => {
       let isLeft = false;
       const look = (): void => {
-        isLeft = attempt.ownMs >= limitMs;
+        isLeft = attempt.stopwatch.ms >= limitMs || call.isAnswered;
         if (isLeft) resolve(false);
         else cancel = this.#environment.after(SLOW_MS, look);
       };
@@ -306,7 +336,8 @@ export class Transactor {
       for (const name of changed) this.#noteContended(name);
       for (const call of calls) {
         call.conflicts = conflicts;
-        call.contended = call.footprint.reads.find((name) => changed.has(name)) ?? call.contended;
+        call.contended = changedName(call, changed) ?? call.contended;
+        this.#claim(group, call);
         putBack(call);
       }
       if (conflicts % CONFLICTS_IN_A_ROW !== 0 || splitOffLosers(group, conflict)) return snapshot;
@@ -329,9 +360,12 @@ export class Transactor {
    * is further from the leader would never win. Therefore the winner backs off too. It learns of
    * other clients only when it loses, so it sometimes backs off without knowing any.
    */
-  #mustYield({ claims, calls, waiting }: Group): boolean {
+  #mustYield(group: Group): boolean {
+    const { calls, waiting } = group;
     const now = this.#environment.now();
-    if (claims.some(([, name]) => now < (this.#contended.get(name) ?? now))) return true;
+    const names = this.#claims.exclusiveNames(group);
+    if (names.length === 0) return false;
+    if (names.some((name) => now < (this.#contended.get(name) ?? now))) return true;
     return calls.length + waiting.length > 1 && this.#environment.random() < YIELD_SHARE;
   }
 
@@ -349,33 +383,40 @@ export class Transactor {
 }
 
 async function runAttempt(call: Call, attempt: Attempt): Promise<void> {
+  call.current = attempt;
   await attempt.run();
-  const written = [...attempt.writes.keys()];
-  const prefixes = [...attempt.prefixes];
-  const changed = prefixes.filter((prefix) => written.some((key) => key.startsWith(prefix)));
+  const { reads, ranges, intervals, writes } = attempt;
+  const [puts, additions]: [string[], string[]] = [[], []];
+  for (const [key, write] of writes) (isPut(write) ? puts : additions).push(key);
+  const prefixes = Array.from(ranges.values(), ({ prefix }) => prefix);
   call.last = attempt;
-  call.footprint = { reads: [...attempt.reads, ...prefixes], writes: [...written, ...changed] };
+  call.footprint = { reads: [...reads], prefixes, numbers: [...intervals.keys()], puts, additions };
 }
 
 /** Reads the keys of the last attempts together, instead of one function after another. */
 async function prefetch(snapshot: Snapshot, calls: readonly Call[]): Promise<void> {
   const reads: Promise<unknown>[] = [];
-  for (const { last, deadline } of calls) {
-    snapshot.extendTo(deadline);
+  for (const { deadline } of calls) snapshot.extendTo(deadline);
+  for (const { last, footprint } of calls) {
     // The first request has room for the keys that were only written, whose leases may matter.
-    for (const key of snapshot.revision === null ? last!.keys : last!.reads) reads.push(snapshot.get(key));
-    for (const prefix of last!.prefixes) reads.push(snapshot.list(prefix));
+    const keys = snapshot.revision === null ? last!.keys : [...footprint.reads, ...footprint.numbers];
+    for (const key of keys) reads.push(snapshot.get(key));
+    for (const range of last!.ranges.values()) reads.push(snapshot.list(range, range.limit));
   }
   // A read that has failed fails the attempt that needs it.
   await Promise.allSettled(reads);
 }
 
 function namesOf({ last }: Call): string[] {
-  return [...last!.keys, ...last!.prefixes];
+  return [...last!.keys, ...last!.ranges.keys()];
+}
+
+function changedName({ footprint }: Call, changed: ReadonlySet<string>): string | undefined {
+  return [...footprint.reads, ...footprint.numbers, ...footprint.prefixes].find((name) => changed.has(name));
 }
 
 function isSlow({ last }: Call): boolean {
-  return last!.ownMs >= SLOW_MS;
+  return last!.stopwatch.ms >= SLOW_MS;
 }
 
 function admits({ names, calls }: Group, call: Call): boolean {
@@ -395,7 +436,7 @@ function splitOffLosers(group: Group, { snapshot, changed }: Conflict): boolean 
     group.waiting.push(...calls.splice(0).toReversed());
     return false;
   }
-  const others = calls.filter(({ footprint }) => !footprint.reads.some((name) => changed.has(name)));
+  const others = calls.filter((call) => changedName(call, changed) === undefined);
   if (others.length === 0 || others.length === calls.length) return false;
   group.waiting.unshift(...calls.filter((call) => !others.includes(call)));
   group.calls = others;

@@ -74,6 +74,13 @@ export function changeJson(
   return result === null ? null : (encoded(request.codec, result as never) as Promise<Uint8Array>);
 }
 
+/** Returns the JSON `after`, with the text of `before` for the numbers that have not changed. */
+export function withStoredParts(before: string, after: string): string {
+  const merge = new Merge({ stored: parseExactly(before), seen: JSON.parse(before) }, false, true);
+  const result: unknown = JSON.parse(after);
+  return JSON.stringify(merge.of(result, result).minimal().value);
+}
+
 function resultOf({ key, change }: JsonChange, value: unknown): unknown {
   const result = change(value);
   if (!isPlainData(result)) refuseLostData(`the next value of ${JSON.stringify(key)}`, result);

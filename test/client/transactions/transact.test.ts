@@ -302,7 +302,7 @@ describe('shared commits', () => {
   });
 
   test('each of ten clients on one key gets its share, even if one of them is nearer', async () => {
-    const endsAt = cluster.now + 3000;
+    const endsAt = cluster.now + 6000;
     const counts = times(10, () => 0);
     const clients = times(10, (at) => linkedClient(cluster, { timeout: '2s' }, at === 0 ? 1 : 4).client);
     const loop = async (at: number): Promise<void> => {
@@ -440,7 +440,7 @@ describe('mistakes', () => {
     ['a missing await', (tx) => tx.put('k', tx.get('n')), INVALID],
     ['an empty key', (tx) => tx.get(''), 'ERR_BAD_KEY'],
     ['a list without a prefix', (tx) => tx.list('p/' as never), INVALID],
-    ['a list with a limit', (tx) => tx.list({ prefix: 'p/', limit: 1 } as never), INVALID],
+    ['a list with an unknown option', (tx) => tx.list({ prefix: 'p/', reverse: true } as never), INVALID],
     ['a value that is no JSON', (tx) => tx.get('text'), INVALID],
     ['129 keys', (tx) => times(128, (at) => tx.put(`k${at}`, 1)), 'ERR_TOO_LARGE'],
     ['more than 4 MiB', (tx) => times(5, (at) => tx.put(`k${at}`, 'x'.repeat(1_000_000))), 'ERR_TOO_LARGE'],

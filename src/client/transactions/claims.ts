@@ -1,0 +1,116 @@
+/**
+ * Claims tells which commits of a client would conflict with a transaction, so that it can wait for
+ * them instead of failing.
+ *
+ * A group claims the keys that it writes, and their readers wait. A call that is slow or has lost
+ * also claims what it reads, and then the writers wait. Otherwise a job that lists `inbox/` would
+ * lose again and again against the requests of its own process.
+ */
+
+/** What the last attempt of a call has used. */
+export interface Footprint {
+  readonly reads: readonly string[];
+  readonly prefixes: readonly string[];
+  /** Keys with an interval. */
+  readonly numbers: readonly string[];
+  /** Includes deletions. */
+  readonly puts: readonly string[];
+  readonly additions: readonly string[];
+}
+
+type Found<G> = (group: G, name: string) => void;
+
+export class Claims<G extends object> {
+  /** By keys, and by the prefixes that a group both lists and writes. */
+  readonly #writers = new Map<string, G>();
+  readonly #readers = new Map<string, G>();
+  readonly #listers = new Map<string, G>();
+  /** Includes the lengths of the prefixes in `#listers`, so that a key needs few lookups. */
+  readonly #prefixLengths = new Set<number>();
+  /** Newest group that adds to a key. Nothing waits for it. */
+  readonly #adders = new Map<string, G>();
+  readonly #ofGroup = new Map<G, [Map<string, G>, string][]>();
+
+  /** `readsNumbers`: the additions count as reads and puts. */
+  claimWrites(group: G, footprint: Footprint, readsNumbers: boolean): void {
+    for (const name of [...footprint.puts, ...changedPrefixes(footprint)]) this.#claim(this.#writers, name, group);
+    for (const key of footprint.additions) {
+      if (readsNumbers) this.#claim(this.#writers, key, group);
+      else this.#take(this.#adders, key, group);
+    }
+  }
+
+  /** `hasLost`: also the writers that have not listed a prefix wait. */
+  claimReads(group: G, { reads, prefixes, numbers }: Footprint, hasLost: boolean): void {
+    for (const name of [...reads, ...prefixes]) this.#claim(this.#readers, name, group);
+    if (!hasLost) return;
+    for (const key of numbers) this.#claim(this.#readers, key, group);
+    for (const prefix of prefixes) {
+      this.#claim(this.#listers, prefix, group);
+      this.#prefixLengths.add(prefix.length);
+    }
+  }
+
+  /** Makes the readers of these names wait for `group`, if their present writer `mayYield`. */
+  redirect(names: Iterable<string>, group: G, mayYield: (holder: G) => boolean): void {
+    for (const name of names) {
+      const holder = this.#writers.get(name);
+      if (holder === undefined || mayYield(holder)) this.#take(this.#writers, name, group);
+    }
+  }
+
+  release(group: G): void {
+    for (const [claims, name] of this.#ofGroup.get(group) ?? []) if (claims.get(name) === group) claims.delete(name);
+    this.#ofGroup.delete(group);
+    if (this.#listers.size === 0) this.#prefixLengths.clear();
+  }
+
+  /** Returns the names for which other calls wait for a group. */
+  exclusiveNames(group: G): string[] {
+    return (this.#ofGroup.get(group) ?? []).flatMap(([claims, name]) => (claims === this.#adders ? [] : name));
+  }
+
+  /** Finds the groups that write what a call reads, and those that have claimed what it writes. */
+  findByKeys(footprint: Footprint, readsNumbers: boolean, found: Found<G>): void {
+    const { reads, prefixes, numbers, puts, additions } = footprint;
+    find(this.#writers, [...reads, ...prefixes, ...(readsNumbers ? numbers : [])], found);
+    if (this.#readers.size > 0) find(this.#readers, [...puts, ...additions, ...changedPrefixes(footprint)], found);
+  }
+
+  /** Finds the groups that have claimed a prefix into which a call writes. */
+  findByLists({ puts, additions }: Footprint, found: Found<G>): void {
+    for (const length of this.#prefixLengths) {
+      const prefixes = [...puts, ...additions].map((key) => key.slice(0, length));
+      find(this.#listers, prefixes, found);
+    }
+  }
+
+  /** Returns a group that adds to one of the numbers of a call. */
+  adderOf({ numbers }: Footprint): G | undefined {
+    return numbers.map((key) => this.#adders.get(key)).find((group) => group !== undefined);
+  }
+
+  #claim(claims: Map<string, G>, name: string, group: G): void {
+    if (!claims.has(name)) this.#take(claims, name, group);
+  }
+
+  #take(claims: Map<string, G>, name: string, group: G): void {
+    if (claims.get(name) === group) return;
+    claims.set(name, group);
+    const own = this.#ofGroup.get(group);
+    if (own === undefined) this.#ofGroup.set(group, [[claims, name]]);
+    else own.push([claims, name]);
+  }
+}
+
+function find<G>(claims: ReadonlyMap<string, G>, names: readonly string[], found: Found<G>): void {
+  for (const name of names) {
+    const group = claims.get(name);
+    if (group !== undefined) found(group, name);
+  }
+}
+
+/** Returns the prefixes that a call lists, and into which it also writes. */
+function changedPrefixes({ prefixes, puts, additions }: Footprint): string[] {
+  return prefixes.filter((prefix) => [...puts, ...additions].some((key) => key.startsWith(prefix)));
+}
