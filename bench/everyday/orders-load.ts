@@ -17,17 +17,20 @@ export interface OrderRun {
   readonly items: number;
   readonly clients: number;
   readonly seconds: number;
+  /** Kvorum takes the item with `tx.add`, under a bound, if its checkout has that call. */
+  readonly adds?: boolean;
 }
 
 type OrderKeys = Readonly<Record<'item' | 'wallet' | 'order', string>>;
 
 interface Shop {
-  buy(client: number, keys: OrderKeys): Promise<unknown>;
+  buy(client: number, keys: OrderKeys, adds?: boolean): Promise<unknown>;
   /** Resolves with the sum of the values below a prefix. */
   sum(prefix: string): Promise<number>;
 }
 
 const MAX_CLIENTS = 10;
+const STOCK = 1_000_000;
 const clientsOf = <T>(make: (at: number) => T): T[] => Array.from({ length: MAX_CLIENTS }, (_, at) => make(at));
 
 async function buy(
@@ -38,12 +41,20 @@ async function buy(
   await Promise.all([tx.put(item, Number(sold) + 1), tx.put(wallet, Number(spent) + 1), tx.put(order, 1)]);
 }
 
+async function buyByAdding(tx: Kvorum.KeyTransaction, { item, wallet, order }: OrderKeys): Promise<void> {
+  const [isTaken, spent] = await Promise.all([tx.add(item, 1, { max: STOCK }), tx.get(wallet)]);
+  if (!isTaken) throw new Error('sold out');
+  tx.put(wallet, Number(spent) + 1);
+  tx.put(order, 1);
+}
+
 function openKvorum(checkout: string, endpoints: readonly string[]): Shop {
   const { connect } = requireFrom(checkout, './src/client/index.ts') as typeof Kvorum;
   // The first client calls the leader, as etcd3 does. The others must win against that advantage.
   const clients = clientsOf((at) => connect(endpoints, { timeout: '60s', preferLeader: at === 0 }));
   return {
-    buy: (client, keys) => clients[client]!.transact((tx) => buy(tx, keys), { once: keys.order }),
+    buy: (client, keys, adds = false) =>
+      clients[client]!.transact((tx) => (adds && 'add' in tx ? buyByAdding : buy)(tx, keys), { once: keys.order }),
     async sum(prefix) {
       let sum = 0;
       for await (const { value } of clients[0]!.entries({ prefix })) sum += Number(value);
@@ -105,14 +116,14 @@ async function openPostgres(connectionString: string): Promise<Shop> {
   };
 }
 
-async function run(shop: Shop, { callers, items, clients, seconds }: OrderRun): Promise<Figures> {
+async function run(shop: Shop, { callers, items, clients, seconds, adds }: OrderRun): Promise<Figures> {
   const name = crypto.randomUUID().slice(0, 8);
   const [timesMs, began] = [[] as number[], performance.now()];
   const counts = Array.from({ length: clients }, () => 0);
   const caller = async (_: unknown, at: number): Promise<void> => {
     const [item, wallet] = [`${name}/item/${at % items}`, `${name}/wallet/${at}`];
     for (let [calledAt, n] = [began, 0]; calledAt - began < seconds * 1000; calledAt = performance.now()) {
-      await shop.buy(at % clients, { item, wallet, order: `${name}/order/${at}-${n++}` });
+      await shop.buy(at % clients, { item, wallet, order: `${name}/order/${at}-${n++}` }, adds);
       timesMs.push(performance.now() - calledAt);
       counts[at % clients]!++;
     }

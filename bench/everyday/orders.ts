@@ -15,6 +15,9 @@ const SHAPES: Readonly<Record<string, Omit<OrderRun, 'seconds'>>> = {
   hot: { callers: 64, items: 1, clients: 1 },
   'hot, 3 clients': { callers: 64, items: 1, clients: 3 },
   'hot, 10 clients': { callers: 60, items: 1, clients: 10 },
+  add: { callers: 60, items: 1, clients: 1, adds: true },
+  'add, 3 clients': { callers: 60, items: 1, clients: 3, adds: true },
+  'add, 10 clients': { callers: 60, items: 1, clients: 10, adds: true },
 };
 
 export const ORDERS: EverydayCase = {
@@ -25,6 +28,7 @@ Shapes:
   alone            one caller
   hot              64 callers who buy the same item
   hot, 3 clients   the same through three clients, and with 60 callers through ten
+  add              60 callers take the same item with tx.add and a bound; also in 3 and 10 clients
 
 All callers are in one process. After each round, stock, wallets and orders must add up. "least
 share" compares the orders of the least successful client with an equal share. Kvorum and etcd have

@@ -181,7 +181,7 @@ export class Commit {
     const ttls = [...this.writes.values()].flatMap((write) =>
       isPut(write) && typeof write.lease === 'object' ? write.lease : [],
     );
-    const answer = await this.#withLeases(ttls, new Map(), { timeoutMs }, async (leases, run) => {
+    const sending = this.#withLeases(ttls, new Map(), { timeoutMs }, async (leases, run) => {
       try {
         return await this.#send(this.#request(leases, returned), run);
       } catch (error) {
@@ -191,6 +191,12 @@ export class Commit {
         return await this.#send(this.#request(leases, returned), run);
       }
     });
+    const answer = await sending.catch((error: unknown) => {
+      // A commit that was held up for longer than a short TTL needs a new lease.
+      if (KvorumError.is(error, 'ERR_LEASE_NOT_FOUND') && error.outcome === 'none') return null;
+      throw error;
+    });
+    if (answer === null) return UNKNOWN_CONFLICT;
     if (answer.succeeded) {
       this.revision = answer.revision;
       return null;

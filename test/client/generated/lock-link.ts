@@ -18,6 +18,8 @@ export interface LinkedClient {
     /** Until this time, the client's timers and messages stand still. */
     pausedUntil: number;
     readonly after: (ms: number, task: () => void) => () => void;
+    /** The process computes: its clock advances at once, and its timers and messages wait. */
+    readonly compute: (ms: number) => void;
   };
 }
 
@@ -45,14 +47,20 @@ class LinkTransport extends SimTransport {
 export function linkedClient(cluster: SimCluster, options: SimClientOptions = {}, delayMs = 1): LinkedClient {
   const { time } = cluster;
   const random = cluster.random.fork();
+  let busyUntil = 0;
+  const now = (): number => Math.max(time.now, busyUntil);
   const after = (ms: number, task: () => void): (() => void) => {
-    let cancel = time.schedule(ms, () => {
+    let cancel = time.schedule(ms + (now() - time.now), () => {
       if (time.now >= link.pausedUntil) task();
       else if (link.pausedUntil < Infinity) cancel = time.schedule(link.pausedUntil - time.now, task);
     });
     return () => cancel();
   };
-  const link = { isCut: false, losesAnswers: false, lateMs: 0, pausedUntil: 0, after };
+  const compute = (ms: number): void => {
+    busyUntil = now() + ms;
+    link.pausedUntil = Math.max(link.pausedUntil, busyUntil);
+  };
+  const link = { isCut: false, losesAnswers: false, lateMs: 0, pausedUntil: 0, after, compute };
   const cross = (isAnswer = false): Promise<boolean> =>
     new Promise((resolve) => {
       if (link.isCut || (isAnswer && link.losesAnswers)) return;
@@ -64,7 +72,7 @@ export function linkedClient(cluster: SimCluster, options: SimClientOptions = {}
     text,
     {
       ...options,
-      environment: { now: () => time.now, random: () => random.float(), after },
+      environment: { now, random: () => random.float(), after },
     },
   );
   return { client, link };

@@ -1,35 +1,56 @@
 /**
  * Generates calls of `transact` from several clients, under crashes, partitions, pauses, lost
- * responses, compaction, aborts, and functions that are slow or throw.
+ * responses, compaction, aborts, and functions that are slow, compute or throw.
  *
  * The checker's model `txn` judges the appends to lists, write skew and added phantoms included. A
  * function that throws counts as a read of the lists that it has seen. Two invariants cover what
  * that model cannot express, and hold in every attempt, even in one that is never committed: a
  * roster has one to three keys, which transactions add and delete, and two accounts add up to 100.
+ *
+ * Additions, pages and TTLs have the model of number-programs.ts. Some clusters are too old to add.
+ * The others are restored in the end, and get their requests with `once` again.
  */
 import { isDeepStrictEqual } from 'node:util';
 
 import { check } from '../../../src/checker/index.ts';
-import { KvorumError, type KeyTransaction, type TransactOptions } from '../../../src/client/index.ts';
-import { simCluster, type SimCluster } from '../../../src/testing/index.ts';
+import {
+  json,
+  KvorumError,
+  type Client,
+  type Entry,
+  type KeyTransaction,
+  type TransactOptions,
+} from '../../../src/client/index.ts';
+import { NUMBERS_FEATURE_LEVEL } from '../../../src/machine/feature-level.ts';
+import { SimCluster } from '../../../src/testing/index.ts';
 import { Random } from '../../../src/testing/random.ts';
+import { begin, FORWARD_MS, originOf, save } from '../../node/backup/simulated-backup.ts';
 import { History } from '../../sim/history.ts';
 import { MEMBERS, performSteps, randomSteps, type Step } from './list-steps.ts';
 import { linkedClient, type LinkedClient } from './lock-link.ts';
+import { faultsOfPrograms, INVALID, performProgram, randomNumberSteps, type Program } from './number-programs.ts';
 
 const EVENTS = ['pause', 'cut', 'lose answers', 'crash', 'close', 'node', 'partition', 'compact', 'none'] as const;
 const WAYS = ['plain', 'plain', 'plain', 'once', 'once', 'abort', 'throw', 'roster', 'roster', 'transfer'] as const;
+const NUMBER_WAYS = ['plain', 'plain', 'once', 'throw'] as const;
 const EXCUSES = ['ERR_TIMEOUT', 'ERR_UNAVAILABLE', 'ERR_NO_LEADER', 'ERR_SESSION_EXPIRED', 'ERR_CLOSED'];
 const ROUNDS = 6;
 const ABORTED = new Error('aborted');
 
-type Ending = { readonly value: unknown } | 'none' | 'unknown';
+type Ending = { readonly value: unknown } | { readonly thrown: unknown } | 'none' | 'unknown';
 
 /** Plays one seed, and resolves with its faults. */
 export async function playTransactions(seed: number, log?: (line: string) => void): Promise<readonly string[]> {
-  const cluster = await simCluster({ seed, nodes: seed % 3 === 0 ? 1 : 3 });
+  const isOld = seed % 4 === 1;
+  const cluster = new SimCluster({
+    seed,
+    nodes: seed % 3 === 0 ? 1 : 3,
+    platform: (_, platform) => (isOld ? { ...platform, featureLevel: NUMBERS_FEATURE_LEVEL - 1 } : platform),
+  });
   try {
-    return await new TransactionWorld(cluster, seed, log).play();
+    for (const node of cluster.nodes) node.jumpClock(FORWARD_MS);
+    await cluster.start();
+    return await new TransactionWorld(cluster, seed, log).play(!isOld);
   } finally {
     cluster.close();
   }
@@ -44,6 +65,8 @@ class TransactionWorld {
   readonly #faults = new Set<string>();
   readonly #open = new Map<number, LinkedClient>();
   readonly #groups = new Set<string>();
+  readonly #numberPrograms: Program[] = [];
+  readonly #repeatable: Program[] = [];
   #count = 0;
   #successes = 0;
 
@@ -53,12 +76,13 @@ class TransactionWorld {
     this.#log = (line) => log?.(`${cluster.now.toFixed(1).padStart(9)} transact: ${line}`);
   }
 
-  async play(): Promise<readonly string[]> {
+  async play(isRestored: boolean): Promise<readonly string[]> {
     const [cluster, random] = [this.#cluster, this.#random];
     const judge = cluster.client({ timeout: '1m' });
     const seed = { 'roster/0': 1, 'roster/1': 1, 'accounts/0': 100, 'accounts/1': 0 };
     await cluster.run(judge.transact((tx) => Object.entries(seed).forEach((entry) => tx.put(...entry))));
     for (const _ of [1, 2, 3]) this.#start();
+    let backup: Buffer | null = null;
     for (let round = 0; round < ROUNDS; round++) {
       for (let left = 14; left > 0; left--) {
         const group = `g${round}-${random.between(0, 1)}`;
@@ -67,7 +91,14 @@ class TransactionWorld {
           for (let calls = random.between(1, 5); calls > 0; calls--) void this.#call(way, group);
         });
       }
+      for (let left = 10; left > 0; left--) {
+        cluster.time.schedule(random.pick([10, 100, 3000]) * random.float(), () => {
+          const client = random.chance(0.25) ? undefined : random.pick(this.#programs);
+          for (let calls = random.between(1, 4); calls > 0; calls--) void this.#callProgram(client);
+        });
+      }
       await cluster.advance(random.float() * 60);
+      if (isRestored && round === ROUNDS / 2) backup = await save(cluster, cluster.leader!.name);
       await this.#disturb(random.pick(this.#programs), () =>
         judge.keys({ limit: 1 }).then(({ revision }) => judge.compact(revision)),
       );
@@ -85,7 +116,54 @@ class TransactionWorld {
     if (verdict !== 'ok') this.#faults.add(`the history is ${verdict}: ${reason}`);
     if (this.#successes < this.#count / 50) this.#faults.add(`only ${this.#successes} transactions have succeeded`);
     this.#log(`${this.#successes} transactions have succeeded`);
-    return [...this.#faults];
+    const faults = faultsOfPrograms(this.#numberPrograms, await this.#entries(judge));
+    return [...this.#faults, ...faults, ...(backup === null ? [] : await this.#repeatAfterRestore(backup))];
+  }
+
+  async #entries(client: Client): Promise<Entry<unknown>[]> {
+    const entries: Entry<unknown>[] = [];
+    const read = async (): Promise<void> => {
+      for await (const entry of client.with(json()).entries({ start: 'holds/', end: 'n0' })) entries.push(entry);
+    };
+    await this.#cluster.run(read());
+    return entries;
+  }
+
+  async #repeatAfterRestore(backup: Buffer): Promise<string[]> {
+    const cluster = this.#cluster;
+    for (const node of cluster.nodes) node.crash();
+    await begin(cluster, 'restored', await originOf(backup));
+    const client = cluster.client();
+    const nonce = (): number => ++this.#count;
+    for (const program of this.#repeatable) {
+      program.ending = 'unknown';
+      const work = (tx: KeyTransaction): Promise<unknown> => performProgram(tx, program, nonce, () => undefined);
+      await cluster.run(client.transact(work, { once: program.name }).catch((error) => this.#failure(error, true)));
+    }
+    return faultsOfPrograms(this.#numberPrograms, await this.#entries(client), true).map((each) => `restored: ${each}`);
+  }
+
+  async #callProgram(client: LinkedClient | undefined): Promise<void> {
+    const random = this.#random;
+    const way = random.pick(NUMBER_WAYS);
+    const program: Program = {
+      name: `p${++this.#count}`,
+      steps: randomNumberSteps(random, way === 'plain'),
+      hold: random.pick([null, null, null, '1s', '1h'] as const),
+      calledAt: this.#cluster.now,
+      endedAt: Infinity,
+      ending: 'unknown',
+    };
+    this.#numberPrograms.push(program);
+    if (way === 'once') this.#repeatable.push(program);
+    const work = async (tx: KeyTransaction, pause: () => Promise<void> | undefined): Promise<unknown> => {
+      const outputs = await performProgram(tx, program, () => ++this.#count, pause);
+      if (way === 'throw') throw new RangeError('refused', { cause: outputs });
+      return outputs;
+    };
+    program.ending = await this.#transact(work, { once: way === 'once' ? program.name : undefined }, client, true);
+    program.endedAt = this.#cluster.now;
+    this.#log(JSON.stringify(program));
   }
 
   #start(): void {
@@ -151,8 +229,9 @@ class TransactionWorld {
     const endings = await Promise.all(
       (way === 'once' ? [0, random.float() * 40, random.float() * 3000] : [0]).map(async (delayMs) => {
         if (delayMs > 0) await new Promise<void>((resolve) => void this.#cluster.time.schedule(delayMs, resolve));
-        const ending = await this.#transact(work, options);
-        if (typeof ending === 'string') return ending;
+        const ended = await this.#transact(work, options);
+        if (typeof ended === 'string') return ended;
+        const ending = { value: 'value' in ended ? ended.value : ended.thrown };
         if (first === undefined) open.ok((first = ending).value);
         else if (!isDeepStrictEqual(first, ending)) this.#faults.add(`${name} has two results`);
         return 'ok';
@@ -162,19 +241,23 @@ class TransactionWorld {
     if (endings.every((ending) => ending === 'none')) open.fail();
   }
 
-  /** Calls `transact` on any client. A RangeError of `work` counts as a result. */
+  /** Calls `transact` on a client, by default on any. */
   async #transact(
     work: (tx: KeyTransaction, pause: () => Promise<void> | undefined) => Promise<unknown>,
     options: TransactOptions = {},
+    program = this.#random.pick(this.#programs),
+    mayBeInvalid = false,
   ): Promise<Ending> {
     const random = this.#random;
-    const program = random.pick(this.#programs);
-    if (program.link.pausedUntil > this.#cluster.now) return 'none';
+    // A process that only computes takes a call a little later.
+    if (program.link.pausedUntil > this.#cluster.now + 100) return 'none';
     const longestMs = random.pick([0, 0, 0, 0, 5, 200]);
-    const pause = (): Promise<void> | undefined =>
-      longestMs === 0 || random.chance(0.5)
-        ? undefined
-        : new Promise((resolve) => void program.link.after(random.float() * longestMs, resolve));
+    const costMs = random.pick([0, 0, 0, 0, 0, 0, 1, 1, 1, 20]);
+    const pause = (): Promise<void> | undefined => {
+      if (costMs > 0) program.link.compute(costMs);
+      if (longestMs === 0 || random.chance(0.5)) return undefined;
+      return new Promise((resolve) => void program.link.after(random.float() * longestMs, resolve));
+    };
     const id = ++this.#count;
     this.#open.set(id, program);
     try {
@@ -182,13 +265,18 @@ class TransactionWorld {
       this.#successes++;
       return { value };
     } catch (error) {
-      if (error instanceof RangeError) return { value: error.cause };
-      if (error === ABORTED) return 'none';
-      if (!KvorumError.is(error) || !EXCUSES.includes(error.code)) this.#faults.add(`${id} fails: ${String(error)}`);
-      return KvorumError.is(error) && error.outcome === 'none' ? 'none' : 'unknown';
+      return this.#failure(error, mayBeInvalid);
     } finally {
       this.#open.delete(id);
     }
+  }
+
+  #failure(error: unknown, mayBeInvalid: boolean): Ending {
+    if (error instanceof RangeError) return { thrown: error.cause };
+    if (error === ABORTED) return 'none';
+    if (mayBeInvalid && KvorumError.is(error, 'ERR_INVALID_ARGUMENT')) return { thrown: INVALID };
+    if (!KvorumError.is(error) || !EXCUSES.includes(error.code)) this.#faults.add(`a call fails: ${String(error)}`);
+    return KvorumError.is(error) && error.outcome === 'none' ? 'none' : 'unknown';
   }
 
   async #roster(tx: KeyTransaction): Promise<string[]> {

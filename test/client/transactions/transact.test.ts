@@ -354,6 +354,85 @@ describe('shared commits', () => {
     expect(result).toEqual(expect.any(Number));
   });
 
+  test('a burst of 2,000 functions of 1 ms is not taken for slow', async () => {
+    const buy = async (tx: KeyTransaction): Promise<void> => {
+      await add(tx);
+      link.compute(1);
+    };
+    expect(new Set(await all(...times(2000, () => client.transact(buy))))).toEqual(new Set([undefined]));
+    const { value, version } = (await cluster.run(other.get('n')))!;
+    expect(value).toBe(2000);
+    expect(version).toBeLessThanOrEqual(100);
+  });
+
+  test('functions that wait for 100 ms at the same time are slow, and run at most twice', async () => {
+    let attempts = 0;
+    const slow = async (tx: KeyTransaction): Promise<void> => {
+      attempts++;
+      await add(tx);
+      await sleep(100);
+    };
+    await all(...times(30, () => client.transact(slow)));
+    expect([await stored('n'), attempts]).toEqual([30, 59]);
+  });
+
+  /** Appends to `inbox/` until `job` has ended. Resolves with its result and the longest append. */
+  async function besideAppends(job: Promise<unknown>, timeout = 10_000): Promise<[unknown, number]> {
+    const state = { isOver: false, longestMs: 0 };
+    const append = async (): Promise<void> => {
+      const began = cluster.now;
+      await client.transact((tx) => tx.put(`inbox/${began}`, 1), { timeout });
+      state.longestMs = Math.max(state.longestMs, cluster.now - began);
+    };
+    const stream = async (): Promise<void> => {
+      const appends: Promise<void>[] = [];
+      for (; !state.isOver; await sleep(10)) appends.push(append());
+      await Promise.all(appends);
+    };
+    const [result, failure] = await all(
+      job.finally(() => (state.isOver = true)),
+      stream(),
+    );
+    expect(failure).toBeUndefined();
+    return [result, state.longestMs];
+  }
+  const total = (ms: number) => async (tx: KeyTransaction) => {
+    const { length } = await tx.list({ prefix: 'inbox/' });
+    await sleep(ms);
+    tx.put('total', length);
+  };
+
+  test.each([20, 100])('a list that takes %i ms is not starved by the appends of its client', async (ms) => {
+    expect((await besideAppends(client.transact(total(ms), { timeout: 5 * ms })))[0]).toBeUndefined();
+  });
+
+  test('appends wait for a slow list for at most half of their time', async () => {
+    const [, longestMs] = await besideAppends(client.transact(total(2000), { timeout: '5s' }), 1000);
+    expect(longestMs).toBeLessThan(550);
+  });
+
+  test('appends get a turn while a list keeps losing against another client', async () => {
+    const state = { isOver: false };
+    void (async () => {
+      for (; !state.isOver; await sleep(30)) await other.put('inbox/other', 1);
+    })();
+    const job = client.transact(total(100), { timeout: '3s' }).finally(() => (state.isOver = true));
+    const [result, longestMs] = await besideAppends(job);
+    expect(result).toBe('ERR_TIMEOUT');
+    expect(longestMs).toBeLessThan(500);
+  });
+
+  test('a short timeout does not fail the other calls of its reads', async () => {
+    await all(count(), other.put('warm', 1));
+    cluster.nodes[0]!.clientDelayMs = () => 3;
+    for (let timeout = 2; timeout <= 40; timeout += 2) {
+      const book = (name: string, options?: TransactOptions): Promise<unknown> =>
+        client.transact(async (tx) => (await tx.list({ prefix: 'seats/' }), tx.put(`seats/${name}`, 1)), options);
+      const calls = [book('ann', { timeout }), book('bob'), book('cy'), sleep(1).then(() => other.put('seats/dee', 1))];
+      expect((await all(...calls)).slice(1, 3), `${timeout} ms`).toEqual([undefined, undefined]);
+    }
+  });
+
   test('a timeout names the contended key', async () => {
     let writes = 0;
     const losing = client.transact(

@@ -50,6 +50,27 @@ describe.each(WAYS)('%s', (way) => {
     expect((await node.list({ prefix: `${way}/once/` })).count).toBe(12);
   });
 
+  test('two clients in a scope sell five tickets, and pop a queue', async () => {
+    const clients = [open(), open()].map((client) => client.scoped(`${way}/sale/`));
+    await clients[0]!.transact((tx) => void ['é', 'ü'].map((name) => tx.put(`queue-ÿ/${name}`, name)));
+    const buy = (tx: KeyTransaction): Promise<boolean> => tx.add('sold', 1, { max: 5 });
+    const sales = await Promise.all(Array.from({ length: 12 }, (_, at) => clients[at % 2]!.transact(buy)));
+    expect([sales.filter(Boolean).length, (await clients[0]!.get('sold'))!.value]).toEqual([5, '5']);
+    const pop = async (tx: KeyTransaction): Promise<unknown> => {
+      const [next] = await tx.list({ prefix: 'queue-ÿ/', after: 'queue-ÿ/é', limit: 1 });
+      tx.delete(next?.key ?? 'none');
+      return next?.value;
+    };
+    expect([await clients[0]!.transact(pop), await clients[1]!.transact(pop)]).toEqual(['ü', undefined]);
+  });
+
+  test('an addition needs the permission to write, and its condition that to read', async () => {
+    const client = open();
+    const condition = { key: 'secret', target: 'number', min: 0 } as never;
+    const calls = [client.transact((tx) => tx.add('prices/cup', 1)), client.txn({ if: [condition] })];
+    expect(await Promise.all(calls.map(codeOf))).toEqual(['ERR_FORBIDDEN', 'ERR_FORBIDDEN']);
+  });
+
   test('a transaction that lacks a permission fails alone', async () => {
     const client = open();
     const counting = (more: (tx: KeyTransaction) => unknown): Promise<unknown> =>
@@ -87,4 +108,22 @@ describe.each(WAYS)('%s', (way) => {
       codeOf(client.txn({ if: [{ prefix, target: 'range', operator: '=', value: 1 }] }));
     expect([await check('prices'), await check('prices/')]).toMatchObject(['ERR_FORBIDDEN', { succeeded: false }]);
   });
+});
+
+test('a program in another language adds under a bound over HTTP', async () => {
+  const post = async (body: object): Promise<unknown> => {
+    const headers = { authorization: `Bearer ${token}`, 'content-type': 'application/json' };
+    return await (await fetch(`${node.url}/v1/txn`, { method: 'POST', headers, body: JSON.stringify(body) })).json();
+  };
+  const key = 'http/stock';
+  const buy = { if: [{ key, target: 'number', min: -1 }], then: [{ add: { key, amount: -2 } }, { get: { key } }] };
+  expect(await post(buy)).toMatchObject({ succeeded: true, responses: [{ put: {} }, { get: { value: '-2' } }] });
+  expect(await post(buy)).toMatchObject({ succeeded: false });
+  const refused = { code: 'ERR_INVALID_ARGUMENT', outcome: 'none' };
+  for (const amount of [0.5, Number.MIN_SAFE_INTEGER]) {
+    expect(await post({ then: [{ put: { key: 'http/partial', value: '' } }, { add: { key, amount } }] })).toMatchObject(
+      refused,
+    );
+  }
+  expect(await node.get('http/partial')).toMatchObject({ entry: null });
 });

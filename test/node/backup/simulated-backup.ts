@@ -7,7 +7,7 @@ import { SimCluster, type SimNode } from '../../../src/testing/index.ts';
 import { seededKey } from '../../../src/testing/seeded-key.ts';
 
 /** The clocks of the simulator begin in 2023, and numbers count from 2026. */
-const FORWARD_MS = 4 * 366 * 86_400_000;
+export const FORWARD_MS = 4 * 366 * 86_400_000;
 
 /** Starts a cluster whose clocks are right. */
 export async function clusterOfToday(seed: number): Promise<SimCluster> {

@@ -1,0 +1,187 @@
+/** `tx.add`, on a cluster that can add and on an older one. */
+import { describe, expect, test } from 'vitest';
+
+import type { AddBounds, KeyTransaction } from '../../../src/client/index.ts';
+import { NUMBERS_FEATURE_LEVEL } from '../../../src/machine/feature-level.ts';
+import { linkedClient } from '../generated/lock-link.ts';
+import { SimShop, times } from './sim-shop.ts';
+
+const INVALID = 'ERR_INVALID_ARGUMENT';
+const MAX = Number.MAX_SAFE_INTEGER;
+const take = (tx: KeyTransaction): Promise<boolean> => tx.add('stock', -1, { min: 0 });
+
+describe.each([NUMBERS_FEATURE_LEVEL, NUMBERS_FEATURE_LEVEL - 1])('at feature level %i', (featureLevel) => {
+  const shop = new SimShop({ platform: (_, platform) => ({ ...platform, featureLevel }) });
+  const { all, stored } = shop;
+  const add = (key: string, amount: number, bounds?: AddBounds): Promise<boolean> =>
+    shop.client.transact((tx) => tx.add(key, amount, bounds));
+
+  test('a missing key is 0, and a sum may equal its bound', async () => {
+    const results = [];
+    for (const amount of [-1, 2, 2, 1, -3]) results.push(...(await all(add('n', amount, { min: 0, max: 3 }))));
+    expect([...results, await stored('n')]).toEqual([false, true, false, true, true, 0]);
+    expect(await all(add('refused', -1, { min: 0 }), shop.other.get('refused'))).toEqual([false, null]);
+  });
+
+  test('three clients sell exactly the stock', async () => {
+    await all(shop.other.put('stock', 50));
+    const clients = times(3, () => linkedClient(shop.cluster, {}, 5).client);
+    const results = await all(...times(90, (at) => shop.sleep(at / 3).then(() => clients[at % 3]!.transact(take))));
+    expect([results.filter((each) => each === true).length, results.filter((each) => each === false).length]).toEqual([
+      50, 40,
+    ]);
+    expect(await stored('stock')).toBe(0);
+  });
+
+  test('reads see an addition, and the key keeps its lease', async () => {
+    const lease = await shop.cluster.run(shop.other.lease());
+    await all(shop.other.put('p/a', 1, { lease }), shop.other.put('blind', 1, { lease }));
+    const reading = shop.client.transact(async (tx) => {
+      await Promise.all([tx.add('p/a', 2), tx.add('p/b', 3), tx.add('p/b', 4), tx.add('blind', 1)]);
+      return [await tx.get('p/a'), (await tx.list({ prefix: 'p/' })).map(({ value }) => value)];
+    });
+    expect(await all(reading)).toEqual([[3, [3, 7]]]);
+    expect(await all(shop.other.get('p/a'), shop.other.get('blind'))).toMatchObject(
+      [3, 2].map((value) => ({ value, lease: lease.id, contentType: 'application/json' })),
+    );
+  });
+
+  test('an addition without a bound needs no await, but one with a bound does', async () => {
+    const calls = [{}, { min: 0 }].map((bounds) => shop.client.transact((tx) => void tx.add('n', 1, bounds)));
+    expect([...(await all(...calls)), await stored('n')]).toEqual([undefined, INVALID, 1]);
+  });
+
+  test.each([' 7\r\n', '\uFEFF7', '7.0'])('the saved text %j is a number', async (text) => {
+    await all(shop.client.put('n', text));
+    expect([...(await all(add('n', 1, { min: 8 }))), await stored('n')]).toEqual([true, 8]);
+  });
+
+  test.each([
+    ['"7"', 1, 'its value is not a safe integer'],
+    ['1.5', 1, 'its value is not a safe integer'],
+    ['plain', 1, 'its value is not a safe integer'],
+    [`${MAX}`, 1, 'the sum 9007199254740992 is not a safe integer'],
+    ['-1', -MAX, 'the sum -9007199254740992 is not a safe integer'],
+  ])('an addition to %s of %i fails alone, and writes nothing', async (text, amount, problem) => {
+    await all(shop.client.put('n', text));
+    const failing = (more: (tx: KeyTransaction) => unknown): Promise<unknown> =>
+      shop.client
+        .transact(async (tx) => (tx.put('partial', 1), await tx.add('good', 1), await more(tx)))
+        .catch((error: unknown) => error);
+    const results = await all(
+      add('good', 1),
+      failing((tx) => tx.add('n', amount)),
+      failing((tx) => tx.add('n', amount, amount > 0 ? { min: 0 } : { max: 0 })),
+      failing(async (tx) => (await tx.add('n', amount), tx.put('n', 0))),
+    );
+    const failure = { code: INVALID, outcome: 'none', message: `cannot add to "n": ${problem}` };
+    expect(results).toMatchObject([true, failure, failure, failure]);
+    expect([await stored('partial'), await stored('good')]).toEqual([null, 1]);
+    expect(await all(shop.client.get('n'))).toMatchObject([{ value: text }]);
+  });
+
+  test('amounts whose sum is no safe integer are exact', async () => {
+    await all(shop.other.put('n', -MAX));
+    expect([...(await all(add('n', MAX), add('n', MAX - 1))), await stored('n')]).toEqual([true, true, MAX - 1]);
+  });
+
+  test.each<[unknown, unknown]>([
+    [1.5, {}],
+    ['1', {}],
+    [Number.NaN, {}],
+    [1, 0],
+    [1, { minimum: 0 }],
+    [1, { min: 0.5 }],
+    [1, { max: Number.NaN }],
+    [1, { min: 2, max: 1 }],
+  ])('the amount %o with the bounds %o is refused', async (amount, bounds) => {
+    expect([...(await all(add('n', amount as never, bounds as never))), await stored('n')]).toEqual([INVALID, null]);
+  });
+});
+
+describe('a cluster that can add', () => {
+  const shop = new SimShop();
+  const { all, stored, interrupted } = shop;
+
+  test.each([
+    [5, 1, [true], 0],
+    [5, 0, [true, false], 0],
+    [0, -1, [false], -1],
+    [0, 1, [false, true], 0],
+  ])('a stock of %i that becomes %i is a conflict only for another answer', async (before, after, answers, left) => {
+    await all(shop.other.put('stock', before));
+    expect(await interrupted(take, () => shop.other.put('stock', after))).toEqual(answers);
+    expect(await stored('stock')).toBe(left);
+  });
+
+  test.each<[string, (tx: KeyTransaction) => Promise<unknown>]>([
+    ['get', (tx) => tx.get('stock')],
+    ['list', (tx) => tx.list({ prefix: 'st' })],
+  ])('a %s that sees the key makes each change a conflict', async (_, read) => {
+    await all(shop.other.put('stock', 5));
+    const work = async (tx: KeyTransaction): Promise<unknown> => (await take(tx), await read(tx));
+    expect(await interrupted(work, () => shop.other.put('stock', 9))).toHaveLength(2);
+    expect(await stored('stock')).toBe(8);
+  });
+
+  test('the bound of a shared commit counts all its purchases, even one that has thrown', async () => {
+    await all(shop.other.put('stock', 3));
+    const reached = Promise.withResolvers<void>();
+    const taken = reached.promise.then(() => shop.other.put('stock', 2));
+    const buy = (at: number): Promise<unknown> =>
+      shop.client.transact(async (tx) => {
+        const isTaken = await take(tx);
+        reached.resolve();
+        await taken;
+        if (at === 2 && isTaken) throw new Error('too late to pay');
+        return isTaken;
+      });
+    expect([...(await all(...times(4, buy))), await stored('stock')]).toEqual([
+      true,
+      true,
+      'too late to pay',
+      false,
+      0,
+    ]);
+  });
+
+  test('a burst of 2,000 orders of 1 ms runs each function about once, in few commits', async () => {
+    await all(shop.other.put('stock', 2000));
+    let attempts = 0;
+    const buy = (at: number): Promise<unknown> =>
+      shop.client.transact(
+        async (tx) => {
+          attempts++;
+          const isTaken = await take(tx);
+          shop.link.compute(1);
+          tx.put(`orders/${at}`, true);
+          return isTaken;
+        },
+        { once: `${at}` },
+      );
+    expect(new Set(await all(...times(2000, buy)))).toEqual(new Set([true]));
+    const { value, version } = (await shop.cluster.run(shop.other.get('stock')))!;
+    expect([value, attempts]).toEqual([0, 2000]);
+    expect(version - 1).toBeLessThanOrEqual(100);
+  });
+
+  test('a reader of the number is not starved by the additions of its client', async () => {
+    const state = { isOver: false };
+    const stream = async (): Promise<void> => {
+      for (; !state.isOver; await shop.sleep(1)) void shop.client.transact((tx) => tx.add('n', 1));
+    };
+    const closing = async (tx: KeyTransaction): Promise<void> => {
+      const n = await tx.get('n');
+      await shop.sleep(20);
+      tx.put('total', n);
+    };
+    const job = shop.sleep(50).then(() => shop.client.transact(closing, { timeout: 300 }));
+    expect(
+      await all(
+        job.finally(() => (state.isOver = true)),
+        stream(),
+      ),
+    ).toEqual([undefined, undefined]);
+    await shop.cluster.advance(100);
+  });
+});
