@@ -72,7 +72,14 @@ describe.runIf(process.platform === 'linux' && MEMORY_LIMIT_BYTES >= 2048 * MIB)
 
 test.runIf(process.platform === 'linux').for([
   { flags: ['--max-heap-size=259'], options: '', mib: 256 },
-  { flags: ['--max-heap-size=259', '--env-file', '/dev/null'], options: '', mib: 256 },
+  {
+    flags: ['--max-heap-size=259', '--env-file', join(import.meta.dirname, '../../LICENSE')],
+    options: undefined,
+    mib: 256,
+  },
+  { flags: ['--max-heap-size=259', '--env-file-if-exists=missing.env'], options: undefined, mib: 256 },
+  // A device or pipe cannot be read again, so the present variable counts.
+  { flags: ['--max-heap-size=259', '--env-file=/dev/null'], options: undefined, mib: 128 },
   { flags: [], options: '--max-old-space-size=200', mib: 200 },
 ])('NODE_OPTIONS that an application sets for its children leaves its heap of $mib MiB', ({ flags, options, mib }) => {
   const script = `
@@ -80,7 +87,7 @@ test.runIf(process.platform === 'linux').for([
     const { heapSizeBytes } = await import('${import.meta.resolve('../../src/node/platform/machine/heap-size.ts')}');
     console.log(String(heapSizeBytes() / ${MIB}));`;
   const args = [...flags, '--input-type=module'];
-  const env = cleanEnvironment({ NODE_OPTIONS: options });
+  const env = { ...cleanEnvironment(), NODE_OPTIONS: options };
   expect(execFileSync(process.execPath, args, { env, input: script, encoding: 'utf8' })).toBe(`${mib}\n`);
 });
 

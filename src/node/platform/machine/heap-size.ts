@@ -2,7 +2,7 @@
  * Finds the size of the heap in which long-lived objects can stay: V8's old generation. Node.js
  * tells only its sum with the young generation, which may be the larger part.
  */
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync, statSync } from 'node:fs';
 import { parseEnv } from 'node:util';
 import { getHeapStatistics } from 'node:v8';
 import { resourceLimits, type ResourceLimits } from 'node:worker_threads';
@@ -69,17 +69,21 @@ function flagValue(flags: string, name: string): number | undefined {
  * children. Linux keeps the variables of the start, but not those that Node.js took from a file.
  */
 function initialNodeOptions(): string {
+  const present = process.env['NODE_OPTIONS'] ?? '';
   try {
     const variables = readFileSync('/proc/self/environ', 'utf8').split('\0');
+    const given = variables.find((each) => each.startsWith('NODE_OPTIONS='));
+    if (given !== undefined) return given;
     const files = process.execArgv.flatMap((flag, at, all) => {
-      const [isFile, path = all[at + 1]!] = /^--env-file(?:-if-exists)?(?:=(.*))?$/su.exec(flag) ?? [];
-      return isFile === undefined ? [] : [parseEnv(readFileSync(path, 'utf8'))];
+      const [isFile, isOptional, path = all[at + 1]!] = /^--env-file(-if-exists)?(?:=(.*))?$/su.exec(flag) ?? [];
+      return isFile === undefined || (isOptional !== undefined && !existsSync(path)) ? [] : [path];
     });
-    const ofFiles = files.findLast((each) => 'NODE_OPTIONS' in each)?.['NODE_OPTIONS'];
-    return variables.find((each) => each.startsWith('NODE_OPTIONS=')) ?? ofFiles ?? '';
+    // A pipe cannot be read again.
+    if (!files.every((path) => statSync(path).isFile())) return present;
+    return parseEnv(files.map((path) => readFileSync(path, 'utf8')).join('\n'))['NODE_OPTIONS'] ?? '';
   } catch {
     // Other systems have no such file, and the permission model may deny it.
-    return process.env['NODE_OPTIONS'] ?? '';
+    return present;
   }
 }
 

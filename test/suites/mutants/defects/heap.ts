@@ -48,7 +48,7 @@ const inState = inArea('machine', [
     name: 'small-deletion-refused',
     file: 'src/kv/heap-room.ts',
     about: 'A deletion of up to 10,000 keys always works.',
-    find: 'if (count <= SMALL_DELETION_KEYS) return true;',
+    find: 'if (count <= SMALL_DELETION_KEYS) return 0;',
     replace: '',
   },
   {
