@@ -94,7 +94,7 @@ export const restore: CommandDeclaration<typeof OPTIONS> = {
   description:
     'Create a cluster of one member from a snapshot, in an empty data directory. Run it on one member only.\n' +
     'Then start all nodes: the others join with empty data directories.\n' +
-    'All leases end, and access tokens stay valid. Revisions and fencing tokens continue above those of the old cluster.\n' +
+    'Leases end, except those of once records, and access tokens stay valid. Revisions and fencing tokens continue above those of the old cluster.\n' +
     'FILE may be a snapshot of etcd. Its keys, history, leases, users and roles are restored, without passwords.\n' +
     'A file that `etcdctl snapshot save` took from Kvorum loses its history and leases, like every snapshot of Kvorum.',
   args: [FILE],

@@ -26,12 +26,6 @@ interface Refusal {
 
 const amountAt = async (tx: KeyTransaction, key: string): Promise<number> => (await tx.get<number>(key)) ?? 0;
 
-async function add(tx: KeyTransaction, key: string, amount: number): Promise<number> {
-  const total = (await amountAt(tx, key)) + amount;
-  tx.put(key, total);
-  return total;
-}
-
 /** Ends an open order, and removes it from the index. */
 function close(tx: KeyTransaction, id: string, order: Order, state: 'paid' | 'expired'): void {
   tx.put(`orders/${id}`, { ...order, state });
@@ -46,16 +40,20 @@ export function openShop(service: Service, payWithin: Duration) {
       const order = await tx.get<Order>(`orders/${id}`);
       if (order?.state !== 'open') return;
       close(tx, id, order, 'expired');
-      await add(tx, `stock/${order.item}`, 1);
+      await tx.add(`stock/${order.item}`, 1);
     };
     await run.step('expire', ({ key }) => service.transact(expire, { once: key }), { attempts: Infinity });
   });
 
   return {
     restock: (request: string, item: string, pieces: number) =>
-      service.transact(async (tx) => ({ stock: await add(tx, `stock/${item}`, pieces) }), {
-        once: `restock/${request}`,
-      }),
+      service.transact(
+        async (tx) => {
+          await tx.add(`stock/${item}`, pieces);
+          return { stock: await amountAt(tx, `stock/${item}`) };
+        },
+        { once: `restock/${request}` },
+      ),
 
     /** Reserves one piece. The order, its index entry and its expiry are committed together. */
     order: (request: string, customer: string, item: string) =>
@@ -63,8 +61,7 @@ export function openShop(service: Service, payWithin: Duration) {
         async (tx): Promise<{ id: string } | Refusal> => {
           const open = await tx.list({ prefix: `open-orders/${customer}/` });
           if (open.length >= MAX_OPEN_ORDERS) return { refused: 'pay your open orders first' };
-          if ((await amountAt(tx, `stock/${item}`)) === 0) return { refused: 'sold out' };
-          await add(tx, `stock/${item}`, -1);
+          if (!(await tx.add(`stock/${item}`, -1, { min: 0 }))) return { refused: 'sold out' };
           const id = crypto.randomUUID();
           tx.put(`orders/${id}`, { customer, item, cents: PRICE_CENTS, state: 'open' } satisfies Order);
           tx.put(`open-orders/${customer}/${id}`, true);
@@ -87,18 +84,18 @@ export function openShop(service: Service, payWithin: Duration) {
         const charged = order.state === 'open' && cents >= order.cents ? order.cents : 0;
         if (charged > 0) {
           close(tx, id, order, 'paid');
-          await add(tx, 'revenue', charged);
+          await tx.add('revenue', charged);
         }
-        if (cents > charged) await add(tx, `wallets/${order.customer}`, cents - charged);
+        if (cents > charged) await tx.add(`wallets/${order.customer}`, cents - charged);
         return { booked: true };
       }),
 
     transfer: (request: string, from: string, to: string, cents: number) =>
       service.transact(
         async (tx): Promise<{ left: number } | Refusal> => {
-          if ((await amountAt(tx, `wallets/${from}`)) < cents) return { refused: 'not enough money' };
-          const left = await add(tx, `wallets/${from}`, -cents);
-          await add(tx, `wallets/${to}`, cents);
+          if (!(await tx.add(`wallets/${from}`, -cents, { min: 0 }))) return { refused: 'not enough money' };
+          const left = await amountAt(tx, `wallets/${from}`);
+          await tx.add(`wallets/${to}`, cents);
           return { left };
         },
         { once: `transfer/${from}/${request}` },

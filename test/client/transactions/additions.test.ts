@@ -80,6 +80,13 @@ describe.each([NUMBERS_FEATURE_LEVEL, NUMBERS_FEATURE_LEVEL - 1])('at feature le
     expect(await all(shop.client.get('n'))).toMatchObject([{ value: text }]);
   });
 
+  test('the node takes an addition or its condition only from its feature level on', async () => {
+    const requests = [{ then: [{ add: { key: 'n', amount: 1 } }] }, { if: [{ key: 'n', target: 'number' }] }] as const;
+    const calls = requests.map((request) => shop.cluster.nodes[0]!.call((node) => node.txn(request)));
+    const expected = featureLevel < NUMBERS_FEATURE_LEVEL ? 'ERR_FEATURE_LEVEL' : { succeeded: true };
+    expect(await all(...calls)).toMatchObject([expected, expected]);
+  });
+
   test('amounts whose sum is no safe integer are exact', async () => {
     await all(shop.other.put('n', -MAX));
     expect([...(await all(add('n', MAX), add('n', MAX - 1))), await stored('n')]).toEqual([true, true, MAX - 1]);
