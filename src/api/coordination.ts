@@ -200,8 +200,8 @@ export interface GrantOptions extends MutationOptions {
   readonly forKey?: boolean | undefined;
   /**
    * The lease is for records of requests that have taken effect, like those of `transact` with
-   * `once`. It holds only keys, survives a restore, cannot be revoked, and `list` leaves it out.
-   * Below feature level 9, it is an ordinary lease.
+   * `once`. It holds only keys, survives a restore, and can be revoked only without keys. `list`
+   * leaves it out. Below feature level 9, it is an ordinary lease.
    */
   readonly forRecords?: boolean | undefined;
 }

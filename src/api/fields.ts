@@ -107,7 +107,7 @@ const GRANT = {
     'The lease is for one put, and from 50,000 leases on, other keys may share it. Then it lasts up to an eighth longer than ttl, and cannot be renewed or revoked',
   ),
   forRecords: flag(
-    'The lease is for records of requests that have taken effect. From feature level 9 on, it holds only keys, survives a restore, cannot be revoked, and is not listed',
+    'The lease is for records of requests that have taken effect. From feature level 9 on, it holds only keys, survives a restore, can be revoked only without keys, and is listed only with summary',
   ),
 } satisfies FieldsOf<GrantOptions>;
 

@@ -43,8 +43,8 @@ export type LeaseRecord = Omit<Lease, 'id'>;
 
 /**
  * Ends the stored owner of a lease that holds records of `once`. Such a lease has only keys, cannot
- * be revoked, and survives a restore, because the writes that its records guard survive too. The
- * text is not JSON, so no caller can give it to another lease.
+ * be revoked while it has any, and survives a restore, because the writes that its records guard
+ * survive too. The text is not JSON, so no caller can give it to another lease.
  */
 export const OF_RECORDS = 'for the records of transactions with once';
 

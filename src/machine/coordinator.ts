@@ -252,8 +252,8 @@ export class Coordinator {
   revoke({ lease }: OperationOf<'leaseRevoke'>, at: At): CommandResult {
     const record = this.leases.recordOf(lease);
     if (record === undefined) return this.noLease(lease);
-    if (holdsRecords(record)) {
-      const advice = 'without which a repeated request takes effect again: delete a single record instead';
+    if (holdsRecords(record) && this.#kv.keyCountOf(lease) > 0) {
+      const advice = 'without which a repeated request takes effect again: delete the records first';
       return this.#refuse('ERR_INVALID_ARGUMENT', `lease ${lease} is ${OF_RECORDS}, ${advice}`, { lease });
     }
     const space = this.shards.table.spaceOf(Number(lease));

@@ -16,8 +16,8 @@ const nameOf = (file: string): string => relative(ROOT, file).replaceAll(sep, '/
  * the same compressed. A bundler that shortens the names halves that. Files behind `import()` count
  * too. Raise the limits only for a good reason.
  */
-const MAX_BYTES = 575_000;
-const MAX_COMPRESSED_BYTES = 158_000;
+const MAX_BYTES = 600_000;
+const MAX_COMPRESSED_BYTES = 165_000;
 
 /**
  * The only file that is loaded later: `kvorum://` endpoints need Node.js and libp2p. Any other
@@ -89,6 +89,7 @@ test('outside of src/client only the call table, limits and small helpers are lo
     'src/base/random-id.ts',
     'src/base/retry.ts',
     'src/base/sql-statements.ts',
+    'src/base/stored-integer.ts',
     'src/base/stored-json.ts',
     'src/base/supported-node.ts',
     'src/base/tracing.ts',

@@ -18,7 +18,7 @@ import { checkKeyTtl } from '../locks/key-leases.ts';
 import type { RawEntry } from '../transport/api.ts';
 import { Stopwatch, type FunctionClock } from './function-clock.ts';
 import { includes, longer, precedes, rangeOf, type ListedRange } from './listed-range.ts';
-import { withDigits } from './long-numbers.ts';
+import { LongNumbers } from './long-numbers.ts';
 import { recordText, resultOf, type OnceRecord, type StoredRecord } from './once-record.ts';
 import { OverlappingReads } from './overlapping-reads.ts';
 import { isObsolete, type Snapshot } from './snapshot.ts';
@@ -56,8 +56,8 @@ export interface TransactionRequest {
   /** Prefix of the client. The keys of an attempt include it, and those of `tx` do not. */
   readonly scope: string;
   readonly record: OnceRecord | null;
-  /** See `OverlappingReads`. */
-  readonly orderedKeys: Set<string>;
+  /** An attempt has lost a change, so reads now take turns: see `OverlappingReads`. */
+  ordersReads: boolean;
   /** Calls the function of the user in the asynchronous context of its caller. */
   inContext<T>(attempt: Attempt, call: () => T): T;
 }
@@ -89,8 +89,7 @@ export class Attempt implements KitAttempt {
   readonly #openSnapshot: () => Snapshot;
   readonly #overlaps: OverlappingReads;
   readonly #rangeNames = new Set<string>();
-  /** JSON that the function has got, by key. */
-  readonly #values = new Map<string, Uint8Array | string>();
+  readonly #longNumbers = new LongNumbers();
   readonly #endTasks: (() => Promise<void>)[] = [];
   #snapshot: Snapshot | null = null;
   #failure: { readonly error: unknown } | null = null;
@@ -111,7 +110,7 @@ export class Attempt implements KitAttempt {
     this.#openSnapshot = openSnapshot;
     this.#earlier = earlier;
     this.stopwatch = new Stopwatch(clock);
-    this.#overlaps = new OverlappingReads(environment, this.stopwatch, request.orderedKeys);
+    this.#overlaps = new OverlappingReads(environment, this.stopwatch, request);
   }
 
   get snapshot(): Snapshot {
@@ -143,7 +142,7 @@ export class Attempt implements KitAttempt {
       this.writes.clear();
       this.commitTasks.length = 0;
     }
-    this.stopwatch.pause();
+    this.stopwatch.stop();
   }
 
   /** `revision`: that of the commit; null if the attempt has needed none. */
@@ -273,7 +272,7 @@ export class Attempt implements KitAttempt {
     if (written !== undefined && !isPut(written)) return Number(this.#sum(key, integerOf(entry), written.amount));
     const value = written === undefined ? entry?.value : written.text;
     if (value === undefined || value === null) return null;
-    this.#values.set(key, value);
+    this.#longNumbers.read(key, value);
     return typeof value === 'string' ? JSON.parse(value) : decoded(JSON_CODEC, value, this.#innerKey(key));
   }
 
@@ -289,8 +288,7 @@ export class Attempt implements KitAttempt {
     const deleted = [...writes].filter(([, write]) => isPut(write) && write.text === null);
     try {
       const stored = new Map<string, RawEntry | null>();
-      // With this many entries, the page is full even if all deleted keys are among them.
-      for (const entry of await this.#waitFor(this.snapshot.list(range, limit && limit + deleted.length))) {
+      for (const entry of await this.#waitFor(this.snapshot.list(range, limit, deleted.length))) {
         const key = textOfByteKey(entry.key);
         if (key === null) throw invalid(`the prefix ${JSON.stringify(options.prefix)} has a key that is not UTF-8`);
         stored.set(key, entry);
@@ -317,7 +315,7 @@ export class Attempt implements KitAttempt {
     checkNames('tx.put', options ?? {}, { ttl: 1 });
     const ttl = options?.ttl;
     const lease = ttl === undefined ? 'kept' : { ttlMs: checkKeyTtl('ttl', durationMs('ttl', ttl)), isRecord: false };
-    this.#write(key, putOf(key, withDigits(key, json, this.#values), lease));
+    this.#write(key, putOf(key, this.#longNumbers.withDigits(key, json), lease));
     this.#overlaps.put(key, value);
   }
 
@@ -333,7 +331,8 @@ export class Attempt implements KitAttempt {
     if (min === null && max === null) return Promise.resolve(add());
     return this.#tracked(async () => {
       if (!isPut(this.#pending(key))) await this.#waitFor(this.snapshot.get(key));
-      return add();
+      // Another branch may have thrown meanwhile, and a function that has thrown writes nothing.
+      return this.isRunning && add();
     });
   }
 

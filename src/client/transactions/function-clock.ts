@@ -58,6 +58,7 @@ export class FunctionClock {
 export class Stopwatch {
   readonly #clock: FunctionClock;
   #pauseCount = 0;
+  #isStopped = false;
   #ms = 0;
   #since: number;
 
@@ -66,15 +67,22 @@ export class Stopwatch {
     this.#since = clock.enter();
   }
 
-  get isPaused(): boolean {
-    return this.#pauseCount > 0;
+  /** The function waits for the cluster. */
+  get isWaiting(): boolean {
+    return this.#pauseCount > 0 && !this.#isStopped;
   }
 
   get ms(): number {
-    return this.isPaused ? this.#ms : this.#ms + this.#clock.now() - this.#since;
+    return this.#pauseCount > 0 ? this.#ms : this.#ms + this.#clock.now() - this.#since;
   }
 
-  /** Pauses may overlap. A pause without `resume` stops the watch. */
+  /** The function has ended, or nothing waits for it any more. */
+  stop(): void {
+    this.#isStopped = true;
+    this.pause();
+  }
+
+  /** Pauses may overlap. */
   pause(): void {
     if (this.#pauseCount++ === 0) this.#ms += this.#clock.leave() - this.#since;
   }

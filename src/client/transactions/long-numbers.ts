@@ -1,6 +1,6 @@
 /**
- * Keeps the digits of long numbers, which JavaScript rounds. A program in another language stores
- * an order with an id of 64 bits, and a transaction changes the state of that order.
+ * LongNumbers keeps the digits of numbers that JavaScript rounds. A program in another language
+ * stores an order with an id of 64 bits, and a transaction changes the state of that order.
  */
 import { textOf } from '../../base/utf8.ts';
 import { warn } from '../../base/warning.ts';
@@ -12,35 +12,65 @@ const TOKENS = /"(?:[^"\\]|\\.)*"|-?\d[\d.e+-]*/giu;
 
 let hasWarned = false;
 
-/**
- * Returns the JSON text to put at `key`, with the digits of the numbers that it leaves unchanged.
- * Warns if it still has a rounded number, such as the copy of an id. `values`: all that the
- * function has read, by key.
- */
-export function withDigits(key: string, text: string, values: ReadonlyMap<string, Uint8Array | string>): string {
-  if (!LONG_NUMBER.test(text)) return text;
-  const before = values.get(key);
-  const kept = before === undefined || roundedIn(before).length === 0 ? text : withStoredParts(jsonOf(before), text);
-  const unsafe = hasWarned ? [] : numbersIn(kept).filter((each) => Math.abs(Number(each)) > Number.MAX_SAFE_INTEGER);
-  if (unsafe.length === 0) return kept;
-  const lost = [...values.values()].flatMap(roundedIn).find((each) => unsafe.includes(String(Number(each))));
-  if (lost !== undefined) {
-    hasWarned = true;
-    warn(
-      `a transaction has put ${JSON.stringify(key)} with ${Number(lost)} in place of ${lost}: store long ids as text`,
-    );
+export class LongNumbers {
+  /** JSON that the function has read, by key. Only a put with a long number looks at it. */
+  readonly #values = new Map<string, Uint8Array | string>();
+  readonly #unexaminedKeys = new Set<string>();
+  /** Text of a rounded integer → a stored text that it stands for. */
+  readonly #origins = new Map<string, string>();
+
+  read(key: string, value: Uint8Array | string): void {
+    this.#values.set(key, value);
+    this.#unexaminedKeys.add(key);
   }
-  return kept;
+
+  /**
+   * Returns the JSON text to put at `key`, with the digits of the numbers that it leaves unchanged.
+   * Warns if a number may still be wrong, such as the copy of an id.
+   */
+  withDigits(key: string, text: string): string {
+    if (!LONG_NUMBER.test(text)) return text;
+    const before = jsonOf(this.#values.get(key) ?? '');
+    const stored = longNumbersIn(before);
+    const kept = stored.some(isRounded) ? withStoredParts(before, text) : text;
+    const doubt = hasWarned ? undefined : this.#findDoubt(stored, longNumbersIn(kept));
+    if (doubt !== undefined) {
+      hasWarned = true;
+      warn(`a transaction has put ${JSON.stringify(key)}, and may have changed the number ${doubt}: store ids as text`);
+    }
+    return kept;
+  }
+
+  #findDoubt(stored: readonly string[], written: readonly string[]): string | undefined {
+    const unsafe = written.filter((each) => Math.abs(Number(each)) > Number.MAX_SAFE_INTEGER);
+    if (unsafe.length === 0) return undefined;
+    for (const key of this.#unexaminedKeys) {
+      for (const each of longNumbersIn(jsonOf(this.#values.get(key)!))) {
+        if (isRounded(each)) this.#origins.set(rounded(each), each);
+      }
+    }
+    this.#unexaminedKeys.clear();
+    // Of two ids that round alike, the function may have removed either.
+    const [texts, values] = [new Set(unsafe), new Set(unsafe.map(rounded))];
+    const twin = stored.find((each) => !texts.has(each) && values.has(rounded(each)));
+    const own = new Set(stored);
+    return twin ?? this.#origins.get(unsafe.find((each) => !own.has(each) && this.#origins.has(each)) ?? '');
+  }
 }
 
 function jsonOf(value: Uint8Array | string): string {
   return typeof value === 'string' ? value : (textOf(value) ?? '').replace(/^\uFEFF/u, '');
 }
 
-function numbersIn(text: string): string[] {
-  return LONG_NUMBER.test(text) ? (text.match(TOKENS) ?? []).filter((token) => !token.startsWith('"')) : [];
+function longNumbersIn(text: string): string[] {
+  const tokens = LONG_NUMBER.test(text) ? (text.match(TOKENS) ?? []) : [];
+  return tokens.filter((token) => !token.startsWith('"') && LONG_NUMBER.test(token));
 }
 
-function roundedIn(value: Uint8Array | string): string[] {
-  return numbersIn(jsonOf(value)).filter((each) => LONG_NUMBER.test(each) && each !== String(Number(each)));
+function rounded(number: string): string {
+  return String(Number(number));
+}
+
+function isRounded(number: string): boolean {
+  return number !== rounded(number);
 }

@@ -3,7 +3,7 @@
  *
  * An order has two lines of one item, and `Promise.all` takes each from the stock. Both branches
  * read 10, and both put 9. That always causes a warning. If the puts are numbers, the function also
- * runs again, and the reads of that key then take turns, so the second branch reads 9. Other values
+ * runs again, and the reads of each key then take turns, so the second branch reads 9. Other values
  * only get the warning, because a program may mean to put the same object twice.
  */
 import type { ClientEnvironment } from '../../base/environment.ts';
@@ -26,25 +26,29 @@ export class OverlappingReads {
   needsRepetition = false;
   readonly #environment: ClientEnvironment;
   readonly #stopwatch: Stopwatch;
-  readonly #orderedKeys: Set<string>;
+  readonly #call: { ordersReads: boolean };
+  readonly #takesTurns: boolean;
   readonly #uses = new Map<string, KeyUse>();
 
-  /** `orderedKeys`: keys whose reads take turns. All attempts of a call share the set. */
-  constructor(environment: ClientEnvironment, stopwatch: Stopwatch, orderedKeys: Set<string>) {
+  constructor(environment: ClientEnvironment, stopwatch: Stopwatch, call: { ordersReads: boolean }) {
     this.#environment = environment;
     this.#stopwatch = stopwatch;
-    this.#orderedKeys = orderedKeys;
+    this.#call = call;
+    this.#takesTurns = call.ordersReads;
   }
 
   async read(key: string, get: () => Promise<unknown>): Promise<unknown> {
     const use = this.#uses.get(key) ?? { openReads: 0, puts: null, turn: undefined, endTurn: undefined };
     this.#uses.set(key, use);
-    if (this.#orderedKeys.has(key)) return await this.#readInTurn(use, get);
-    use.puts = use.openReads++ > 0 ? [] : null;
+    if (this.#takesTurns) return await this.#readInTurn(use, get);
+    if (use.openReads++ > 0) use.puts ??= [];
+    const putCount = use.puts?.length ?? 0;
     try {
       return await get();
     } finally {
       use.openReads--;
+      // This read has seen a put, so the next put may rest on it.
+      if (putCount > 0 && use.puts?.length === putCount) use.puts = use.openReads > 0 ? [] : null;
     }
   }
 
@@ -53,7 +57,7 @@ export class OverlappingReads {
     use?.endTurn?.();
     if (use?.puts?.push(value) !== 2) return;
     if (use.puts.every((each) => typeof each === 'number')) {
-      this.#orderedKeys.add(key);
+      this.#call.ordersReads = true;
       this.needsRepetition = true;
     }
     if (hasWarned) return;
@@ -71,7 +75,8 @@ export class OverlappingReads {
     use.turn = promise;
     await before;
     const look = (): void => {
-      if (this.#stopwatch.isPaused && use.turn !== promise && use.endTurn === resolve) this.#environment.after(1, look);
+      if (this.#stopwatch.isWaiting && use.turn !== promise && use.endTurn === resolve)
+        this.#environment.after(1, look);
       else resolve();
     };
     try {

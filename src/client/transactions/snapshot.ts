@@ -18,6 +18,9 @@ import { spanOf, type ListedRange } from './listed-range.ts';
 
 const timers = builtin('node:timers');
 
+/** A list that has values of this size reads no further. */
+const MAX_LIST_BYTES = 8 * 2 ** 20;
+
 interface AtRevision {
   readonly revision?: number;
   readonly consistency?: Consistency;
@@ -26,10 +29,8 @@ interface AtRevision {
 /** First entries of a range. */
 interface Page {
   readonly entries: RawEntry[];
-  /** Number of the keys in the range. */
-  count: number;
-  /** The next entries would have exceeded the size of a response. */
-  isCut: boolean;
+  /** Number of the keys in the range. Null until the first response. */
+  count: number | null;
   reading: Promise<void> | null;
 }
 
@@ -92,24 +93,25 @@ export class Snapshot {
   }
 
   /**
-   * Resolves with the first `count` entries of a range, or with all if there are fewer. Rejects
-   * with ERR_TOO_LARGE if they exceed the size of a page, or without `count` its number of keys.
+   * Resolves with the entries for a page of `limit` keys, even if `deletions` of them are left out.
+   * Rejects with ERR_TOO_LARGE if the page is too large, or without `limit` has too many keys.
    */
-  async list(range: ListedRange, count: number | undefined): Promise<readonly RawEntry[]> {
-    const page = this.#pages.get(range.name) ?? { entries: [], count: Infinity, isCut: false, reading: null };
+  async list(range: ListedRange, limit: number | undefined, deletions: number): Promise<readonly RawEntry[]> {
+    const page = this.#pages.get(range.name) ?? { entries: [], count: null, reading: null };
     this.#pages.set(range.name, page);
-    const isTooLarge = (): boolean => count === undefined && page.count > MAX_PAGE && page.count < Infinity;
-    while (page.entries.length < Math.min(count ?? MAX_PAGE, page.count) || isTooLarge()) {
-      if (page.isCut || isTooLarge()) {
+    const count = limit === undefined ? MAX_PAGE : limit + deletions;
+    for (;;) {
+      const { entries } = page;
+      const hasTooMany = limit === undefined && (page.count ?? 0) > MAX_PAGE;
+      if (!hasTooMany && entries.length >= Math.min(count, page.count ?? count)) return entries.slice(0, count);
+      if (hasTooMany || entries.slice(deletions).reduce((sum, { value }) => sum + value.length, 0) > MAX_LIST_BYTES) {
         const message =
           `the prefix ${JSON.stringify(range.prefix)} has ${page.count} keys, but a transaction can list at most ` +
           `${MAX_PAGE} keys and 8 MiB: list a part of them, with a smaller limit or a longer prefix`;
         throw new KvorumError('ERR_TOO_LARGE', message, { details: { limit: MAX_PAGE } });
       }
-      page.reading ??= this.#readOn(page, range, count ?? MAX_PAGE).finally(() => (page.reading = null));
-      await page.reading;
+      await (page.reading ??= this.#readOn(page, range, count).finally(() => (page.reading = null)));
     }
-    return page.entries.slice(0, count);
   }
 
   async #get(key: string): Promise<RawEntry | null> {
@@ -142,7 +144,6 @@ export class Snapshot {
     });
     page.entries.push(...(answer.entries as readonly RawEntry[]));
     page.count = answer.nextCursor === null ? page.entries.length : length + answer.count;
-    page.isCut = answer.nextCursor !== null && answer.entries.length < limit;
   }
 
   /** Never rejects: one forbidden key fails the request, so each key is then read separately. */

@@ -38,7 +38,7 @@ export function transact<T>(
   const timeoutMs = timeout === undefined ? caller.options.timeoutMs : durationMs('timeout', timeout);
   const transactor = transactors.get(root) ?? new Transactor(caller);
   transactors.set(root, transactor);
-  const request = { work, scope, record, orderedKeys: new Set<string>(), inContext: contextOfCaller() };
+  const request = { work, scope, record, ordersReads: false, inContext: contextOfCaller() };
   return transactor.run({ ...request, timeoutMs, signal }) as Promise<T>;
 }
 

@@ -130,7 +130,7 @@ export class Transactor {
         this.#count--;
         cancel();
         // A function that hangs must not count as running.
-        call.current?.stopwatch.pause();
+        call.current?.stopwatch.stop();
         signal?.removeEventListener('abort', onAbort);
         if ('value' in outcome) resolve(outcome.value);
         else reject(outcome.error);
@@ -401,7 +401,7 @@ async function prefetch(snapshot: Snapshot, calls: readonly Call[]): Promise<voi
     // The first request has room for the keys that were only written, whose leases may matter.
     const keys = snapshot.revision === null ? last!.keys : [...footprint.reads, ...footprint.numbers];
     for (const key of keys) reads.push(snapshot.get(key));
-    for (const range of last!.ranges.values()) reads.push(snapshot.list(range, range.limit));
+    for (const range of last!.ranges.values()) reads.push(snapshot.list(range, range.limit, 0));
   }
   // A read that has failed fails the attempt that needs it.
   await Promise.allSettled(reads);

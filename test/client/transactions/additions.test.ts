@@ -152,6 +152,20 @@ describe('a cluster that can add', () => {
     ]);
   });
 
+  test('an addition whose read ends just after a throw of another branch is not committed', async () => {
+    const ticks = async (count: number): Promise<void> => {
+      for (let left = count; left > 0; left--) await Promise.resolve();
+    };
+    const failing = (thrownAt: number, addedAt: number): Promise<unknown> =>
+      shop.client.transact(async (tx) => {
+        await tx.get('wallet');
+        const refuse = ticks(thrownAt).then(() => Promise.reject(new Error('sold out')));
+        await Promise.all([refuse, ticks(addedAt).then(() => tx.add('wallet', 1, { min: 0 }))]);
+      });
+    for (const addedAt of times(20, (at) => at)) expect(await all(failing(8, addedAt))).toEqual(['sold out']);
+    expect(await stored('wallet')).toBeNull();
+  });
+
   test('a burst of 2,000 orders of 1 ms runs each function about once, in few commits', async () => {
     await all(shop.other.put('stock', 2000));
     let attempts = 0;

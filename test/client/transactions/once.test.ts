@@ -68,13 +68,15 @@ describe('the lease of a record', () => {
   const shop = new SimShop();
   const { all } = shop;
 
-  test('is not listed, cannot be revoked, and holds no lock', async () => {
+  test('is not listed, holds no lock, and can be revoked only without records', async () => {
     await all(shop.client.transact(debit, { once: 'a' }));
     const id = (await shop.cluster.run(shop.other.get('once/a')))!.lease!;
     const [leases] = await all(shop.other.leases());
     expect(leases).not.toContainEqual(expect.objectContaining({ id }));
     const locking = shop.cluster.nodes[0]!.call(({ locks }) => locks.acquire('name', { lease: id }));
     expect(await all(shop.other.revoke(id), locking)).toEqual(['ERR_INVALID_ARGUMENT', 'ERR_LEASE_NOT_FOUND']);
+    await all(shop.other.delete('once/a'));
+    await shop.cluster.run(shop.other.revoke(id));
   });
 
   test('survives a restore for the rest of its TTL, unlike that of another key', async () => {

@@ -1,5 +1,5 @@
 /** Pages of `tx.list`, and what `tx.put` does with TTLs, long numbers and overlapping reads. */
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
 
 import type { KeyTransaction, TransactionListOptions } from '../../../src/client/index.ts';
 import { SimShop, times } from './sim-shop.ts';
@@ -56,6 +56,13 @@ describe('pages', () => {
     const { revision } = await shop.cluster.run(shop.other.keys({ limit: 1 }));
     expect(await all(...times(200, () => shop.client.transact(pop)))).toEqual(times(200, (at) => at));
     expect((await shop.cluster.run(shop.other.keys({ limit: 1 }))).revision - revision).toBeLessThanOrEqual(4);
+  });
+
+  test('pops of large values share a commit, but a page of 20 MB is refused', async () => {
+    for (const at of times(30, (each) => each)) await all(shop.other.put(nameOf(at), 'x'.repeat(700_000)));
+    expect(await all(shop.client.transact((tx) => keysOf(tx, { limit: 30 })))).toEqual(['ERR_TOO_LARGE']);
+    const pop = async (tx: KeyTransaction): Promise<void> => tx.delete((await keysOf(tx, { limit: 1 }))[0]!);
+    expect(new Set(await all(...times(30, () => shop.client.transact(pop))))).toEqual(new Set([undefined]));
   });
 
   test.each([{ limit: 0 }, { limit: 1001 }, { limit: 1.5 }, { limit: '1' }, { after: '0001' }, { after: 1 }])(
@@ -123,7 +130,7 @@ describe('long numbers', () => {
   test('a rounded copy causes a warning', async () => {
     await all(shop.client.put('orders/1', ORDER));
     await all(shop.client.transact(async (tx) => tx.put('archive', await tx.list({ prefix: 'orders/' }))));
-    expect(shop.warnings).toEqual([expect.stringContaining('in place of 1234567890123456789')]);
+    expect(shop.warnings).toEqual([expect.stringContaining('may have changed the number 1234567890123456789')]);
   });
 });
 
@@ -144,6 +151,30 @@ describe('overlapping reads', () => {
     };
     await all(shop.client.transact((tx) => Promise.all(times(4, (at) => take(tx, at)))));
     expect([await stored('stock'), shop.warnings]).toEqual([7, [expect.stringContaining('tx.add()')]]);
+  });
+
+  test('parallel changes count if they read back, and if each attempt has another key', async () => {
+    let attempts = 0;
+    const counting = shop.client.transact((tx) => {
+      const key = `totals/${++attempts}`;
+      const count = async (): Promise<unknown> => (tx.put(key, ((await tx.get<number>(key)) ?? 0) + 1), tx.get(key));
+      return Promise.all([count(), count()]);
+    });
+    await all(counting);
+    expect([attempts, await stored('totals/2')]).toEqual([2, 2]);
+  });
+
+  test('a function that throws while its reads take turns leaves no timer', async () => {
+    await all(shop.other.put('stock', 1));
+    const take = async (tx: KeyTransaction): Promise<void> => {
+      const left = (await tx.get<number>('stock'))!;
+      if (left < 1) throw new Error('sold out');
+      tx.put('stock', left - 1);
+    };
+    expect(await all(shop.client.transact((tx) => Promise.all(times(4, () => take(tx)))))).toEqual(['sold out']);
+    using schedule = vi.spyOn(shop.cluster.time, 'schedule');
+    await shop.cluster.advance(200);
+    expect(schedule.mock.calls.filter(([ms]) => ms === 1).length).toBeLessThan(5);
   });
 
   test('parallel puts of the same object are committed as they are', async () => {

@@ -239,6 +239,13 @@ export const transactions = inArea('transactions', [
     replace: '      this.writes.clear();\n      this.intervals.clear();\n',
   },
   {
+    name: 'add-outlives-a-throw',
+    file: ATTEMPT,
+    about: 'An addition whose read ends after a throw has no effect.',
+    find: 'return this.isRunning && add();',
+    replace: 'return add();',
+  },
+  {
     name: 'add-joins-despite-a-read',
     file: COMMIT,
     about: 'An attempt that has read a key runs again after an addition to it.',
@@ -319,8 +326,8 @@ export const transactions = inArea('transactions', [
     name: 'page-ends-at-a-deletion',
     file: ATTEMPT,
     about: 'A page reads on past the keys that are deleted.',
-    find: 'limit && limit + deleted.length',
-    replace: 'limit',
+    find: 'limit, deleted.length)',
+    replace: 'limit, 0)',
   },
   {
     name: 'pages-of-a-commit-keep-the-shortest',
@@ -347,7 +354,7 @@ export const transactions = inArea('transactions', [
     name: 'put-rounds-a-long-id',
     file: ATTEMPT,
     about: 'An untouched number keeps its digits.',
-    find: 'withDigits(key, json, this.#values)',
+    find: 'this.#longNumbers.withDigits(key, json)',
     replace: 'json',
   },
   {
@@ -389,7 +396,7 @@ export const transactions = inArea('transactions', [
     name: 'records-can-be-revoked',
     file: 'src/machine/coordinator.ts',
     about: 'The lease of records is not revoked by accident.',
-    find: 'if (holdsRecords(record)) {',
+    find: 'if (holdsRecords(record) && this.#kv.keyCountOf(lease) > 0) {',
     replace: 'if (false) {',
   },
   {
