@@ -13,6 +13,7 @@ import { bytes } from '../client/index.ts';
 import type { Entry, ResyncBatch, WatchBatch } from '../client/index.ts';
 import { FOLDERS } from '../client/watch.ts';
 import { KvorumError } from '../errors.ts';
+import { inBackground } from './background-context.ts';
 import { keepTrying } from './keep-trying.ts';
 import type { KitContext } from './types.ts';
 
@@ -94,7 +95,7 @@ export class PrefixWatch {
 
   /** Resolves after the first `take` or `onGap`, or when the watch has ended. Never rejects. */
   ready(): Promise<void> {
-    this.#running ??= this.#run();
+    this.#running ??= inBackground(() => this.#run());
     return this.#ready.promise;
   }
 

@@ -30,6 +30,24 @@ export function checkOptions<Options extends object>(
   }
 }
 
+/**
+ * Returns the key of the option `once`, which is a string or `{ key }`. Undefined without the
+ * option. Throws ERR_INVALID_ARGUMENT.
+ */
+export function keyOfOnce(caller: string, once: unknown): string | undefined {
+  if (once === undefined) return undefined;
+  const isObject = typeof once === 'object' && once !== null && !Array.isArray(once);
+  if (isObject) checkOptions<{ key?: unknown }>(caller, once, { key: true }, 'once');
+  const key = isObject ? (once as { key?: unknown }).key : once;
+  if (typeof key === 'string' && key !== '') return key;
+  const problem = Array.isArray(key) ? 'a list: the request has the header more than once' : JSON.stringify(once);
+  throw new KvorumError(
+    'ERR_INVALID_ARGUMENT',
+    `once must be an idempotency key of at least one character, { key }, or undefined, not ${problem}`,
+    { details: { option: 'once' } },
+  );
+}
+
 /** Returns the name that differs least. Null if more than a third of the letters differ. */
 function similarTo(wrong: string, names: readonly string[]): string | null {
   const [nearest] = names

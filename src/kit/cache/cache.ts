@@ -2,6 +2,7 @@
 import { durationMs } from '../../base/duration-option.ts';
 import type { Duration } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
+import { outsideOfTransact } from '../background-context.ts';
 import { outsideOfLoan } from '../database/shared-pool.ts';
 import { checkOptions } from '../options.ts';
 import { ownCopy } from '../own-copy.ts';
@@ -65,7 +66,7 @@ export class Cache<Value> {
     this.name = name;
     this.#context = context;
     // Other requests share a load, so the transaction of its first caller must not matter.
-    this.#load = (key) => outsideOfLoan(() => load(key));
+    this.#load = (key) => outsideOfLoan(() => outsideOfTransact(() => load(key)));
     this.#max = max;
     this.#ttlMs = durationMs('ttl', ttl, { endless: true });
     this.#parts = parts;

@@ -3,6 +3,8 @@
  * `runInContext`. `execute` and rate limits end their waits when the run is cancelled.
  */
 export interface StepScope {
+  /** Name of the step in the journal. */
+  readonly name: string;
   /** Aborts with a CancelledError when the run is cancelled while this step is under way. */
   readonly cancelSignal: AbortSignal;
   /** Aborts like `cancelSignal`, and also in the repetition that precedes the undo of the step. */

@@ -4,12 +4,18 @@
  *
  * The report is a warning and a metric. A program may page or exit in `onError`.
  */
+import { currentContext } from '../calls/call-context.ts';
+import { currentStep } from '../calls/open-requests.ts';
 import type { KitContext } from '../types.ts';
 import type { RunName } from './record/describe-run.ts';
 
 const OLD_KEY_RISK = 'The provider may have forgotten its idempotency key, so check there for a second effect';
 const OLD_KEY_GUARD =
   'a step that has an undo or irreversible: true, and awaits no run or message, stops for an operator instead';
+
+const REUSED_KEY_REMEDY =
+  'That transaction has had no effect, and has returned the result of the first. Unless it is a retry, ' +
+  'give each transaction a key of its own, for example once: `${key}/${item}`';
 
 const CAUSES = {
   unknown_outcome: {
@@ -43,6 +49,11 @@ const CAUSES = {
     risk: 'A replay may end it early, so give it the option name',
     stop: 'Give it the option name',
   },
+  reused_key: {
+    fact: 'has given the same idempotency key to a second transaction',
+    risk: REUSED_KEY_REMEDY,
+    stop: REUSED_KEY_REMEDY,
+  },
   unread_message: {
     fact: 'has ended before, and its record does not tell which messages it has read',
     risk: 'Its messages are deleted, and one may have come after that end',
@@ -68,6 +79,8 @@ export const DOUBT_CAUSES = Object.keys(CAUSES);
 
 /** Counter of a service, which its cells share → causes and flows that have had their warning. */
 const warnings = new WeakMap<object, Set<string>>();
+/** Context of an attempt → keys of its transactions that have succeeded. */
+const onceKeys = new WeakMap<object, Set<string>>();
 
 /** `call`: the step or sleep that is in doubt, unless that is the whole run. */
 export function reportDoubt(
@@ -80,17 +93,40 @@ export function reportDoubt(
   const { environment, isStrict, metrics, service } = context;
   metrics.doubts.inc({ flow, cause });
   if (environment.onDoubt !== undefined) return environment.onDoubt(cause, id);
-  const warned = warnings.get(metrics.doubts) ?? new Set();
-  if (warned.has(`${cause} ${flow} ${ownSequel}`)) return;
-  warnings.set(metrics.doubts, warned.add(`${cause} ${flow} ${ownSequel}`));
   const { fact, risk, stop, remedy } = { remedy: 'the service stops there', ...CAUSES[cause] };
   const subject = `${call === undefined ? '' : `${call} of `}the run ${JSON.stringify(id)}`;
   const sequel = isStrict === true ? stop : `${risk}. With strict: true, ${remedy}`;
-  process.emitWarning(
-    `service ${service}, flow ${flow}: ${subject} ${fact}. ${ownSequel || sequel}. Further runs are only counted`,
-    {
-      type: 'KvorumWarning',
-      code: `KVORUM_${cause.toUpperCase()}`,
-    },
-  );
+  const message = `service ${service}, flow ${flow}: ${subject} ${fact}. ${ownSequel || sequel}`;
+  warnOnce(context, cause, `${flow} ${ownSequel}`, `${message}. Further runs are only counted`);
+}
+
+/**
+ * Notes that a transaction with this `once` has succeeded, and warns if the running attempt of a
+ * step or handler has used that key before. `call`: each call has records of its own.
+ */
+export function noteOnceKey(context: KitContext, call: 'transact' | 'tx', key: string): void {
+  const attempt = currentContext();
+  if (attempt.idempotencyKey === undefined || !key.includes(attempt.idempotencyKey)) return;
+  const used = onceKeys.get(attempt) ?? new Set();
+  const name = `${call} ${context.service} ${key}`;
+  if (!used.has(name)) return void onceKeys.set(attempt, used.add(name));
+  const step = currentStep();
+  if (step !== null)
+    return reportDoubt(
+      context,
+      'reused_key',
+      step.caller,
+      `the step ${decodeURIComponent(step.name)}`,
+      REUSED_KEY_REMEDY,
+    );
+  const subject = `the handler with the key ${JSON.stringify(attempt.idempotencyKey)}`;
+  const message = `service ${context.service}: ${subject} ${CAUSES.reused_key.fact}. ${REUSED_KEY_REMEDY}`;
+  warnOnce(context, 'reused_key', '', message);
+}
+
+function warnOnce({ metrics }: KitContext, cause: keyof typeof CAUSES, place: string, message: string): void {
+  const warned = warnings.get(metrics.doubts) ?? new Set();
+  if (warned.has(`${cause} ${place}`)) return;
+  warnings.set(metrics.doubts, warned.add(`${cause} ${place}`));
+  process.emitWarning(message, { type: 'KvorumWarning', code: `KVORUM_${cause.toUpperCase()}` });
 }

@@ -129,17 +129,20 @@ export async function startRun(
   if (succeeded) return { isNew: true, result: null, revision };
   throwIfMoved(responses.slice(1 + open.length));
   const { entry } = responses[0];
-  if (isStrict && hasOtherInput((entry ?? responses[1]!.entry)!.value, start))
-    reportDoubt(context, 'other_input', start);
+  if (isStrict) warnOfOtherInput(context, start, (entry ?? responses[1]!.entry)!.value);
   return { isNew: false, result: entry === null ? null : (JSON.parse(entry.value) as FinishedRun), revision };
 }
 
-/** `stored`: record of an open or finished run. False if it no longer has its first input. */
-function hasOtherInput(stored: string, { input }: RunStart): boolean {
+/**
+ * Warns in a strict service if a start has found a run with another input. `stored`: record of that
+ * run, open or finished. It may no longer have its first input.
+ */
+export function warnOfOtherInput(context: KitContext, start: RunStart, stored: string): void {
+  if (context.isStrict !== true) return;
   const first = JSON.parse(stored) as RunRecord & Partial<FinishedRun>;
   const isReplaced = (first.origin ?? first.row?.origin ?? first.isContinued ?? first.isInputShortened) !== undefined;
-  if (isReplaced || first.input === undefined || restartsOf(first.run).count > 0) return false;
-  return !isDeepStrictEqual(first.input, asJson('input', input));
+  if (isReplaced || first.input === undefined || restartsOf(first.run).count > 0) return;
+  if (!isDeepStrictEqual(first.input, asJson('input', start.input))) reportDoubt(context, 'other_input', start);
 }
 
 /** Resolves with null if there is no such run. */
@@ -159,10 +162,6 @@ export async function findRun(
 /** Returns the id of the messages with a name and an idempotency key. Undefined without a key. */
 export function idOfMessage(message: string, once: string | undefined): string | undefined {
   if (once === undefined) return undefined;
-  if (typeof once !== 'string' || once === '') {
-    const problem = `once must be an idempotency key of at least one character, or undefined, not ${JSON.stringify(once)}`;
-    throw new KvorumError('ERR_INVALID_ARGUMENT', problem, { details: { option: 'once' } });
-  }
   return createHash('sha256')
     .update(JSON.stringify([message, once]))
     .digest('base64url')

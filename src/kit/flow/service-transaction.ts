@@ -10,8 +10,9 @@ import { currentContext } from '../calls/call-context.ts';
 import { noteNoEffect, noteTransaction } from '../calls/open-requests.ts';
 import { traceOfStart } from '../calls/spans.ts';
 import { marksOf, throwIfMoved } from '../cells/moved-mark.ts';
-import type { StoredMessage } from './records.ts';
-import { messageWrite, startWrite } from './requests.ts';
+import { noteOnceKey } from './doubts.ts';
+import type { RunRecord, StoredMessage } from './records.ts';
+import { messageWrite, startWrite, warnOfOtherInput } from './requests.ts';
 import type { RunMessage, RunStart } from './requests.ts';
 import { earlyPuts } from './run/waits/early-messages.ts';
 import { nameOfFlow, versionOfFlow } from '../flow-name.ts';
@@ -24,7 +25,7 @@ import type { FlowItemWrite, StartableFlow, StartCapacity } from '../tx/types.ts
 export interface ServiceTransaction extends KeyTransaction {
   /**
    * Starts a run of a flow, unless a run with this id exists. If that run has finished, `onError`
-   * gets ERR_RUN_FINISHED.
+   * gets ERR_RUN_FINISHED. A strict service warns if that run has another input.
    */
   start<Input>(this: void, flow: StartableFlow<Input>, id: string, input: NoInfer<Input>): void;
   /**
@@ -65,7 +66,11 @@ export class ServiceTransactions {
     };
     try {
       const result = await client.transactForKit(typeof work === 'function' ? call : work, options, keys.onceRecords);
-      if (options.once !== undefined) noteTransaction();
+      const once = keyOf(options);
+      if (once !== undefined) {
+        noteTransaction();
+        noteOnceKey(this.#context, 'transact', once);
+      }
       return result;
     } catch (error) {
       if (KvorumError.is(error) && error.outcome === 'unknown') noteTransaction();
@@ -103,8 +108,13 @@ export class ServiceTransactions {
     await this.#checkNotMoved(attempt);
     const isFull = (await this.#capacity.room()) === 0;
     // Most ids are new, so a start needs no read unless it would be refused.
-    if ((await attempt.find(keys.run(start.flow, start.id), !isFull)) !== null) return;
-    if ((await attempt.find(keys.finished(start.flow, start.id), !isFull)) !== null) {
+    const open = await attempt.find(keys.run(start.flow, start.id), !isFull);
+    const found = open ?? (await attempt.find(keys.finished(start.flow, start.id), !isFull));
+    if (found !== null) {
+      // The caller may have changed its object since the start.
+      const { input } = JSON.parse(write.then[0].value) as RunRecord;
+      attempt.onCommit(() => warnOfOtherInput(this.#context, { ...start, input }, found));
+      if (open !== null) return;
       return this.#reportFinished(attempt, start, 'so this start has no effect: give each run an id of its own');
     }
     if (isFull) throw this.#capacity.refusal();
@@ -139,9 +149,11 @@ export class ServiceTransactions {
 }
 
 /** Whether the transaction is the idempotent effect of the step that calls it. */
-function hasKeyOfStep({ once }: TransactOptions): boolean {
+function hasKeyOfStep(options: TransactOptions): boolean {
   const { idempotencyKey } = currentContext();
-  return (
-    idempotencyKey !== undefined && (typeof once === 'object' ? once.key : once)?.includes(idempotencyKey) === true
-  );
+  return idempotencyKey !== undefined && keyOf(options)?.includes(idempotencyKey) === true;
+}
+
+function keyOf({ once }: TransactOptions): string | undefined {
+  return typeof once === 'object' ? once.key : once;
 }

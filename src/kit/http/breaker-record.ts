@@ -5,6 +5,7 @@
 import { Backoff } from '../../base/backoff.ts';
 import { pause } from '../../base/environment.ts';
 import { KvorumError } from '../../errors.ts';
+import { inBackground } from '../background-context.ts';
 import type { KitContext } from '../types.ts';
 
 export class BreakerRecord {
@@ -28,7 +29,7 @@ export class BreakerRecord {
   set(isOpen: boolean): void {
     if (isOpen && !this.#isOpen) this.#since = this.#context.environment.wallNow();
     this.#isOpen = isOpen;
-    this.#writing ??= this.#write().finally(() => {
+    this.#writing ??= inBackground(() => this.#write()).finally(() => {
       this.#writing = null;
     });
   }

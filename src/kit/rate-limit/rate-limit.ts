@@ -4,6 +4,7 @@ import { durationMs } from '../../base/duration-option.ts';
 import { get, missing, modRevision, put } from '../../client/index.ts';
 import type { Duration } from '../../client/index.ts';
 import { invalidOption, KvorumError } from '../../errors.ts';
+import { inBackground } from '../background-context.ts';
 import { checkOptions } from '../options.ts';
 import type { KitContext } from '../types.ts';
 import { currentStep } from '../calls/open-requests.ts';
@@ -181,7 +182,7 @@ export class RateLimit {
   }
 
   #run(): void {
-    this.#running ??= this.#takeAll().finally(() => {
+    this.#running ??= inBackground(() => this.#takeAll()).finally(() => {
       this.#running = null;
       // A caller may have come after the last look.
       if (this.#waiting.size > 0 && !this.#closed.signal.aborted) this.#run();

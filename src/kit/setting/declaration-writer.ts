@@ -4,6 +4,7 @@ import { pause } from '../../base/environment.ts';
 import { isTransient } from '../../base/retry.ts';
 import { put, text } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
+import { inBackground } from '../background-context.ts';
 import type { KitContext } from '../types.ts';
 import { STANDBY_NAME } from '../keys.ts';
 import { readDeclaration } from './declarations.ts';
@@ -49,7 +50,7 @@ export class DeclarationWriter {
   /** Writes in the background, if anything has changed. */
   update(): void {
     this.#isDue = true;
-    if (this.#hasBegun) this.#writing ??= this.#follow();
+    if (this.#hasBegun) this.#writing ??= inBackground(() => this.#follow());
   }
 
   /** Writes again if the instance has a new lease: its key has ended with the old lease. */

@@ -5,6 +5,7 @@ import { isTransient } from '../../base/retry.ts';
 import { textOf, utf8 } from '../../base/utf8.ts';
 import type { StandardSchema } from '../../client/index.ts';
 import { KvorumError, messageOf } from '../../errors.ts';
+import { inBackground } from '../background-context.ts';
 import { ownCopy } from '../own-copy.ts';
 import type { KitContext } from '../types.ts';
 import type { LiveSetting } from './declarations.ts';
@@ -142,7 +143,7 @@ export class Setting<Value, Input = Value> {
       this.#problem = problemOf(error);
       this.#onState();
       // During the start, `Settings` waits for the replacement.
-      if (this.#store.hasStarted) void this.#searchValid();
+      if (this.#store.hasStarted) void inBackground(() => this.#searchValid());
       return;
     }
     this.#problem = null;

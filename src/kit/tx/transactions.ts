@@ -8,7 +8,8 @@ import { currentStep } from '../calls/open-requests.ts';
 import { checkIsolation } from '../database/open-transaction.ts';
 import type { BeginOptions, Database, IsolationOptions } from '../database/types.ts';
 import { jsonText } from '../../base/stored-json.ts';
-import { checkOptions } from '../options.ts';
+import { noteOnceKey } from '../flow/doubts.ts';
+import { checkOptions, keyOfOnce } from '../options.ts';
 import type { OptionNames } from '../options.ts';
 import type { EventType } from '../topic/topic.ts';
 import type { KitContext } from '../types.ts';
@@ -29,9 +30,10 @@ export interface TransactionOptions extends IsolationOptions {
    * The kit does not compare the requests: the same key with another body also gets the first
    * result. If clients may confuse their keys, add the user or a hash of the body to the key.
    *
-   * Undefined: no protection. A repeated request takes effect again.
+   * A string and `{ key }` mean the same. Undefined: no protection. A repeated request takes effect
+   * again.
    */
-  readonly once?: string | readonly string[] | undefined;
+  readonly once?: string | readonly string[] | { readonly key: string } | undefined;
 }
 
 const OPTIONS: OptionNames<TransactionOptions> = { once: true, isolation: true };
@@ -69,12 +71,14 @@ export class Transactions {
   async tx<T>(work: (tx: Transaction) => T | Promise<T>, options: TransactionOptions = {}): Promise<T> {
     checkOptions('tx', options, OPTIONS);
     checkIsolation(options);
-    const { once, isolation } = options;
-    const begin = { isolation, isBackground: currentStep() !== null };
+    const key = keyOfOnce('tx', options.once);
+    const begin = { isolation: options.isolation, isBackground: currentStep() !== null };
     // Later events must not overtake the events of this transaction.
     this.#batches?.close();
-    if (once === undefined) return await this.#attempt(work, begin, null);
-    return await this.#once(work, begin, doneKey(this.#context.service, 'tx', checkKey(once)));
+    if (key === undefined) return await this.#attempt(work, begin, null);
+    const result = await this.#once(work, begin, doneKey(this.#context.service, 'tx', key));
+    noteOnceKey(this.#context, 'tx', key);
+    return result;
   }
 
   /** Implements `RunTransaction`. */
@@ -149,14 +153,4 @@ export class Transactions {
       `the service ${JSON.stringify(service)} has no database: pass the option \`db\``,
     );
   }
-}
-
-function checkKey(once: string | readonly string[]): string {
-  if (typeof once === 'string' && once !== '') return once;
-  const problem = Array.isArray(once) ? 'a list: the request has the header more than once' : JSON.stringify(once);
-  throw new KvorumError(
-    'ERR_INVALID_ARGUMENT',
-    `once must be an idempotency key of at least one character, or undefined, not ${problem}`,
-    { details: { option: 'once' } },
-  );
 }

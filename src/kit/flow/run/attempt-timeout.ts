@@ -43,7 +43,7 @@ export class Overruns {
 export interface TimeoutOptions {
   readonly environment: KitEnvironment;
   readonly ms: number;
-  readonly step: StepScope & { readonly name: string };
+  readonly step: StepScope;
   /** `call` is the promise of the function. */
   readonly onTimeout: (error: Error, call: Promise<unknown>) => void;
 }
@@ -76,6 +76,7 @@ export async function withTimeout(
 function scopeUntil(step: StepScope, timeoutSignal: AbortSignal): Required<StepScope> {
   return {
     timeoutSignal,
+    name: step.name,
     mayBeRestored: step.mayBeRestored,
     hadChild: step.hadChild,
     caller: step.caller,

@@ -140,7 +140,6 @@ export interface AttemptOptions {
   readonly beginsAfterStop?: boolean | undefined;
   /** Makes the pauses. A repair may end the attempts, which then count as failed. */
   readonly control: StepScope & {
-    readonly name: string;
     readonly isEnded: boolean;
     readonly hasLeft: boolean;
     isRetried: boolean;
