@@ -21,4 +21,17 @@ export interface StepScope {
   beforeChild(): Promise<unknown>;
   /** The function of the step waits for the kit: for another run, or for a call of its own run. */
   waitsFor(call: Promise<unknown>): void;
+  /** The function of the step has committed a transaction of this service. */
+  wrote(write: StepWrite, service: string): void;
+}
+
+/** The last transaction of `service.transact` that a step or undo has committed. */
+export interface StepWrite {
+  readonly revision: number;
+  /** Idempotency key of the transaction, if its record is among the keys of the run's service. */
+  readonly once?: string | undefined;
+  /** A restore may have taken the transaction back. See lost-writes.ts. */
+  readonly isLost?: true;
+  /** Reason why the last retry has not removed `isLost`. */
+  readonly problem?: string;
 }

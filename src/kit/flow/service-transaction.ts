@@ -7,7 +7,7 @@ import type { KeyTransaction, TransactOptions } from '../../client/index.ts';
 import type { KitAttempt } from '../../client/transactions/transaction-types.ts';
 import { KvorumError } from '../../errors.ts';
 import { currentContext } from '../calls/call-context.ts';
-import { noteNoEffect, noteTransaction } from '../calls/open-requests.ts';
+import { currentStep, noteNoEffect, noteTransaction } from '../calls/open-requests.ts';
 import { traceOfStart } from '../calls/spans.ts';
 import { marksOf, throwIfMoved } from '../cells/moved-mark.ts';
 import { noteOnceKey } from './doubts.ts';
@@ -56,7 +56,9 @@ export class ServiceTransactions {
       throw new KvorumError('ERR_CONFIG', message, { details: { option: 'cluster' } });
     }
     let thrown: { readonly error: unknown } | undefined;
+    let last = null as KitAttempt | null;
     const call = async (tx: KeyTransaction, attempt: KitAttempt): Promise<T> => {
+      last = attempt;
       try {
         return await work(this.#extend(tx, attempt));
       } catch (error) {
@@ -67,6 +69,8 @@ export class ServiceTransactions {
     try {
       const result = await client.transactForKit(typeof work === 'function' ? call : work, options, keys.onceRecords);
       const once = keyOf(options);
+      const revision = last?.writtenAt ?? null;
+      if (revision !== null) currentStep()?.wrote({ revision, once }, service);
       if (once !== undefined) {
         noteTransaction();
         noteOnceKey(this.#context, 'transact', once);

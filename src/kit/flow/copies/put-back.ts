@@ -16,11 +16,13 @@ import { del, delPrefix, put } from '../../../client/index.ts';
 import type { Entry, Operation } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
 import { inParallel } from '../../in-parallel.ts';
+import { shardOf } from '../../keys.ts';
 import { DONE_RETENTION_MS } from '../../tx/cleaner.ts';
 import { takenAmong } from '../../tx/done.ts';
 import { BARRIER_PART, BARRIER_TEXT, CallKeys, CHILDREN_PART, END_PART, SIGNAL_PART } from '../children/child-keys.ts';
 import type { RunName } from '../record/describe-run.ts';
 import type { RunHistory } from '../record/run-history.ts';
+import type { WrittenRow } from '../record/runs-table.ts';
 import { NOW } from '../requests.ts';
 import { originOf } from '../run-id.ts';
 import { decisionsKey, Journal, readAll } from '../run/journal.ts';
@@ -28,6 +30,7 @@ import type { RunOwner } from '../run/run-types.ts';
 import { messageKey } from '../run/waits/early-messages.ts';
 import { selectCopies, selectParts } from './copies-table.ts';
 import type { StoredCopy } from './copies-table.ts';
+import { markCopy, markEnded } from './find-lost-writes.ts';
 import { confirmGrant } from './marks.ts';
 import { copiesByRun, listRuns } from './shard-list.ts';
 import { isAhead, isOfEarlierRelease, parseStamp, STAMP_PART, stampText } from './version-stamp.ts';
@@ -65,6 +68,25 @@ export async function putBackShard(owner: CopyOwner, history: RunHistory): Promi
     owner,
     ended.map(([, name]) => wakeUp(owner, name)),
   );
+}
+
+/**
+ * Marks the lost writes of the shard's runs that have ended since the snapshot. `rows`: of all
+ * shards, the oldest first. Resolves with true if it has found any.
+ */
+export async function putBackEnded(owner: CopyOwner, rows: readonly WrittenRow[]): Promise<boolean> {
+  const { context, ends, shard } = owner;
+  // The last commit of a run stores an end number, so the cluster has seen no end of these runs.
+  const ended = rows.filter(({ id, stamp }) => stamp > ends.last && shardOf(id) === shard.number);
+  const newest = new Map(ended.map((row) => [context.keys.run(row.flow, row.id), row]));
+  const marks = await inParallel([...newest], async ([key, row]) => {
+    const mark = await markEnded(context, row);
+    if (mark === null) return [];
+    owner.distrust(key);
+    return [wakeUp(owner, row), mark];
+  });
+  await write(owner, marks.flat());
+  return marks.flat().length > 0;
 }
 
 /**
@@ -159,7 +181,8 @@ async function operationsOf(
   const { context, stopping } = owner;
   const { key, record } = copy;
   const isSameRound = present?.record.run === record.run;
-  const values = new Map([...parts].map(([part, value]) => [key + part, value]));
+  await markCopy(context, copy, present);
+  const values = new Map([...[...parts].map(([part, value]) => [key + part, value] as const), ...copy.unwritten]);
   // Keep the outcomes of children that the cluster has. If a child has ended long ago, its row in
   // kit_runs may be gone, and nothing else has its outcome.
   const kept: readonly Entry[] = isSameRound
@@ -194,9 +217,10 @@ async function operationsOf(
   for (const { message } of await history.read((sql) => takenAmong(sql, context.service, messages), stopping)) {
     operations.push(del(messageKey(context, stored, message)));
   }
+  const recordText = values.get(key)!;
   values.delete(key);
   for (const [each, value] of values) operations.push(put(each, value));
-  return [...operations, put(key, parts.get('')!), wakeUp(owner, stored), put(key + STAMP_PART, stampText(stored))];
+  return [...operations, put(key, recordText), wakeUp(owner, stored), put(key + STAMP_PART, stampText(stored))];
 }
 
 /** The snapshot may have messages that were sent before the start of their run. */

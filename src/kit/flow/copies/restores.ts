@@ -20,19 +20,23 @@ import { keepTrying } from '../../keep-trying.ts';
 import { ofShard } from '../../shard-report.ts';
 import type { KitContext } from '../../types.ts';
 import type { RunHistory } from '../record/run-history.ts';
-import { refusalOf } from '../record/runs-table.ts';
+import { refusalOf, selectWrittenRows } from '../record/runs-table.ts';
 import type { ResultLease } from '../result-lease.ts';
 import { readAll } from '../run/journal.ts';
 import { hasCopies } from './copies-table.ts';
 import { readMarks } from './marks.ts';
 import type { Mark } from './marks.ts';
-import { putBackShard } from './put-back.ts';
+import { putBackEnded, putBackShard } from './put-back.ts';
 import type { CopyOwner } from './put-back.ts';
 
 /** Age at which a mark is written again. Its lease lasts for at least 20 hours. */
 const RENEW_MS = 6 * 3_600_000;
 /** Shards that are compared at the same time. */
 const MAX_SHARDS = 4;
+/** Number of ended runs that are searched for lost writes. No run of the shard begins meanwhile. */
+const MAX_ENDED = 100_000;
+/** Time by which the end of a run may precede an earlier end number, since clocks differ. */
+const SKEW_MS = 60_000;
 
 export class Restores {
   readonly #context: KitContext;
@@ -53,6 +57,18 @@ export class Restores {
     const { client, keys, service } = this.#context;
     if (await this.#history!.read((sql) => hasCopies(sql, service), this.#end.signal)) return false;
     return (await client.keys({ prefix: keys.allRuns, limit: 1 })).entries.length === 0;
+  });
+  /** Lowest end number of the shards that wait for `#readWritten`. */
+  #lowestEnd = Infinity;
+  #hasReportedCut = false;
+  /** kit_runs has no index of shards, so they share a read. */
+  readonly #readWritten = shared(() => {
+    const since = this.#lowestEnd - SKEW_MS;
+    this.#lowestEnd = Infinity;
+    return this.#history!.read(
+      (sql) => selectWrittenRows(sql, this.#context.service, since, MAX_ENDED),
+      this.#end.signal,
+    );
   });
   readonly #mark = shared(() => this.#writeMark());
 
@@ -110,12 +126,31 @@ export class Restores {
     if (history === null) return false;
     try {
       if (!(await this.#isEmpty())) await this.#comparisons.run(owner.stopping, () => putBackShard(owner, history));
+      // A service on cells has no `transact`, and may have moved here without its end numbers.
+      if (this.#context.cell === undefined) await this.#putBackEnded(owner);
       return true;
     } catch (error) {
       if (refusalOf(error) !== 'table') throw error;
       history.copies.refuseTable(error);
       return false;
     }
+  }
+
+  async #putBackEnded(owner: CopyOwner): Promise<void> {
+    this.#lowestEnd = Math.min(this.#lowestEnd, owner.ends.last);
+    const { rows, isComplete } = await this.#readWritten().catch((error: unknown) => {
+      // The end of a run reports a missing kit_runs.
+      if (refusalOf(error) !== 'table') throw error;
+      return { rows: [], isComplete: true };
+    });
+    if (rows.length === 0) return;
+    const hasLosses = await this.#comparisons.run(owner.stopping, () => putBackEnded(owner, rows));
+    if (!hasLosses || isComplete || this.#hasReportedCut) return;
+    this.#hasReportedCut = true;
+    const message =
+      `a restore has taken back transactions of runs that have ended, and only the last ${MAX_ENDED} ends were ` +
+      'checked. Check the older rows of kit_runs since the snapshot whose details have a lastWrite';
+    this.#context.report(new KvorumError('ERR_COMMIT_LOST', message), { part: 'table kit_runs' });
   }
 
   #renewLater(): void {

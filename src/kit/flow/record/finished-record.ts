@@ -55,7 +55,7 @@ export function finishedRecord(run: EndedRun): FinishedRun {
   const { record, entries, outcome, at, unused, messages = [], version } = run;
   const errorBytes = 'error' in outcome ? jsonBytes(outcome.error) : 0;
   const room = Math.max(MIN_ROOM, MAX_RECORD_BYTES - OUTCOME_BYTES - errorBytes);
-  const { at: started, trace, parent, formerParent, repairs = [] } = record;
+  const { at: started, trace, parent, formerParent, lastWrite, repairs = [] } = record;
   const head: Details = {
     run: record.run,
     at,
@@ -66,6 +66,7 @@ export function finishedRecord(run: EndedRun): FinishedRun {
     ...(trace !== undefined && { trace: cut(trace, MAX_LABEL) }),
     ...(parent !== undefined && { parent }),
     ...(formerParent !== undefined && { formerParent }),
+    ...(lastWrite !== undefined && { lastWrite }),
     ...(unused.length > 0 && { unused: fitting(unused, room / 4) }),
     ...(repairs.length > 0 && { repairs: newestRepairs(repairs, room / 4) }),
   };

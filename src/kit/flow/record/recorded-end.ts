@@ -93,6 +93,7 @@ export function finishedRunOf(
     ...(run.unusedSteps.length > 0 && { unused: run.unusedSteps }),
     ...(run.unreadMessages !== undefined && { unread: run.unreadMessages }),
     ...(stored?.messageIds !== undefined && { messageIds: stored.messageIds }),
+    ...(stored?.lastWrite !== undefined && { lastWrite: stored.lastWrite }),
     ...(version !== null && { version }),
     ...(trace !== null && { trace }),
     ...(repairs.length > 0 && { repairs }),

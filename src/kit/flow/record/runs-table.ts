@@ -4,7 +4,7 @@ import { createHash } from 'node:crypto';
 import type { Database, Sql } from '../../database/types.ts';
 import { sortable } from '../../keys.ts';
 import { doneKey, storedAmong } from '../../tx/done.ts';
-import type { CallingRun, FinishedRun } from '../records.ts';
+import type { CallingRun, FinishedRun, ParentLink, RunWrite } from '../records.ts';
 import { describeFinishedRun } from './describe-run.ts';
 import type { RunName } from './describe-run.ts';
 import { executeForRows } from './row-statements.ts';
@@ -26,7 +26,10 @@ export interface RunRow extends RunName {
 }
 
 /** Fields of a run's record that its description lacks. */
-interface RecordDetails extends Pick<FinishedRun, 'run' | 'lost' | 'messageIds' | 'isResultDeleted'> {
+interface RecordDetails extends Pick<
+  FinishedRun,
+  'run' | 'lost' | 'messageIds' | 'isResultDeleted' | 'lastWrite' | 'parent'
+> {
   readonly origin?: string | undefined;
   /** The result is null, and not undefined. */
   readonly isResultNull?: true;
@@ -42,6 +45,17 @@ export interface EndedRow {
   readonly description: RunDescription;
   /** Absent if an older version has stored the row. */
   readonly record: RecordDetails | undefined;
+}
+
+/** Row of a run whose steps have written with `service.transact`. */
+export interface WrittenRow extends RunName {
+  readonly run: string;
+  readonly origin: string;
+  readonly parent: ParentLink | undefined;
+  readonly startedAt: number;
+  /** Number of the last stamp of the run. */
+  readonly stamp: number;
+  readonly lastWrite: RunWrite;
 }
 
 /** PostgreSQL's drivers give a bigint as text. */
@@ -234,6 +248,37 @@ export async function selectOldRows(
   return rows.map((row) => endedRow(row, row));
 }
 
+/**
+ * Returns the rows with a write among the last `limit` runs that have ended since a time, the
+ * oldest first. `isComplete`: no more runs have ended since then.
+ */
+export async function selectWrittenRows(
+  sql: Sql,
+  service: string,
+  since: number,
+  limit: number,
+): Promise<{ readonly rows: readonly WrittenRow[]; readonly isComplete: boolean }> {
+  const range = 'from kit_runs where service = $1 and ended_at > $2';
+  const {
+    rows: [cut],
+  } = await sql.query<Pick<StoredRow, 'ended_at'>>(
+    `select ended_at ${range} order by ended_at desc limit 1 offset ${limit}`,
+    [withoutNul(service), since],
+  );
+  const found = await sql.query<RunName & StoredRow>(
+    `select flow, id, started_at, ended_at, details ${range} and details like '%"lastWrite":%' order by ended_at`,
+    [withoutNul(service), Number(cut?.ended_at ?? since)],
+  );
+  const rows = found.rows.flatMap(({ flow, id, details, started_at: startedAt, ended_at: endedAt }) => {
+    const { record } = JSON.parse(details) as RowDetails;
+    if (record?.lastWrite === undefined) return [];
+    // A row that copy-again.ts has stored has no stamp.
+    const { run, origin = run, parent, lastWrite, stamp = Number(endedAt) } = record;
+    return { flow, id, run, origin, parent, lastWrite, stamp, startedAt: Number(startedAt ?? endedAt) };
+  });
+  return { rows, isComplete: cut === undefined };
+}
+
 /** Returns the rows that have no tombstone. */
 export async function withoutBuried(sql: Sql, service: string, rows: readonly RunRow[]): Promise<readonly RunRow[]> {
   const keys = rows.map((row) => tombstoneKey(service, row, row.revision));
@@ -272,10 +317,18 @@ function tombstoneOf({ revision, description, record }: EndedRow): Partial<Store
   const { state, startedAt, steps, omittedSteps } = description;
   const results = steps.filter((step) => step.state !== 'abandoned').length + omittedSteps;
   const hadResult = description.result !== null || record?.isResultNull === true || record?.lost !== undefined;
+  // The key of `once` may be personal data.
+  const write = record?.lastWrite && { lastWrite: { ...record.lastWrite, once: undefined } };
   const details: RowDetails = {
     isInputShortened: true,
     omittedSteps: steps.length + omittedSteps,
-    record: { run: record?.run ?? '', origin: record?.origin, results, ...(hadResult && { isResultDeleted: true }) },
+    record: {
+      run: record?.run ?? '',
+      origin: record?.origin,
+      results,
+      ...write,
+      ...(hadResult && { isResultDeleted: true }),
+    },
   };
   const error = state === 'finished' ? null : JSON.stringify(DELETED_ERROR);
   return { revision, state, started_at: startedAt, error, steps: '[]', details: JSON.stringify(details) };
@@ -304,7 +357,7 @@ function insertText(count: number): string {
 function valuesOf(service: string, row: RunRow): readonly unknown[] {
   const run = describeFinishedRun(row, row.record);
   const { isInputShortened, omittedSteps, undoneSteps, unusedSteps, repairs } = run;
-  const { lost, result, messageIds, parent } = row.record;
+  const { lost, result, messageIds, parent, lastWrite } = row.record;
   const record: RecordDetails = {
     run: row.record.run,
     origin: row.origin,
@@ -312,6 +365,8 @@ function valuesOf(service: string, row: RunRow): readonly unknown[] {
     caller: parent === undefined ? row.caller : { flow: parent.flow, id: parent.id, run: parent.run },
     ...(lost && { lost }),
     ...(messageIds && { messageIds }),
+    // With these, a restored cluster can get the run back: see find-lost-writes.ts.
+    ...(lastWrite && { lastWrite, ...(parent && { parent }) }),
     ...(result === null && { isResultNull: true }),
   };
   const details: RowDetails = {

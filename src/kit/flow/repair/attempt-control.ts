@@ -3,8 +3,9 @@
  * of their run. A repair can hasten or end them.
  */
 import type { Shard } from '../../../client/index.ts';
-import type { StepScope } from '../../calls/step-scope.ts';
+import type { StepScope, StepWrite } from '../../calls/step-scope.ts';
 import type { KitEnvironment } from '../../types.ts';
+import type { RunWrite } from '../records.ts';
 import type { AttemptResult, OpenBackOff } from '../run/attempts.ts';
 import type { OwnedRun, RunAttemptOptions } from '../run/run-types.ts';
 import type { ReceivedRequest } from './repair-inbox.ts';
@@ -18,11 +19,17 @@ const PATIENCE_MS = 30_000;
 /** Time after which an attempt counts as long. A retry cannot hasten it. */
 const LONG_ATTEMPT_MS = 2000;
 
+/** Longest key of `once` that a journal stores. The record of a finished run has little room. */
+const MAX_ONCE_LENGTH = 512;
+
 export interface ControlledRun extends Pick<OwnedRun, 'flow' | 'id' | 'journal'> {
+  readonly service: string;
   readonly mayBeRestored: boolean;
   readonly shard: Pick<Shard, 'signal'>;
   /** Stores that an open step waits for another run. */
   traceStep(name: string): Promise<unknown>;
+  /** Records the write of a step or undo in the journal. */
+  noteWrite(write: RunWrite): void;
   readonly hasLeft: boolean;
   /** The function of the flow has thrown, so its steps are not retried. */
   readonly isFailing: boolean;
@@ -62,6 +69,8 @@ export class AttemptControl implements StepScope {
   /** The attempt that is under way has lasted for a minute. */
   isHanging = false;
   backOff: OpenBackOff | null = null;
+  /** Of all these attempts. Null if they have written nothing. */
+  write: StepWrite | null = null;
   readonly #environment: KitEnvironment;
   readonly #run: ControlledRun;
   readonly #isInner: boolean;
@@ -103,6 +112,13 @@ export class AttemptControl implements StepScope {
   /** The step may now wait for days, and a deploy, crash or cancel may come meanwhile. */
   beforeChild(): Promise<unknown> {
     return this.#run.traceStep(this.name);
+  }
+
+  wrote({ revision, once }: StepWrite, service: string): void {
+    if (revision < (this.write?.revision ?? 0)) return;
+    const isKept = once !== undefined && once.length <= MAX_ONCE_LENGTH && service === this.#run.service;
+    this.write = { revision, ...(isKept && { once }) };
+    this.#run.noteWrite({ ...this.write, step: this.name, ...(this.purpose === 'undo' && { isUndo: true }) });
   }
 
   get childSignal(): AbortSignal {

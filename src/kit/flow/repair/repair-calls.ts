@@ -14,7 +14,7 @@ import { KvorumError } from '../../../errors.ts';
 import { checkPart, ServiceKeys, shardOf } from '../../keys.ts';
 import { readRun, readWholeInput } from '../record/read-run.ts';
 import type { RunReader, ServiceRun } from '../record/read-run.ts';
-import { asJson, bytesOf, isKeylessDoubtOf, restartsOf, RUN_FORMAT, startFields } from '../records.ts';
+import { asJson, bytesOf, isKeylessDoubtOf, lostSteps, restartsOf, RUN_FORMAT, startFields } from '../records.ts';
 import type { FinishedRun, RunRecord } from '../records.ts';
 import { refusalKey, requestsKey } from './repair-request.ts';
 import type { Repair, RepairRefusal, RepairRequest } from './repair-request.ts';
@@ -114,6 +114,7 @@ export async function repairRun(
     const request: RepairRequest = {
       ...fields,
       ...target,
+      ...(lostSteps(description.reason).length > 0 && { isOfLoss: true }),
       ...(keylessStep !== undefined && { step: keylessStep }),
       run: (JSON.parse(entry.value) as RunRecord | FinishedRun).run,
       ...(action !== 'restart' && { createRevision: entry.createRevision }),

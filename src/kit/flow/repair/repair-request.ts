@@ -43,6 +43,8 @@ export interface RepairRequest {
   readonly step?: string;
   /** The run had failed, so `settle` concerns the undo of the step. */
   readonly isUndo?: boolean;
+  /** The caller has seen the run held for lost writes. Only such a request may end that hold. */
+  readonly isOfLoss?: true;
   readonly result?: unknown;
   readonly note?: string;
   /** The parent of the run passes its cancel on. It gets the outcome, and needs no refusal. */

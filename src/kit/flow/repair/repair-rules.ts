@@ -1,6 +1,6 @@
 /** Tells which repairs the state of a run allows. The owner of the run has the last word. */
 import type { RunDescription, StepDescription } from '../record/run-description.ts';
-import { INVALID_MESSAGE, isDoubtOf } from '../records.ts';
+import { INVALID_MESSAGE, isDoubtOf, lostSteps } from '../records.ts';
 import type { RepairAction, RepairRefusal } from './repair-request.ts';
 
 /** Returns null if the run allows the action. `step`: that of `settle`, if it is known. */
@@ -17,6 +17,7 @@ export function refusalOf(run: RunDescription, action: RepairAction, step?: stri
     return { code: 'ERR_RUN_FINISHED', message: `it ${state === 'cancelled' ? 'was' : 'has'} ${state}` };
   }
   if (action === 'cancel') return run.error === null ? null : conflict(IS_UNDONE);
+  if (lostSteps(run.reason).length > 0) return null;
   if (action === 'retry' && run.reason?.startsWith(INVALID_MESSAGE) === true) return null;
   if (run.steps.some(({ name }) => isDoubtOf(step ?? name, run.reason))) return null;
   if (state === 'held') return conflict('it is held. Deploy code that fits it, or use kvorum kit continue');
@@ -37,6 +38,8 @@ export function conflict(message: string): RepairRefusal {
 
 /** Steps that `settle` is likely to concern: those that are open, or whose undo is not done. */
 export function unsettledSteps({ steps, error, reason }: RunDescription): readonly string[] {
+  const lost = lostSteps(reason);
+  if (lost.length > 0) return lost;
   const isOpen = ({ name, state, undo }: StepDescription): boolean =>
     error === null ? state === 'open' || isDoubtOf(name, reason) : undo?.state === 'open';
   return steps.filter((step) => (isStep(step) || error !== null) && isOpen(step)).map(({ name }) => name);

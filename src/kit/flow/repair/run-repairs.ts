@@ -17,6 +17,7 @@ import type { RunRepair } from '../record/run-description.ts';
 import { bytesOf, MAX_RUN_BYTES } from '../records.ts';
 import type { StepOutcome } from '../run/attempts.ts';
 import type { Journal } from '../run/journal.ts';
+import type { LostWrites } from '../run/lost-writes.ts';
 import { REPLAY_MS } from '../run/replay/replay.ts';
 import type { RunMachine } from '../run/run-machine.ts';
 import type { OwnedRun, RunAttemptOptions, RunOwner } from '../run/run-types.ts';
@@ -40,6 +41,7 @@ interface RepairedRun extends OwnedRun, ControlledRun {
   /** The replay can still come further by itself. */
   readonly isReplaying: boolean;
   readonly machine: Pick<RunMachine, 'isDecided'>;
+  readonly lostWrites: LostWrites | undefined;
   /** Steps that have begun at this owner, and have no outcome in the journal yet. */
   readonly openSteps: readonly string[];
   now(): number;
@@ -90,6 +92,15 @@ export class RunRepairs {
     return this.#requests.waiting.some(({ action }) => action === 'cancel');
   }
 
+  /** A retry of lost writes waits for the next load of the run, whose replay performs it. */
+  get isRetryOfLossDue(): boolean {
+    return this.#requests.waiting.some((request) => this.#retriesLoss(request));
+  }
+
+  #retriesLoss({ action, isOfLoss }: ReceivedRequest): boolean {
+    return action === 'retry' && isOfLoss === true && this.#run.lostWrites?.canRetry === true;
+  }
+
   /** Whether a step or undo with this idempotency key is being tried. */
   isAttempting(key: string | undefined): boolean {
     return this.attemptWith(key) !== undefined;
@@ -111,7 +122,12 @@ export class RunRepairs {
     const { record, entries } = this.#run.journal;
     const [next] = record.failure === undefined ? [] : undoneSteps(entries);
     if (next?.[1].type === 'tx') this.#begunUndo = next[0];
-    for (const request of this.#requests.waiting) if (isRetry && request.action === 'retry') this.#apply(request);
+    const { lostWrites } = this.#run;
+    const retries = this.#requests.waiting.filter((request) =>
+      lostWrites === undefined ? isRetry && request.action === 'retry' : this.#retriesLoss(request),
+    );
+    if (retries.length > 0) lostWrites?.retry();
+    for (const request of retries) this.#apply(request);
     this.advance();
   }
 
@@ -233,6 +249,10 @@ export class RunRepairs {
   }
 
   #perform(request: ReceivedRequest, isAtRest: boolean): void {
+    const { lostWrites } = this.#run;
+    const isOfHold = request.action === 'retry' || request.action === 'settle';
+    if (lostWrites !== undefined && (isOfHold || (request.action === 'cancel' && lostWrites.hasEnded)))
+      return this.#repairLoss(request, lostWrites);
     if (this.#reopens(request)) return;
     switch (request.action) {
       case 'cancel':
@@ -247,6 +267,26 @@ export class RunRepairs {
         // The caller has written the effect itself.
         return this.#apply(request);
     }
+  }
+
+  /** Performs or refuses a request that meets lost writes, unless it has to wait. */
+  #repairLoss(request: ReceivedRequest, lostWrites: LostWrites): void {
+    const { reason, hasEnded } = lostWrites;
+    const { action, isOfLoss, isUndo = false, step = '', result, revision } = request;
+    const { record, entries } = this.#run.journal;
+    // A cancel changes the meaning of a settle, so the cancel comes first.
+    const mustWait = lostWrites.isRepeating || lostWrites.expectsRepetition || (this.isCancelDue && !hasEnded);
+    if (reason === null || mustWait || this.#retriesLoss(request)) return;
+    // A request in the snapshot was made without knowing of the loss.
+    if (action !== 'settle' || isOfLoss !== true || isUndo !== (record.failure !== undefined))
+      return this.#refuse(request, conflict(`it is held: ${reason}`));
+    if (result !== undefined) return this.#refuse(request, conflict('a lost transaction is settled without a result'));
+    const name = joined(step);
+    const isOfEntry = this.#run.journal.writes.some((write) => write.step === name && write.isLost && !write.isCarried);
+    if (!lostWrites.settle(name, revision))
+      this.#refuse(request, { code: 'ERR_NOT_FOUND', message: `its step ${step} has lost no transaction` });
+    else if (isUndo && isOfEntry && entries.get(name)!.undo !== 'done') this.#settleUndo(name, request);
+    else this.#apply(request);
   }
 
   #cancel(request: ReceivedRequest): void {

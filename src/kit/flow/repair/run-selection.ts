@@ -60,8 +60,9 @@ export async function selectOpenRuns(client: Client, service: string, filter: Ru
     .filter(({ state, reason }) => !filter.isFailed || (reason !== null && state !== 'held'))
     .filter(({ startedAt }) => (startedAt ?? 0) >= (filter.since ?? 0));
   return await inParallel(selected, async ({ flow, id, state, startedAt, reason }) => {
-    // A stuck run may have failed or not.
-    const entry = state === 'stuck' ? await client.get(new ServiceKeys(service).run(flow, id)) : null;
+    // A stuck or held run may have failed or not.
+    const entry =
+      state === 'stuck' || state === 'held' ? await client.get(new ServiceKeys(service).run(flow, id)) : null;
     const hasFailed =
       entry === null ? state === 'undoing' : (JSON.parse(entry.value) as RunRecord).failure !== undefined;
     return { flow, id, state, startedAt, hasFailed, reason };

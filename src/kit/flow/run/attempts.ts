@@ -22,7 +22,7 @@ import { OpenRequests } from '../../calls/open-requests.ts';
 import { isRefusal } from '../../calls/refusals.ts';
 import { inSpan } from '../../calls/spans.ts';
 import type { SpanOptions } from '../../calls/spans.ts';
-import type { StepScope } from '../../calls/step-scope.ts';
+import type { StepScope, StepWrite } from '../../calls/step-scope.ts';
 import type { KitContext } from '../../types.ts';
 import { isDeclined, NonRetryableError } from '../../calls/non-retryable-error.ts';
 import type { KeyUse, StoredValue } from '../records.ts';
@@ -172,6 +172,8 @@ export type StepOutcome = ({ readonly value: StoredValue } | { readonly error: u
   readonly mayHaveEffect?: boolean | undefined;
   /** The step has succeeded, and `error` says why its result cannot be stored. */
   readonly unstored?: { readonly result: unknown };
+  /** Absent if the attempts have written nothing with `service.transact`. */
+  readonly write?: StepWrite;
   /** Called when the journal has the outcome, before its next commit. */
   readonly onRecorded?: () => void;
 };

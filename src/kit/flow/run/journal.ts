@@ -41,6 +41,7 @@ import type {
   RunDecisions,
   RunHalt,
   RunRecord,
+  RunWrite,
   StoredMessage,
 } from '../records.ts';
 import type { StoredError } from '../stored-error.ts';
@@ -136,6 +137,11 @@ export class Journal {
   #bytes = 0;
   /** Name of an entry → its size. */
   readonly #sizes = new Map<string, number>();
+  /**
+   * Name of a step → its fields `write` and `undoWrite`, which `set` adds to each version of its
+   * entry. Null until a step writes.
+   */
+  #writes: Map<string, Pick<JournalEntry, 'write' | 'undoWrite'>> | null = null;
   #lastOrder = 0;
   #lastStarted = 0;
   /** The newest result, and its JSON text without `next`. */
@@ -269,6 +275,52 @@ export class Journal {
     this.#change({ repairs });
   }
 
+  /** Writes of `service.transact` that the record and the entries have. */
+  get writes(): readonly RunWrite[] {
+    const { lastWrite } = this.#record;
+    const writes = lastWrite === undefined ? [] : [lastWrite];
+    for (const step of this.#writes?.keys() ?? []) {
+      const { write, undoWrite } = this.entries.get(step) ?? {};
+      if (write !== undefined) writes.push({ ...write, step });
+      if (undoWrite !== undefined) writes.push({ ...undoWrite, step, isUndo: true });
+    }
+    return writes;
+  }
+
+  /** The field for the next round, or for the record of the end. Empty without a write. */
+  get carriedWrite(): Pick<RunRecord, 'lastWrite'> {
+    const [last] = this.writes.toSorted((a, b) => b.revision - a.revision);
+    return last === undefined ? {} : { lastWrite: { ...last, isCarried: true } };
+  }
+
+  /** An entry with a write has changes that the cluster lacks. */
+  get hasUnsavedWrite(): boolean {
+    return [...(this.#writes?.keys() ?? [])].some((name) => this.#unwritten.has(`${this.key}s/${name}`));
+  }
+
+  /** Like `setWrite`, unless the step has a later write, or one that only a repair may replace. */
+  addWrite(write: RunWrite): void {
+    const earlier = this.#writes?.get(write.step)?.[write.isUndo === true ? 'undoWrite' : 'write'];
+    if (earlier === undefined || (earlier.isLost !== true && earlier.revision <= write.revision)) this.setWrite(write);
+  }
+
+  setWrite(placed: RunWrite): void {
+    const { step, isUndo, isCarried, ...write } = placed;
+    if (isCarried === true) this.#change({ lastWrite: placed });
+    else this.#changeWrites(step, isUndo === true ? { undoWrite: write } : { write });
+  }
+
+  forgetUndoWrite(step: string): void {
+    this.#changeWrites(step, { undoWrite: undefined });
+  }
+
+  #changeWrites(step: string, fields: Pick<JournalEntry, 'write' | 'undoWrite'>): void {
+    this.#writes ??= new Map();
+    this.#writes.set(step, { ...this.#writes.get(step), ...fields });
+    const entry = this.entries.get(step);
+    if (entry !== undefined) this.set(step, entry);
+  }
+
   #change(fields: Partial<RunRecord>): void {
     this.#record = { ...this.#record, ...fields };
     this.#unwritten.set(this.key, JSON.stringify(this.#record));
@@ -350,6 +402,11 @@ export class Journal {
     this.#consumed.add(key);
   }
 
+  /** Pending writes: key → value. */
+  get unwritten(): ReadonlyMap<string, string> {
+    return this.#unwritten;
+  }
+
   get hasUnwritten(): boolean {
     return this.#unwritten.size > 0 || this.#consumed.size > 0;
   }
@@ -400,7 +457,9 @@ export class Journal {
   }
 
   /** Throws ERR_TOO_LARGE if a new result would exceed the limit of the run. */
-  set(name: string, entry: JournalEntry): void {
+  set(name: string, given: JournalEntry): void {
+    const writes = this.#writes?.get(name);
+    const entry = writes === undefined ? given : { ...given, ...writes };
     const value = JSON.stringify(entry);
     const bytes = bytesOf(value) - (this.#sizes.get(name) ?? 0);
     // Entries without a result are small, and an error must always have room. An undo stores its
@@ -560,10 +619,12 @@ export class Journal {
   /**
    * Whether a commit of these parts may keep the stamp, which saves a put. All parts must be new
    * entries that name a following step. So the last commit before a wait has a new stamp, and a
-   * waiting run needs no new copy when it is read.
+   * waiting run needs no new copy when it is read. find-lost-writes.ts needs a new stamp for each
+   * write, which also keeps its copy from overtaking the commit.
    */
   #keepsStamp(parts: readonly string[], now: number): boolean {
     if (!this.#isOwnStamp || now - this.stamp!.number >= KEPT_STAMP_MS) return false;
+    if (parts.some((part) => this.#writes?.has(part.slice(2)))) return false;
     return parts.every((part) => this.#added.has(part) && this.entries.get(part.slice(2))!.next !== undefined);
   }
 
@@ -611,6 +672,8 @@ export class Journal {
     this.#lastOrder = Math.max(this.#lastOrder, entry.order ?? 0);
     this.#lastStarted = Math.max(this.#lastStarted, entry.started ?? 0);
     if (entry.message !== undefined) this.#taken.add(entry.message);
+    const { write, undoWrite } = entry;
+    if ((write ?? undoWrite) !== undefined) (this.#writes ??= new Map()).set(name, { write, undoWrite });
   }
 
   #loadChildKey(part: string, value: string): void {

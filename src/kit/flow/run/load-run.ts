@@ -5,6 +5,7 @@ import type { Client } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
 import { wakeChildren } from '../children/run-children.ts';
 import { catchUp } from '../copies/catch-up.ts';
+import { isWriteLost } from '../copies/find-lost-writes.ts';
 import { startForMessages } from '../loops/idle-loops.ts';
 import type { FinishedRun } from '../records.ts';
 import { Journal } from './journal.ts';
@@ -24,6 +25,8 @@ export interface LoadedRun {
   readonly mayBeRestored: boolean;
   /** End that the database or the journal has recorded for the run. */
   readonly recorded: FinishedRun | null;
+  /** See lost-writes.ts. */
+  readonly hasLostWrites?: boolean;
 }
 
 /** Resolves with null if the run does not exist, or the owner has to stop. Never rejects. */
@@ -46,7 +49,8 @@ export async function loadRun(owner: RunOwner, run: Resident): Promise<LoadedRun
       if (journal !== null) {
         const found = await lookUp(owner, run, journal, trustedAfter);
         if (found === null) continue;
-        return { journal, revision, messagesRead, deliveredUntil, ...found };
+        const hasLostWrites = journal.writes.some(({ isLost }) => isLost);
+        return { journal, revision, messagesRead, deliveredUntil, hasLostWrites, ...found };
       }
       if (flow.isLoop && (await startForMessages(context, { flow: flow.name, id }))) continue;
       // Otherwise a run of this id has started meanwhile.
@@ -82,6 +86,10 @@ async function lookUp(
   const isFirst = isOwn || (journal.createRevision > trustedAfter && isUnbegun(journal));
   const mayBeRestored = !isOwn || journal.record.mayRepeat === true;
   const recorded = mayBeRestored && history !== null ? await history.endOf(name, journal, stopping) : null;
+  // The comparison after a restore reads no tombstones. The row of another start proves no loss.
+  const write = recorded?.row?.revision === journal.createRevision ? recorded.lastWrite : undefined;
+  if (write !== undefined && journal.end === null && (await isWriteLost(owner.context, journal, write)))
+    journal.setWrite({ ...write, isLost: true });
   if (recorded !== null) await wakeChildren(owner, journal);
   else if (history !== null && !(await catchUp(owner, history, name, journal, !isOwn))) return null;
   const isNew = recorded === null && history !== null && !flow.isLoop;

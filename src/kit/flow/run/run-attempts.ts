@@ -123,6 +123,7 @@ export class RunAttempts {
     const earlier = kept.get(id) ?? { outcome: null, failures: 0 };
     if (earlier.outcome !== null && (doubt === undefined || earlier.outcome.isSettled || 'value' in earlier.outcome)) {
       if (!this.isRunning) run.journal.survived();
+      if (earlier.outcome.write !== undefined) control.wrote(earlier.outcome.write, context.service);
       return control.settle === null ? earlier.outcome : await run.repairs.settled(control, earlier.outcome, key);
     }
     const followsLoss = run.isTakenOver && !run.resident.wasEvicted;
@@ -219,6 +220,8 @@ export class RunAttempts {
     if (result === null && hasTimeLimit && last !== null && !run.hasLeft) store();
     let outcome = result === null ? null : outcomeOf(result, purpose === 'undo' ? null : name);
     if (outcome !== null && purpose === 'step' && overruns.has(key)) outcome = { ...outcome, isSettled: false };
+    const { write } = control;
+    if (outcome !== null && write !== null) outcome = { ...outcome, write };
     const stall = stallOf();
     if (stall !== null) {
       // The database knows the outcome of a transaction, also of one that another owner has made.

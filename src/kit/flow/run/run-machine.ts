@@ -50,8 +50,20 @@ export interface ReplayFacts {
   readonly mismatch: string | null;
 }
 
+/** See lost-writes.ts. */
+export interface LossFacts {
+  /** Null if all lost writes have been repaired. */
+  readonly reason: string | null;
+  /** A retry is executing a step again. */
+  readonly isRepeating: boolean;
+  /** The replay may still reach a step that a retry has to execute. */
+  readonly expectsRepetition: boolean;
+}
+
 export interface RunFacts {
   readonly replay: ReplayFacts;
+  /** Present if the run was loaded with writes that a restore has taken back. */
+  readonly lostWrites?: LossFacts | undefined;
   /** Null unless the journal has a failure. */
   readonly failure: 'error' | 'cancel' | null;
   /** `missing`: the code lacks an undo that is left to do. Read only if the run has failed. */
@@ -80,6 +92,7 @@ export interface RunFacts {
  * - `advanceInner`: like `advance`, only for the waits that open steps have called.
  * - `closeChildren`: waits for the open children, and cancels them if the run has failed.
  * - `replayAgain`: stores what the replay has found out, and calls the function anew.
+ * - `reload`: stores the journal, and calls the function anew.
  * - `hold`: stores the reason, and replays the run later.
  * - `cancel`: performs the due cancel.
  * - `giveUp`: stores the failure of the run, and then ends the steps that back off.
@@ -88,7 +101,7 @@ export interface RunFacts {
  * - `handOver`: stores the journal and leaves.
  */
 export type RunEffect =
-  | { readonly type: 'advance' | 'advanceAdded' | 'advanceInner' | 'closeChildren' | 'replayAgain' }
+  | { readonly type: 'advance' | 'advanceAdded' | 'advanceInner' | 'closeChildren' | 'replayAgain' | 'reload' }
   | { readonly type: 'cancel' | 'giveUp' | 'conclude' | 'undo' | 'stick' | 'handOver' }
   | { readonly type: 'hold'; readonly reason: string };
 
@@ -154,6 +167,7 @@ export class RunMachine {
   /** Called when the function does nothing. Returns null if the run has to wait for an input. */
   decide(facts: RunFacts): RunEffect | null {
     if (this.isDecided) return null;
+    if (facts.lostWrites !== undefined) return this.#awaitRepair(facts.lostWrites, facts);
     if (facts.failure !== null && facts.hasOpenChildren) return this.#closeChildren(facts);
     const hasEnded = facts.failure !== null || (this.#hasReturned && this.#bug === null);
     if (hasEnded && facts.replay.isComplete) return this.#drain(facts);
@@ -165,6 +179,14 @@ export class RunMachine {
     if (this.#bug !== null) return facts.hasOpenStep ? { type: 'advanceInner' } : this.#hold(this.#bug);
     this.#phase = 'running';
     return facts.replay.takesNewResults ? { type: 'advance' } : null;
+  }
+
+  #awaitRepair({ reason, isRepeating, expectsRepetition }: LossFacts, { isStopping }: RunFacts): RunEffect | null {
+    if (isRepeating) return null;
+    if (isStopping) return { type: 'handOver' };
+    if (reason !== null) return expectsRepetition ? null : this.#hold(reason);
+    this.resumed();
+    return { type: 'reload' };
   }
 
   #replay({ replay, hasOpenStep, hasOpenWait }: RunFacts): RunEffect | null {

@@ -80,14 +80,16 @@ export class RunEnd {
     const { journal } = run;
     if (this.#waits.reader.hasNews && !(await readLastMessages(this.#owner, this.#waits.reader))) return run.leave();
     // A taken message is deleted no earlier than its result is stored.
-    if (recorded === undefined && journal.takenKeys.length > MAX_DELETED) await this.#writer.save();
+    // And the database learns of a write no earlier than the cluster: see find-lost-writes.ts.
+    if (recorded === undefined && (journal.takenKeys.length > MAX_DELETED || journal.hasUnsavedWrite))
+      await this.#writer.save();
     await this.#writer.close();
     if (run.hasLeft) return;
     const decided = recorded ?? {
       messageIds: knownMessageIds(journal),
       ...finishedRecord({
         messages: journal.messages,
-        record: journal.record,
+        record: { ...journal.record, ...journal.carriedWrite },
         entries: [...journal.entries],
         outcome: value,
         at: run.now(),
@@ -181,6 +183,7 @@ export class RunEnd {
       ...(repairs !== undefined && { repairs }),
       ...(isStrict && { isStrict }),
       ...(parent !== undefined && { parent }),
+      ...journal.carriedWrite,
     };
     const { history } = this.#owner;
     const dropped = journal.stamp === null ? [] : [journal.stamp.copy];

@@ -1,0 +1,61 @@
+/**
+ * Finds the transactions of steps that a restore has taken back, and marks them in the journals of
+ * their runs. lost-writes.ts then holds these runs.
+ *
+ * The entry of a step records the last `service.transact` of the step. A snapshot is a prefix of
+ * the history, so if it has that transaction, it has all earlier ones. For the same reason, the
+ * next round of a run and its row in kit_runs need only the last write of the whole run.
+ *
+ * Invariant: the database learns of a write only after the cluster has it in the journal, under a
+ * new version stamp. So if the database has a write that the journal lacks, the cluster was
+ * restored. The snapshot may still have been taken between the transaction and the commit of the
+ * journal. The record of `once` shows that. Without `once`, the write counts as lost.
+ */
+import { put } from '../../../client/index.ts';
+import type { Operation } from '../../../client/index.ts';
+import type { KitContext } from '../../types.ts';
+import type { WrittenRow } from '../record/runs-table.ts';
+import { RUN_FORMAT } from '../records.ts';
+import type { RunRecord, RunWrite } from '../records.ts';
+import { Journal } from '../run/journal.ts';
+
+/** Whether the cluster may lack a write of the database. `present`: the journal in the cluster. */
+export async function isWriteLost(
+  { client, keys }: KitContext,
+  present: Journal | null,
+  { revision, once }: RunWrite,
+): Promise<boolean> {
+  const known = present?.writes.filter((write) => write.revision === revision) ?? [];
+  // The snapshot may have been taken after an earlier restore.
+  if (known.length > 0) return known.some(({ isLost }) => isLost);
+  return once === undefined || (await client.get(keys.onceRecords + once)) === null;
+}
+
+/** Corrects the marks of a copy that is about to replace the journal `present`. */
+export async function markCopy(context: KitContext, copy: Journal, present: Journal | null): Promise<void> {
+  for (const { isLost: wasLost = false, ...write } of copy.writes) {
+    const isLost = await isWriteLost(context, present, write);
+    if (isLost !== wasLost) copy.setWrite({ ...write, ...(isLost && { isLost }) });
+  }
+}
+
+/**
+ * Returns the operation that marks the write of a run which has ended since the snapshot, or null
+ * if the write is not lost. If the cluster has no run of that id, the operation brings the run
+ * back. That run finds its recorded end, so it executes nothing.
+ */
+export async function markEnded(context: KitContext, row: WrittenRow): Promise<Operation | null> {
+  const key = context.keys.run(row.flow, row.id);
+  const { journal } = await Journal.read(context.client, key);
+  if (!(await isWriteLost(context, journal, row.lastWrite))) return null;
+  const { run, origin, parent, startedAt: at } = row;
+  const record: RunRecord = journal?.record ?? {
+    run,
+    ...(origin !== run && { origin }),
+    ...(parent !== undefined && { parent }),
+    format: RUN_FORMAT,
+    mayRepeat: true,
+    at,
+  };
+  return put(key, JSON.stringify({ ...record, lastWrite: { ...row.lastWrite, isLost: true } } satisfies RunRecord));
+}

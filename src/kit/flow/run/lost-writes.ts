@@ -1,0 +1,153 @@
+/**
+ * LostWrites holds a run whose transactions a restore has taken back, and performs its repairs.
+ *
+ * Suppose that the step `debit` has changed a wallet with `service.transact`, and the cluster is
+ * restored to before that. The database brings back the finished step, so the run would pay out
+ * money that the wallet still has. find-lost-writes.ts marks such a write in the journal.
+ *
+ * A run that is loaded with a mark only replays: it begins no step, child or undo, and ends no
+ * wait. It is loaded again when no mark is left. An operator removes the marks in two ways:
+ *
+ * - `retry` executes each marked step again under its key, at the point where the replay asks for
+ *   it. Later steps have relied on the stored outcome, so the mark stays unless the step writes
+ *   again and has the same outcome. A marked undo is simply opened again.
+ * - `settle` accepts the keys as they are.
+ *
+ * A cancel is stored, but its undos wait too: they would refund a debit that does not exist.
+ */
+import { isDeepStrictEqual } from 'node:util';
+
+import { lossReason } from '../records.ts';
+import type { JournalEntry, RunWrite } from '../records.ts';
+import { storedMessage } from '../stored-error.ts';
+import type { StepOutcome } from './attempts.ts';
+import type { Replay } from './replay/replay.ts';
+import type { LossFacts } from './run-machine.ts';
+import type { DeclaredStep, FailedRun } from './run-types.ts';
+
+interface HeldRun extends Pick<FailedRun, 'attempt' | 'journal' | 'save'> {
+  readonly replay: Pick<Replay, 'isFree' | 'isStill' | 'mismatch'>;
+  readonly hasLeft: boolean;
+  check(): void;
+}
+
+/** Longest description of the outcome of a repetition, in characters. */
+const MAX_PROBLEM = 200;
+
+export class LostWrites implements LossFacts {
+  /** The end of the run is recorded, so its function is not called. */
+  readonly hasEnded: boolean;
+  readonly #run: HeldRun;
+  /** A retry has been applied at this load, and no repetition has failed since. */
+  #isRetried = false;
+  #repetitions = 0;
+
+  constructor(run: HeldRun, hasEnded: boolean) {
+    this.#run = run;
+    this.hasEnded = hasEnded;
+  }
+
+  get reason(): string | null {
+    const marked = this.#marked;
+    return marked.length === 0 ? null : lossReason(marked, { hasEnded: this.hasEnded, canRetry: this.canRetry });
+  }
+
+  get isRepeating(): boolean {
+    return this.#repetitions > 0;
+  }
+
+  get expectsRepetition(): boolean {
+    const { isFree, isStill, mismatch } = this.#run.replay;
+    return this.#isRetried && !isFree && !isStill && mismatch === null;
+  }
+
+  get canRetry(): boolean {
+    return this.#marked.some((write) => this.#isRepeatable(write));
+  }
+
+  get #marked(): readonly RunWrite[] {
+    return this.#run.journal.writes.filter(({ isLost }) => isLost);
+  }
+
+  /** `run.tx` and the undos of children remember their successes, and would not be called again. */
+  #isRepeatable({ step, isCarried }: RunWrite): boolean {
+    return !this.hasEnded && isCarried !== true && this.#run.journal.entries.get(step)!.type === 'step';
+  }
+
+  /** Performs a retry. Called before the function of the flow. */
+  retry(): void {
+    const { journal } = this.#run;
+    this.#isRetried = true;
+    for (const write of this.#marked) {
+      if (write.isUndo !== true || !this.#isRepeatable(write)) continue;
+      const { undoEnd: _, ...entry } = journal.entries.get(write.step)!;
+      journal.set(write.step, { ...entry, undo: 'open' });
+      journal.forgetUndoWrite(write.step);
+    }
+  }
+
+  /** Whether the step has to be repeated before the function gets its stored outcome. */
+  isDue(name: string): boolean {
+    return this.#isRetried && this.#marked.some((write) => write.step === name && this.#isRepeatable(write));
+  }
+
+  /** Resolves with false if the mark stays. Later steps are then not repeated either. */
+  async repeat(name: string, { work, limits }: DeclaredStep): Promise<boolean> {
+    const run = this.#run;
+    const { journal } = run;
+    const fields = journal.entries.get(name)!;
+    this.#repetitions++;
+    const outcome = await run.attempt(name, work, {
+      purpose: 'repetition',
+      attempts: 1,
+      limits,
+      fields,
+      storeFailure: null,
+    });
+    const problem = outcome === null ? '' : problemOf(fields, outcome);
+    if (outcome !== null && !run.hasLeft) {
+      const { hangsSince: _, ...entry } = journal.entries.get(name)!;
+      journal.set(name, entry);
+      const write = problem === null ? outcome.write! : { ...fields.write!, problem: problem.slice(0, MAX_PROBLEM) };
+      journal.setWrite({ ...write, step: name });
+    }
+    this.#isRetried &&= problem === null;
+    const isSaved = await run.save();
+    this.#repetitions--;
+    run.check();
+    return isSaved && problem === null;
+  }
+
+  /**
+   * Removes the marks of a step and its undo. Returns false if it has none. `revision`: that of the
+   * request.
+   */
+  settle(name: string, revision: number): boolean {
+    const { journal } = this.#run;
+    const marked = this.#marked.filter(({ step }) => step === name);
+    for (const { isLost: _isLost, problem: _problem, ...write } of marked) {
+      // The write stays, since another restore may take back the operator's correction. A new
+      // cluster begins with lower revisions, and its writes must count as later.
+      journal.setWrite({ ...write, revision: Math.min(write.revision, revision) });
+    }
+    const { reason } = this;
+    if (reason === null) journal.resume();
+    else journal.hold(reason);
+    return marked.length > 0;
+  }
+}
+
+/** Tells how a repetition differs from the stored step. Null if it has restored the write. */
+function problemOf(entry: JournalEntry, outcome: StepOutcome): string | null {
+  const success = entry.late ?? (entry.order !== undefined && entry.error === undefined ? entry : null);
+  const effect = outcome.write === undefined ? 'has written nothing' : 'has written';
+  if ('error' in outcome) {
+    // A step that has failed after its last transaction may do so again.
+    const isSame = success === null && outcome.write !== undefined && outcome.write.once === entry.write!.once;
+    return isSame ? null : `${effect}, and has failed: ${storedMessage(outcome.error)}`;
+  }
+  const { result } = outcome.value;
+  if (success !== null && !isDeepStrictEqual(result, success.result))
+    return `${effect}, and has returned another result: ${JSON.stringify(result)}`;
+  return outcome.write === undefined ? effect : null;
+}
