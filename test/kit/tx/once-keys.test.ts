@@ -87,11 +87,12 @@ test.for(Object.entries(STEPS))('a step uses its key %s', async ([, [warns, work
   );
   await app.run((shop) => shop.execute(cart, 'a', null));
   const warning = /the step reserve of the run "a" has given the same idempotency key .*`\$\{key\}\/\$\{item\}`/u;
-  expect([warnings(), app.errors]).toEqual([warns ? [expect.stringMatching(warning)] : [], []]);
+  expect(warnings()).toEqual(warns ? [expect.stringMatching(warning)] : []);
+  expect(app.errors.map(String)).toEqual(attempts === 1 ? [] : ['Error: later']);
 });
 
 test('a handler that uses its key twice causes one warning', async () => {
-  const events = topic('carts', { key: 'id', events: { filled: z.object({ id: z.string() }) } });
+  const events = topic('carts', { filled: z.object({ id: z.string() }) }, { key: 'id' });
   const { cluster, app, warnings } = await open((shop) =>
     shop.on(events.filled, async () => {
       for (let i = 0; i < 2; i++) await reserve(shop, currentTrace().key!);

@@ -155,7 +155,7 @@ class Shopping {
   }
 }
 
-function refused(error: { readonly code?: string }): void {
+function refused(error: Error & { readonly code?: string }): void {
   if (!['ERR_CAS_FAILED', 'ERR_NOT_FOUND', 'ERR_RUN_FINISHED'].includes(error.code ?? '')) throw error;
 }
 

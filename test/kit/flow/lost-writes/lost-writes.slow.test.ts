@@ -209,6 +209,20 @@ describe('an open run', () => {
     expect(await books()).toEqual(['waiting', 65, 0]);
   });
 
+  test('is held for a step during which the process was paused', async () => {
+    let attempts = 0;
+    const { world, send, started, books } = await open(async (run, { shop }) => {
+      await run.waitFor('approved');
+      await run.step('debit', () => add(shop, -30).then(() => world.delay(20_000 * ++attempts)));
+      await run.waitFor('end');
+    });
+    await send('approved');
+    await world.pause('40s');
+    await world.cluster.advance('30s');
+    await world.restore(started);
+    expect([attempts, ...(await books())]).toEqual([1, 'held', 100, 0]);
+  });
+
   test('is held for a write of an earlier round, which only a settle repairs', async () => {
     const { world, send, started, retry, settle, books } = await open(async (run, steps, round) => {
       if (round === 2) return await run.waitFor('end');

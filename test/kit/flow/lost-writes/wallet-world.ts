@@ -4,6 +4,7 @@ import { Readable } from 'node:stream';
 
 import { takesSnapshots } from '../../../../src/api/snapshot.ts';
 import { json } from '../../../../src/client/index.ts';
+import type { Duration } from '../../../../src/client/index.ts';
 import { service } from '../../../../src/kit/index.ts';
 import type { Flow, RunDescription, Service, ServiceOptions } from '../../../../src/kit/index.ts';
 import { originOfFile } from '../../../../src/node/backup/backup-check.ts';
@@ -80,6 +81,12 @@ export class WalletWorld {
 
   delay(ms: number): Promise<void> {
     return new Promise((resolve) => void this.cluster.time.schedule(ms, resolve));
+  }
+
+  async pause(duration: Duration): Promise<void> {
+    this.#app.pause();
+    await this.cluster.advance(duration);
+    this.#app.resume();
   }
 
   disconnect(): void {

@@ -14,6 +14,7 @@ import { flows } from './flows.ts';
 import { gossip } from './gossip.ts';
 import { heap } from './heap.ts';
 import { kit } from './kit.ts';
+import { lostWrites } from './lost-writes.ts';
 import { machine } from './machine.ts';
 import { members } from './members.ts';
 import { membership } from './membership.ts';
@@ -55,6 +56,7 @@ export const DEFECTS: readonly Defect[] = [
   ...kit,
   ...flows,
   ...copies,
+  ...lostWrites,
   ...clocks,
   ...events,
   ...cells,
