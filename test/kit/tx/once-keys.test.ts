@@ -115,11 +115,13 @@ test.for(['open', 'finished'])('tx.start warns of another input of a run that is
     tx.start(cart, 'a', input);
     input.push(2);
   });
+  let attempts = 0;
   await start((tx) => {
     tx.start(cart, 'a', [2]);
-    tx.put('too large', 'x'.repeat(3 * 2 ** 20));
+    // The first attempt takes the id for new. The second finds the run, and its commit is refused.
+    if (++attempts === 2) tx.put('too large', 'x'.repeat(3 * 2 ** 20));
   });
-  expect(warnings()).toEqual([]);
+  expect([attempts, warnings()]).toEqual([2, []]);
   await start((tx) => tx.start(cart, 'a', [2]));
   expect(warnings()).toEqual([expect.stringContaining('the run "a" exists, and is started again with another input')]);
 });
