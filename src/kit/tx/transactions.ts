@@ -8,7 +8,6 @@ import { currentStep } from '../calls/open-requests.ts';
 import { checkIsolation } from '../database/open-transaction.ts';
 import type { BeginOptions, Database, IsolationOptions } from '../database/types.ts';
 import { jsonText } from '../../base/stored-json.ts';
-import { noteOnceKey } from '../flow/doubts.ts';
 import { checkOptions, keyOfOnce } from '../options.ts';
 import type { OptionNames } from '../options.ts';
 import type { EventType } from '../topic/topic.ts';
@@ -76,9 +75,7 @@ export class Transactions {
     // Later events must not overtake the events of this transaction.
     this.#batches?.close();
     if (key === undefined) return await this.#attempt(work, begin, null);
-    const result = await this.#once(work, begin, doneKey(this.#context.service, 'tx', key));
-    noteOnceKey(this.#context, 'tx', key);
-    return result;
+    return await this.#once(work, begin, doneKey(this.#context.service, 'tx', key));
   }
 
   /** Implements `RunTransaction`. */

@@ -1,4 +1,4 @@
-/** A service whose steps change wallets, on a simulated node that is restored from real snapshots. */
+/** A service whose steps change wallets, on a simulated node with real snapshots and restores. */
 import type { DatabaseSync } from 'node:sqlite';
 import { Readable } from 'node:stream';
 
