@@ -121,8 +121,11 @@ describe('an open run', () => {
       return await (next === 'step' ? steps.pay() : run.child(child, 'payout', 1));
     });
     await send('approved');
+    const names = async (): Promise<string[]> => (await world.run())!.steps.map(({ name }) => name);
+    const begun = await names();
     isReady = true;
     await world.restore(started);
+    expect(await names()).toEqual(begun);
     expect(await books()).toEqual(['held', 100, 0]);
     await retry();
     expect(await books()).toEqual(['finished', 70, 30]);
