@@ -10,6 +10,12 @@ const INVALID = 'ERR_INVALID_ARGUMENT';
 const MAX = Number.MAX_SAFE_INTEGER;
 const take = (tx: KeyTransaction): Promise<boolean> => tx.add('stock', -1, { min: 0 });
 
+async function increment(tx: KeyTransaction, key: string): Promise<number> {
+  const next = ((await tx.get<number>(key)) ?? 0) + 1;
+  tx.put(key, next);
+  return next;
+}
+
 describe.each([NUMBERS_FEATURE_LEVEL, NUMBERS_FEATURE_LEVEL - 1])('at feature level %i', (featureLevel) => {
   const shop = new SimShop({ platform: (_, platform) => ({ ...platform, featureLevel }) });
   const { all, stored } = shop;
@@ -131,25 +137,54 @@ describe('a cluster that can add', () => {
     expect(await stored('stock')).toBe(8);
   });
 
-  test('the bound of a shared commit counts all its purchases, even one that has thrown', async () => {
+  /** Runs functions that end together, after another process has put a stock of `left`. */
+  function together(left: number, ...works: ((tx: KeyTransaction) => Promise<unknown>)[]): Promise<unknown[]> {
+    const written = shop.sleep(50).then(() => shop.other.put('stock', left));
+    const pause = async (): Promise<void> => void (await written);
+    return all(...works.map((work) => shop.client.transact((tx) => work(tx).finally(pause))));
+  }
+
+  test('the bound of a shared commit counts all its purchases', async () => {
     await all(shop.other.put('stock', 3));
-    const reached = Promise.withResolvers<void>();
-    const taken = reached.promise.then(() => shop.other.put('stock', 2));
-    const buy = (at: number): Promise<unknown> =>
-      shop.client.transact(async (tx) => {
-        const isTaken = await take(tx);
-        reached.resolve();
-        await taken;
-        if (at === 2 && isTaken) throw new Error('too late to pay');
-        return isTaken;
-      });
-    expect([...(await all(...times(4, buy))), await stored('stock')]).toEqual([
-      true,
-      true,
-      'too late to pay',
-      false,
-      0,
-    ]);
+    expect([...(await together(2, take, take, take)), await stored('stock')]).toEqual([true, true, false, 0]);
+  });
+
+  test('an error that rests on a bound of a shared commit is checked with that commit', async () => {
+    await all(shop.other.put('stock', 2));
+    const note = async (tx: KeyTransaction): Promise<boolean> => (await increment(tx, 'count'), await take(tx));
+    const refuse = async (tx: KeyTransaction): Promise<boolean> => {
+      const isSecond = (await increment(tx, 'count')) === 2;
+      if ((await take(tx)) && isSecond) throw new Error('one for each customer');
+      return false;
+    };
+    expect(await together(1, note, refuse)).toEqual([true, false]);
+  });
+
+  test('a function that has read the number runs again after the additions of its commit', async () => {
+    await all(shop.other.put('stock', 5));
+    const reading = async (tx: KeyTransaction): Promise<unknown> => (await take(tx), await tx.get('stock'));
+    expect(await together(5, reading, reading)).toEqual([4, 3]);
+    await all(shop.other.put('n', 0));
+    const numbering = async (tx: KeyTransaction): Promise<unknown> => (await tx.add('n', 1), await tx.get('n'));
+    expect(await all(shop.client.transact(numbering), shop.client.transact(numbering))).toEqual([1, 2]);
+  });
+
+  test('a function with an older snapshot joins a commit only by running again', async () => {
+    const counting = (resumed: Promise<void>) => async (tx: KeyTransaction) => {
+      const { length } = await tx.list({ prefix: 'seats/' });
+      await resumed;
+      await tx.add('calls', 1);
+      return length;
+    };
+    const [older, newer] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+    const first = shop.client.transact(counting(older.promise));
+    await shop.cluster.advance(10);
+    await all(shop.other.put('seats/ann', 1));
+    const second = shop.client.transact(counting(newer.promise));
+    await shop.cluster.advance(10);
+    newer.resolve();
+    older.resolve();
+    expect(await all(first, second)).toEqual([1, 1]);
   });
 
   test('an addition whose read ends just after a throw of another branch is not committed', async () => {

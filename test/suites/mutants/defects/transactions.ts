@@ -366,10 +366,10 @@ export const transactions = inArea('transactions', [
   },
   {
     name: 'string-as-once-protects-nothing',
-    file: 'src/client/calls/run-options.ts',
+    file: 'src/client/calls/loose-values.ts',
     about: 'A string as once is a key.',
-    find: "once !== '') return { key: once };",
-    replace: "once !== '') return false;",
+    find: "['once'] = { key: once };",
+    replace: "['once'] = false;",
   },
   {
     name: 'once-ignores-the-request',
