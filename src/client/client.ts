@@ -653,7 +653,7 @@ checkCalls(Client.prototype, {
   get: [1, READ],
   put: [2, { ...WRITE, lease: 1, ttl: 1, contentType: 1 }],
   update: [2, { ...CALL, replace: 1 }],
-  transact: [1, CALL],
+  transact: [1, { ...CALL, once: { key: 1, ttl: 1, request: 1 } }],
   delete: [1, WRITE],
   deleteRange: [1, { ...CALL, inParts: 1 }],
   list: [0, LIST],

@@ -66,7 +66,10 @@ export function convertOptions(options: Readonly<Record<string, unknown>>, known
     (changes ??= {})['once'] = undefined;
   } else if (typeof key !== 'boolean' && asText(key) !== key) {
     (changes ??= {})['once'] = { ...(once as object), key: asText(key) };
-  } else if (typeof once === 'string' && once !== '') (changes ??= {})['once'] = { key: once };
+  } else if (typeof once === 'string' && once !== '' && (known as { readonly once?: unknown }).once === 1) {
+    // `transact` has further fields in `once`, and reads a string itself, without this slow copy.
+    (changes ??= {})['once'] = { key: once };
+  }
   // The prototype keeps the options that an instance of a class inherits.
   return changes === undefined ? options : { __proto__: options, ...options, ...changes };
 }

@@ -59,7 +59,7 @@ export interface TransactionRequest {
   /** An attempt has lost a change, so reads now take turns: see `OverlappingReads`. */
   ordersReads: boolean;
   /** Calls the function of the user in the asynchronous context of its caller. */
-  inContext<T>(attempt: Attempt, call: () => T): T;
+  inContext<T>(this: void, attempt: Attempt, call: () => T): T;
 }
 
 export interface AttemptTime {
@@ -312,7 +312,7 @@ export class Attempt implements KitAttempt {
   #put(given: string, value: unknown, options: Parameters<KeyTransaction['put']>[2]): void {
     const json = jsonText(`the value of ${JSON.stringify(given)}`, value);
     const key = this.#fullKey(given);
-    checkNames('tx.put', options ?? {}, { ttl: 1 });
+    if (options !== undefined) checkNames('tx.put', options, { ttl: 1 });
     const ttl = options?.ttl;
     const lease = ttl === undefined ? 'kept' : { ttlMs: checkKeyTtl('ttl', durationMs('ttl', ttl)), isRecord: false };
     this.#write(key, putOf(key, this.#longNumbers.withDigits(key, json), lease));

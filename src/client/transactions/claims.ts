@@ -33,7 +33,8 @@ export class Claims<G extends object> {
 
   /** `readsNumbers`: the additions count as reads and puts. */
   claimWrites(group: G, footprint: Footprint, readsNumbers: boolean): void {
-    for (const name of [...footprint.puts, ...changedPrefixes(footprint)]) this.#claim(this.#writers, name, group);
+    for (const key of footprint.puts) this.#claim(this.#writers, key, group);
+    for (const prefix of changedPrefixes(footprint)) this.#claim(this.#writers, prefix, group);
     for (const key of footprint.additions) {
       if (readsNumbers) this.#claim(this.#writers, key, group);
       else this.#take(this.#adders, key, group);
@@ -65,15 +66,17 @@ export class Claims<G extends object> {
     if (this.#listers.size === 0) this.#prefixLengths.clear();
   }
 
-  /** Returns the names for which other calls wait for a group. */
-  exclusiveNames(group: G): string[] {
-    return (this.#ofGroup.get(group) ?? []).flatMap(([claims, name]) => (claims === this.#adders ? [] : name));
+  /** Whether other calls would wait for a group, because of a name that passes `test`. */
+  blocks(group: G, test: (name: string) => boolean): boolean {
+    return this.#ofGroup.get(group)?.some(([claims, name]) => claims !== this.#adders && test(name)) === true;
   }
 
   /** Finds the groups that write what a call reads, and those that have claimed what it writes. */
   findByKeys(footprint: Footprint, readsNumbers: boolean, found: Found<G>): void {
     const { reads, prefixes, numbers, puts, additions } = footprint;
-    find(this.#writers, [...reads, ...prefixes, ...(readsNumbers ? numbers : [])], found);
+    find(this.#writers, reads, found);
+    find(this.#writers, prefixes, found);
+    if (readsNumbers) find(this.#writers, numbers, found);
     if (this.#readers.size > 0) find(this.#readers, [...puts, ...additions, ...changedPrefixes(footprint)], found);
   }
 

@@ -178,9 +178,9 @@ export class Commit {
     const keys = [...this.#keys];
     const bytes = keys.reduce((sum, key) => sum + (this.snapshot.peek(key)?.value.length ?? 0), 0);
     let returned = expectsConflict && bytes <= MAX_RETURNED_BYTES ? keys : [];
-    const ttls = [...this.writes.values()].flatMap((write) =>
-      isPut(write) && typeof write.lease === 'object' ? write.lease : [],
-    );
+    const ttls: KeyTtl[] = [];
+    for (const write of this.writes.values())
+      if (isPut(write) && typeof write.lease === 'object') ttls.push(write.lease);
     const sending = this.#withLeases(ttls, new Map(), { timeoutMs }, async (leases, run) => {
       try {
         return await this.#send(this.#request(leases, returned), run);

@@ -5,7 +5,7 @@
 import { textOf } from '../../base/utf8.ts';
 import { warn } from '../../base/warning.ts';
 import { withStoredParts } from '../updates/json-change.ts';
-import { LONG_NUMBER } from '../updates/json-values.ts';
+import { LONG_NUMBER, LONG_NUMBER_DIGITS } from '../updates/json-values.ts';
 
 /** Strings are matched too, so that their digits are not taken for numbers. */
 const TOKENS = /"(?:[^"\\]|\\.)*"|-?\d[\d.e+-]*/giu;
@@ -15,13 +15,14 @@ let hasWarned = false;
 export class LongNumbers {
   /** JSON that the function has read, by key. Only a put with a long number looks at it. */
   readonly #values = new Map<string, Uint8Array | string>();
-  readonly #unexaminedKeys = new Set<string>();
+  readonly #unexamined: (Uint8Array | string)[] = [];
   /** Text of a rounded integer → a stored text that it stands for. */
-  readonly #origins = new Map<string, string>();
+  #origins: Map<string, string> | null = null;
 
   read(key: string, value: Uint8Array | string): void {
+    if (value.length < LONG_NUMBER_DIGITS) return;
     this.#values.set(key, value);
-    this.#unexaminedKeys.add(key);
+    this.#unexamined.push(value);
   }
 
   /**
@@ -44,17 +45,15 @@ export class LongNumbers {
   #findDoubt(stored: readonly string[], written: readonly string[]): string | undefined {
     const unsafe = written.filter((each) => Math.abs(Number(each)) > Number.MAX_SAFE_INTEGER);
     if (unsafe.length === 0) return undefined;
-    for (const key of this.#unexaminedKeys) {
-      for (const each of longNumbersIn(jsonOf(this.#values.get(key)!))) {
-        if (isRounded(each)) this.#origins.set(rounded(each), each);
-      }
+    const origins = (this.#origins ??= new Map<string, string>());
+    for (const each of this.#unexamined.splice(0).flatMap((value) => longNumbersIn(jsonOf(value)))) {
+      if (isRounded(each)) origins.set(rounded(each), each);
     }
-    this.#unexaminedKeys.clear();
     // Of two ids that round alike, the function may have removed either.
     const [texts, values] = [new Set(unsafe), new Set(unsafe.map(rounded))];
     const twin = stored.find((each) => !texts.has(each) && values.has(rounded(each)));
     const own = new Set(stored);
-    return twin ?? this.#origins.get(unsafe.find((each) => !own.has(each) && this.#origins.has(each)) ?? '');
+    return twin ?? origins.get(unsafe.find((each) => !own.has(each) && origins.has(each)) ?? '');
   }
 }
 

@@ -85,10 +85,7 @@ export class Snapshot {
   /** A read that has failed is made again for the next caller, which may have more time. */
   get(key: string): Promise<RawEntry | null> {
     let entry = this.#gets.get(key);
-    if (entry === undefined) {
-      this.#gets.set(key, (entry = this.#get(key)));
-      entry.catch(() => this.#gets.delete(key));
-    }
+    if (entry === undefined) this.#gets.set(key, (entry = this.#get(key)));
     return entry;
   }
 
@@ -122,6 +119,9 @@ export class Snapshot {
         if (at.revision === undefined) return await this.#readTogether([key]);
         const { entry } = await this.#send((transport, attempt) => transport.get({ key, ...at }, attempt));
         this.#entries.set(key, entry);
+      }).catch((error: unknown) => {
+        this.#gets.delete(key);
+        throw error;
       });
     }
     return this.#entries.get(key) ?? null;

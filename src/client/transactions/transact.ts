@@ -38,8 +38,8 @@ export function transact<T>(
   const timeoutMs = timeout === undefined ? caller.options.timeoutMs : durationMs('timeout', timeout);
   const transactor = transactors.get(root) ?? new Transactor(caller);
   transactors.set(root, transactor);
-  const request = { work, scope, record, ordersReads: false, inContext: contextOfCaller() };
-  return transactor.run({ ...request, timeoutMs, signal }) as Promise<T>;
+  const inContext = contextOfCaller();
+  return transactor.run({ work, scope, record, ordersReads: false, inContext, timeoutMs, signal }) as Promise<T>;
 }
 
 function refuseWrite(): void {

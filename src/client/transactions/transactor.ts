@@ -110,8 +110,16 @@ export class Transactor {
     signal?.throwIfAborted();
     if (this.#count >= MAX_CALLS) throw overloaded(`${MAX_CALLS} transactions of this client are open`, MAX_CALLS);
     const { promise, resolve, reject } = Promise.withResolvers<unknown>();
+    const { work, scope, record, ordersReads, inContext } = request;
+    // Without a spread, after which V8 would add each further field slowly.
     const call: Call = {
-      ...request,
+      work,
+      scope,
+      record,
+      ordersReads,
+      inContext,
+      timeoutMs,
+      signal,
       deadline: this.#environment.now() + timeoutMs,
       last: null,
       current: null,
@@ -363,9 +371,8 @@ export class Transactor {
   #mustYield(group: Group): boolean {
     const { calls, waiting } = group;
     const now = this.#environment.now();
-    const names = this.#claims.exclusiveNames(group);
-    if (names.length === 0) return false;
-    if (names.some((name) => now < (this.#contended.get(name) ?? now))) return true;
+    if (!this.#claims.blocks(group, () => true)) return false;
+    if (this.#claims.blocks(group, (name) => now < (this.#contended.get(name) ?? now))) return true;
     return calls.length + waiting.length > 1 && this.#environment.random() < YIELD_SHARE;
   }
 
@@ -386,9 +393,10 @@ async function runAttempt(call: Call, attempt: Attempt): Promise<void> {
   call.current = attempt;
   await attempt.run();
   const { reads, ranges, intervals, writes } = attempt;
-  const [puts, additions]: [string[], string[]] = [[], []];
-  for (const [key, write] of writes) (isPut(write) ? puts : additions).push(key);
-  const prefixes = Array.from(ranges.values(), ({ prefix }) => prefix);
+  const puts: string[] = [];
+  const additions: string[] = [];
+  writes.forEach((write, key) => (isPut(write) ? puts : additions).push(key));
+  const prefixes = ranges.size === 0 ? [] : Array.from(ranges.values(), ({ prefix }) => prefix);
   call.last = attempt;
   call.footprint = { reads: [...reads], prefixes, numbers: [...intervals.keys()], puts, additions };
 }
