@@ -139,7 +139,7 @@ describe('a cluster that can add', () => {
 
   /** Runs functions that end together, after another process has put a stock of `left`. */
   function together(left: number, ...works: ((tx: KeyTransaction) => Promise<unknown>)[]): Promise<unknown[]> {
-    const written = shop.sleep(50).then(() => shop.other.put('stock', left));
+    const written = shop.sleep(10).then(() => shop.other.put('stock', left));
     const pause = async (): Promise<void> => void (await written);
     return all(...works.map((work) => shop.client.transact((tx) => work(tx).finally(pause))));
   }
