@@ -19,7 +19,6 @@
  * store.put(put); // { ok: true, revision: 1, created: true }
  * store.get('a')?.modRevision; // 1
  */
-import { textOf } from '../base/utf8.ts';
 import { invariant } from '../errors.ts';
 import { storedChecksum } from './checksum.ts';
 import { DELETION_MESSAGE, SMALL_DELETION_KEYS, type Writes } from './heap-room.ts';
@@ -278,7 +277,7 @@ export class KvStore extends StoreReader {
     }
     const steps = withSums(succeeded ? operation.then : operation.otherwise, this);
     if ('failed' in steps) {
-      const key = JSON.stringify(textOf(keyToBytes(steps.failed)) ?? steps.failed);
+      const key = JSON.stringify(new TextDecoder().decode(keyToBytes(steps.failed)));
       return this.#refuse('ERR_INVALID_ARGUMENT', `Cannot add to the key ${key}: ${steps.problem}`);
     }
     let bytes = 0;

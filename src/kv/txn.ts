@@ -5,7 +5,7 @@
 import { bisect } from '../base/bisect.ts';
 import { compareBytes } from '../base/bytes.ts';
 import { storedInteger } from '../base/stored-integer.ts';
-import { utf8 } from '../base/utf8.ts';
+import { keyToBytes } from './keys.ts';
 import type {
   ByteKey,
   Compare,
@@ -104,7 +104,14 @@ export function withSums(
     const sum = stored + amount;
     if (!Number.isSafeInteger(sum)) return { failed: key, problem: `${stored} + ${amount} is not a safe integer` };
     const lease = keys.meta(key)?.lease ?? null;
-    plain.push({ type: 'put', key, value: utf8(String(sum)), contentType: 'application/json', lease, prev: false });
+    plain.push({
+      type: 'put',
+      key,
+      value: keyToBytes(String(sum)),
+      contentType: 'application/json',
+      lease,
+      prev: false,
+    });
   }
   return plain;
 }

@@ -20,7 +20,7 @@ import { Stopwatch, type FunctionClock } from './function-clock.ts';
 import { includes, longer, precedes, rangeOf, type ListedRange } from './listed-range.ts';
 import { LongNumbers } from './long-numbers.ts';
 import { recordText, resultOf, type OnceRecord, type StoredRecord } from './once-record.ts';
-import { OverlappingReads } from './overlapping-reads.ts';
+import { OverlappingReads, type OrderedKeys } from './overlapping-reads.ts';
 import { isObsolete, type Snapshot } from './snapshot.ts';
 import type { AddBounds, KeyTransaction, KitAttempt, KitWork, TransactionListOptions } from './transaction-types.ts';
 import {
@@ -51,13 +51,11 @@ export interface Check {
 
 export type Outcome = { readonly value: unknown } | { readonly error: unknown };
 
-export interface TransactionRequest {
+export interface TransactionRequest extends OrderedKeys {
   readonly work: KitWork<unknown>;
   /** Prefix of the client. The keys of an attempt include it, and those of `tx` do not. */
   readonly scope: string;
   readonly record: OnceRecord | null;
-  /** An attempt has lost a change, so reads now take turns: see `OverlappingReads`. */
-  ordersReads: boolean;
   /** Calls the function of the user in the asynchronous context of its caller. */
   inContext<T>(this: void, attempt: Attempt, call: () => T): T;
 }

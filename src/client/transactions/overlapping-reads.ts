@@ -3,14 +3,23 @@
  *
  * An order has two lines of one item, and `Promise.all` takes each from the stock. Both branches
  * read 10, and both put 9. That always causes a warning. If the puts are numbers, the function also
- * runs again, and the reads of each key then take turns, so the second branch reads 9. Other values
+ * runs again, and the reads of that key then take turns, so the second branch reads 9. Other values
  * only get the warning, because a program may mean to put the same object twice.
  */
 import type { ClientEnvironment } from '../../base/environment.ts';
 import { warn } from '../../base/warning.ts';
 import type { Stopwatch } from './function-clock.ts';
 
+/** Time for which a branch may work between its read and its put, without another read. */
+const TURN_MS = 5;
+
 let hasWarned = false;
+
+/** Keys whose reads take turns in the next attempts of a call. */
+export interface OrderedKeys {
+  /** `all`: a second attempt has lost a change too, perhaps of a key that each attempt creates. */
+  orderedKeys: ReadonlySet<string> | 'all' | null;
+}
 
 interface KeyUse {
   openReads: number;
@@ -26,29 +35,26 @@ export class OverlappingReads {
   needsRepetition = false;
   readonly #environment: ClientEnvironment;
   readonly #stopwatch: Stopwatch;
-  readonly #call: { ordersReads: boolean };
-  readonly #takesTurns: boolean;
+  readonly #call: OrderedKeys;
+  readonly #ordered: OrderedKeys['orderedKeys'];
   readonly #uses = new Map<string, KeyUse>();
 
-  constructor(environment: ClientEnvironment, stopwatch: Stopwatch, call: { ordersReads: boolean }) {
+  constructor(environment: ClientEnvironment, stopwatch: Stopwatch, call: OrderedKeys) {
     this.#environment = environment;
     this.#stopwatch = stopwatch;
     this.#call = call;
-    this.#takesTurns = call.ordersReads;
+    this.#ordered = call.orderedKeys;
   }
 
   async read(key: string, get: () => Promise<unknown>): Promise<unknown> {
     const use = this.#uses.get(key) ?? { openReads: 0, puts: null, turn: undefined, endTurn: undefined };
     this.#uses.set(key, use);
-    if (this.#takesTurns) return await this.#readInTurn(use, get);
+    if (this.#ordered === 'all' || this.#ordered?.has(key) === true) return await this.#readInTurn(use, get);
     if (use.openReads++ > 0) use.puts ??= [];
-    const putCount = use.puts?.length ?? 0;
     try {
       return await get();
     } finally {
       use.openReads--;
-      // This read has seen a put, so the next put may rest on it.
-      if (putCount > 0 && use.puts?.length === putCount) use.puts = use.openReads > 0 ? [] : null;
     }
   }
 
@@ -57,7 +63,8 @@ export class OverlappingReads {
     use?.endTurn?.();
     if (use?.puts?.push(value) !== 2) return;
     if (use.puts.every((each) => typeof each === 'number')) {
-      this.#call.ordersReads = true;
+      const keys = this.#call.orderedKeys;
+      this.#call.orderedKeys = this.#ordered === null && keys !== 'all' ? new Set([...(keys ?? []), key]) : 'all';
       this.needsRepetition = true;
     }
     if (hasWarned) return;
@@ -76,14 +83,14 @@ export class OverlappingReads {
     await before;
     const look = (): void => {
       if (this.#stopwatch.isWaiting && use.turn !== promise && use.endTurn === resolve)
-        this.#environment.after(1, look);
+        this.#environment.after(TURN_MS, look);
       else resolve();
     };
     try {
       return await get();
     } finally {
       use.endTurn = resolve;
-      this.#environment.after(1, look);
+      this.#environment.after(TURN_MS, look);
     }
   }
 }

@@ -110,13 +110,13 @@ export class Transactor {
     signal?.throwIfAborted();
     if (this.#count >= MAX_CALLS) throw overloaded(`${MAX_CALLS} transactions of this client are open`, MAX_CALLS);
     const { promise, resolve, reject } = Promise.withResolvers<unknown>();
-    const { work, scope, record, ordersReads, inContext } = request;
+    const { work, scope, record, orderedKeys, inContext } = request;
     // Without a spread, after which V8 would add each further field slowly.
     const call: Call = {
       work,
       scope,
       record,
-      ordersReads,
+      orderedKeys,
       inContext,
       timeoutMs,
       signal,

@@ -30,6 +30,13 @@ export interface StepWrite {
   readonly revision: number;
   /** Idempotency key of the transaction, if its record is among the keys of the run's service. */
   readonly once?: string | undefined;
+  /**
+   * A retry cannot restore the write. The step is inside another step, or it has started a run or
+   * sent a message, which the database may bring back as well.
+   */
+  readonly needsSettle?: true;
+  /** A retry has made the write again, but the step has had another outcome. */
+  readonly isRepeated?: true;
   /** A restore may have taken the transaction back. See lost-writes.ts. */
   readonly isLost?: true;
   /** Reason why the last retry has not removed `isLost`. */

@@ -57,10 +57,11 @@ export class ServiceTransactions {
     }
     let thrown: { readonly error: unknown } | undefined;
     let last = null as KitAttempt | null;
+    const items = { exist: false };
     const call = async (tx: KeyTransaction, attempt: KitAttempt): Promise<T> => {
       last = attempt;
       try {
-        return await work(this.#extend(tx, attempt));
+        return await work(this.#extend(tx, attempt, items));
       } catch (error) {
         thrown = { error };
         throw error;
@@ -70,7 +71,8 @@ export class ServiceTransactions {
       const result = await client.transactForKit(typeof work === 'function' ? call : work, options, keys.onceRecords);
       const once = keyOf(options);
       const revision = last?.writtenAt ?? null;
-      if (revision !== null) currentStep()?.wrote({ revision, once }, service);
+      if (revision !== null)
+        currentStep()?.wrote({ revision, once, ...(items.exist && { needsSettle: true }) }, service);
       if (once !== undefined) {
         noteTransaction();
         noteOnceKey(this.#context, 'transact', once);
@@ -83,7 +85,8 @@ export class ServiceTransactions {
     }
   }
 
-  #extend(tx: KeyTransaction, attempt: KitAttempt): ServiceTransaction {
+  /** Sets `items.exist` at a start or a message. */
+  #extend(tx: KeyTransaction, attempt: KitAttempt, items: { exist: boolean }): ServiceTransaction {
     const context = this.#context;
     return {
       ...tx,
@@ -94,6 +97,7 @@ export class ServiceTransactions {
           const start = { flow, id, input, startVersion: versionOfFlow(given), ...trace };
           const write = startWrite(context, start);
           checkItemSize(`the input of ${flow}`, write.then[0].value);
+          items.exist = true;
           attempt.beforeEnd(() => this.#start(attempt, start, write));
         }),
       send: (given, id, name, data = null) =>
@@ -102,6 +106,7 @@ export class ServiceTransactions {
           const messageId = sortable(++this.#messageCount) + randomId(context.environment);
           const write = messageWrite(context, message, messageId);
           checkItemSize(`the data of ${name}`, write.then[0].value);
+          items.exist = true;
           attempt.beforeEnd(() => this.#send(attempt, message, messageId, write));
         }),
     };

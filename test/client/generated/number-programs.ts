@@ -17,7 +17,8 @@ export const INVALID = 'invalid';
 
 export type NumberStep =
   | readonly ['add', key: string, amount: number, bounds: AddBounds]
-  | readonly ['get' | 'delete', key: string]
+  | readonly ['get', key: string]
+  | readonly ['delete', key: string]
   | readonly ['put', key: string, value: unknown]
   | readonly ['list' | 'pop', after: string | undefined, limit: number | undefined];
 
@@ -69,7 +70,7 @@ export async function performProgram(
     else if (step[0] === 'put') tx.put(step[1], step[2]);
     else if (step[0] === 'delete') tx.delete(step[1]);
     else {
-      const page = await tx.list({ prefix: 'n/', after: step[1], limit: step[2] as number | undefined });
+      const page = await tx.list({ prefix: 'n/', after: step[1], limit: step[2] });
       outputs.push(page.map(({ key, value }) => [key, value]));
       if (step[0] === 'pop' && page[0] !== undefined) tx.delete(page[0].key);
     }
@@ -98,7 +99,7 @@ function after(before: State, { program, outputs: expected }: Played): State | n
     else if (step[0] === 'put') state.set(step[1], step[2]);
     else if (step[0] === 'delete') state.delete(step[1]);
     else {
-      const keys = KEYS.filter((key) => state.has(key) && key > (step[1] ?? '')).slice(0, step[2] as number);
+      const keys = KEYS.filter((key) => state.has(key) && key > (step[1] ?? '')).slice(0, step[2]);
       outputs.push(keys.map((key) => [key, state.get(key)]));
       if (step[0] === 'pop') state.delete(keys[0]!);
     }

@@ -1,7 +1,8 @@
 /** `tx.add`, on a cluster that can add and on an older one. */
-import { describe, expect, test } from 'vitest';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
 
 import type { AddBounds, KeyTransaction } from '../../../src/client/index.ts';
+import { Snapshot } from '../../../src/client/transactions/snapshot.ts';
 import { NUMBERS_FEATURE_LEVEL } from '../../../src/machine/feature-level.ts';
 import { linkedClient } from '../generated/lock-link.ts';
 import { SimShop, times } from './sim-shop.ts';
@@ -140,8 +141,11 @@ describe('a cluster that can add', () => {
   /** Runs functions that end together, after another process has put a stock of `left`. */
   function together(left: number, ...works: ((tx: KeyTransaction) => Promise<unknown>)[]): Promise<unknown[]> {
     const written = shop.sleep(10).then(() => shop.other.put('stock', left));
-    const pause = async (): Promise<void> => void (await written);
-    return all(...works.map((work) => shop.client.transact((tx) => work(tx).finally(pause))));
+    const paused = async (result: Promise<unknown>): Promise<unknown> => {
+      await Promise.allSettled([result, written]);
+      return await result;
+    };
+    return all(...works.map((work) => shop.client.transact((tx) => paused(work(tx)))));
   }
 
   test('the bound of a shared commit counts all its purchases', async () => {
@@ -191,13 +195,16 @@ describe('a cluster that can add', () => {
     const ticks = async (count: number): Promise<void> => {
       for (let left = count; left > 0; left--) await Promise.resolve();
     };
-    const failing = (thrownAt: number, addedAt: number): Promise<unknown> =>
-      shop.client.transact(async (tx) => {
-        await tx.get('wallet');
-        const refuse = ticks(thrownAt).then(() => Promise.reject(new Error('sold out')));
-        await Promise.all([refuse, ticks(addedAt).then(() => tx.add('wallet', 1, { min: 0 }))]);
-      });
-    for (const addedAt of times(20, (at) => at)) expect(await all(failing(8, addedAt))).toEqual(['sold out']);
+    const failing = async (tx: KeyTransaction, readTicks: number): Promise<void> => {
+      await tx.get('wallet');
+      // An embedded node responds within a few microtasks.
+      vi.spyOn(Snapshot.prototype, 'get').mockImplementationOnce(() => ticks(readTicks).then(() => null));
+      await Promise.all([Promise.reject(new Error('sold out')), tx.add('wallet', 1, { min: 0 })]);
+    };
+    onTestFinished(() => void vi.restoreAllMocks());
+    for (const readTicks of times(20, (at) => at)) {
+      expect(await all(shop.client.transact((tx) => failing(tx, readTicks)))).toEqual(['sold out']);
+    }
     expect(await stored('wallet')).toBeNull();
   });
 

@@ -161,7 +161,20 @@ describe('overlapping reads', () => {
       return Promise.all([count(), count()]);
     });
     await all(counting);
-    expect([attempts, await stored('totals/2')]).toEqual([2, 2]);
+    expect([attempts, await stored('totals/3')]).toEqual([3, 2]);
+  });
+
+  test('parallel changes count if their branches share other keys, at different speeds', async () => {
+    await all(shop.other.put('stock', 10));
+    const take = async (tx: KeyTransaction, at: number): Promise<void> => {
+      await tx.get('price');
+      const left = (await tx.get<number>('stock'))!;
+      for (let reads = at; reads > 0; reads--) await tx.get('price');
+      tx.put('stock', left - 1);
+      await tx.get('stock');
+    };
+    await all(shop.client.transact((tx) => Promise.all(times(3, (at) => take(tx, at)))));
+    expect(await stored('stock')).toBe(7);
   });
 
   test('a function that throws while its reads take turns leaves no timer', async () => {
@@ -174,7 +187,7 @@ describe('overlapping reads', () => {
     expect(await all(shop.client.transact((tx) => Promise.all(times(4, () => take(tx)))))).toEqual(['sold out']);
     using schedule = vi.spyOn(shop.cluster.time, 'schedule');
     await shop.cluster.advance(200);
-    expect(schedule.mock.calls.filter(([ms]) => ms === 1).length).toBeLessThan(5);
+    expect(schedule.mock.calls.filter(([ms]) => ms === 5).length).toBeLessThan(5);
   });
 
   test('parallel puts of the same object are committed as they are', async () => {

@@ -28,14 +28,17 @@ export async function isWriteLost(
   const known = present?.writes.filter((write) => write.revision === revision) ?? [];
   // The snapshot may have been taken after an earlier restore.
   if (known.length > 0) return known.some(({ isLost }) => isLost);
-  return once === undefined || (await client.get(keys.onceRecords + once)) === null;
+  // An older record belongs to an earlier use of the key.
+  return once === undefined || ((await client.get(keys.onceRecords + once))?.modRevision ?? 0) < revision;
 }
 
 /** Corrects the marks of a copy that is about to replace the journal `present`. */
 export async function markCopy(context: KitContext, copy: Journal, present: Journal | null): Promise<void> {
   for (const { isLost: wasLost = false, ...write } of copy.writes) {
     const isLost = await isWriteLost(context, present, write);
-    if (isLost !== wasLost) copy.setWrite({ ...write, ...(isLost && { isLost }) });
+    // A restore may also have taken back the write of a retry.
+    const { isRepeated, ...rest } = write;
+    if (isLost !== wasLost || isRepeated) copy.setWrite({ ...rest, ...(isLost && { isLost }) });
   }
 }
 

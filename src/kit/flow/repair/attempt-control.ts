@@ -114,10 +114,12 @@ export class AttemptControl implements StepScope {
     return this.#run.traceStep(this.name);
   }
 
-  wrote({ revision, once }: StepWrite, service: string): void {
-    if (revision < (this.write?.revision ?? 0)) return;
+  wrote(write: StepWrite, service: string): void {
+    const { revision, once } = write;
     const isKept = once !== undefined && once.length <= MAX_ONCE_LENGTH && service === this.#run.service;
-    this.write = { revision, ...(isKept && { once }) };
+    const last = revision < (this.write?.revision ?? 0) ? this.write! : { revision, ...(isKept && { once }) };
+    const needsSettle = this.#isInner || (write.needsSettle ?? this.write?.needsSettle) === true;
+    this.write = { ...last, ...(needsSettle && { needsSettle }) };
     this.#run.noteWrite({ ...this.write, step: this.name, ...(this.purpose === 'undo' && { isUndo: true }) });
   }
 

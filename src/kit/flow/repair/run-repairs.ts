@@ -273,7 +273,7 @@ export class RunRepairs {
   #repairLoss(request: ReceivedRequest, lostWrites: LostWrites): void {
     const { reason, hasEnded } = lostWrites;
     const { action, isOfLoss, isUndo = false, step = '', result, revision } = request;
-    const { record, entries } = this.#run.journal;
+    const { record } = this.#run.journal;
     // A cancel changes the meaning of a settle, so the cancel comes first.
     const mustWait = lostWrites.isRepeating || lostWrites.expectsRepetition || (this.isCancelDue && !hasEnded);
     if (reason === null || mustWait || this.#retriesLoss(request)) return;
@@ -282,10 +282,10 @@ export class RunRepairs {
       return this.#refuse(request, conflict(`it is held: ${reason}`));
     if (result !== undefined) return this.#refuse(request, conflict('a lost transaction is settled without a result'));
     const name = joined(step);
-    const isOfEntry = this.#run.journal.writes.some((write) => write.step === name && write.isLost && !write.isCarried);
+    const skipsUndo = lostWrites.skipsUndo(name);
     if (!lostWrites.settle(name, revision))
       this.#refuse(request, { code: 'ERR_NOT_FOUND', message: `its step ${step} has lost no transaction` });
-    else if (isUndo && isOfEntry && entries.get(name)!.undo !== 'done') this.#settleUndo(name, request);
+    else if (skipsUndo) this.#settleUndo(name, request);
     else this.#apply(request);
   }
 

@@ -301,7 +301,8 @@ export class Journal {
   /** Like `setWrite`, unless the step has a later write, or one that only a repair may replace. */
   addWrite(write: RunWrite): void {
     const earlier = this.#writes?.get(write.step)?.[write.isUndo === true ? 'undoWrite' : 'write'];
-    if (earlier === undefined || (earlier.isLost !== true && earlier.revision <= write.revision)) this.setWrite(write);
+    if (earlier === undefined || (earlier.isLost !== true && earlier.revision <= write.revision))
+      this.setWrite({ ...write, ...(earlier?.needsSettle && { needsSettle: true }) });
   }
 
   setWrite(placed: RunWrite): void {

@@ -49,7 +49,9 @@ export class LostWrites implements LossFacts {
 
   get reason(): string | null {
     const marked = this.#marked;
-    return marked.length === 0 ? null : lossReason(marked, { hasEnded: this.hasEnded, canRetry: this.canRetry });
+    const { hasEnded, canRetry } = this;
+    const skipsUndo = !hasEnded && marked.some(({ step }) => this.skipsUndo(step));
+    return marked.length === 0 ? null : lossReason(marked, { hasEnded, canRetry, skipsUndo });
   }
 
   get isRepeating(): boolean {
@@ -65,13 +67,21 @@ export class LostWrites implements LossFacts {
     return this.#marked.some((write) => this.#isRepeatable(write));
   }
 
+  /** Whether a settle of this step also settles its undo. A write that a retry has made needs it. */
+  skipsUndo(name: string): boolean {
+    const { record, entries } = this.#run.journal;
+    if (record.failure === undefined || (entries.get(name)?.undo ?? 'done') === 'done') return false;
+    return this.#marked.some(({ step, isCarried, isRepeated }) => step === name && !isCarried && !isRepeated);
+  }
+
   get #marked(): readonly RunWrite[] {
     return this.#run.journal.writes.filter(({ isLost }) => isLost);
   }
 
   /** `run.tx` and the undos of children remember their successes, and would not be called again. */
-  #isRepeatable({ step, isCarried }: RunWrite): boolean {
-    return !this.hasEnded && isCarried !== true && this.#run.journal.entries.get(step)!.type === 'step';
+  #isRepeatable({ step, isCarried, needsSettle }: RunWrite): boolean {
+    if (this.hasEnded || isCarried === true || needsSettle === true) return false;
+    return this.#run.journal.entries.get(step)!.type === 'step';
   }
 
   /** Performs a retry. Called before the function of the flow. */
@@ -108,8 +118,9 @@ export class LostWrites implements LossFacts {
     if (outcome !== null && !run.hasLeft) {
       const { hangsSince: _, ...entry } = journal.entries.get(name)!;
       journal.set(name, entry);
-      const write = problem === null ? outcome.write! : { ...fields.write!, problem: problem.slice(0, MAX_PROBLEM) };
-      journal.setWrite({ ...write, step: name });
+      const repeated = hasRepeated(fields, outcome) && { revision: outcome.write!.revision, isRepeated: true as const };
+      const kept = { ...fields.write!, ...repeated, problem: problem?.slice(0, MAX_PROBLEM) ?? '' };
+      journal.setWrite({ ...(problem === null ? outcome.write! : kept), step: name });
     }
     this.#isRetried &&= problem === null;
     const isSaved = await run.save();
@@ -125,7 +136,7 @@ export class LostWrites implements LossFacts {
   settle(name: string, revision: number): boolean {
     const { journal } = this.#run;
     const marked = this.#marked.filter(({ step }) => step === name);
-    for (const { isLost: _isLost, problem: _problem, ...write } of marked) {
+    for (const { isLost: _isLost, problem: _problem, isRepeated: _isRepeated, ...write } of marked) {
       // The write stays, since another restore may take back the operator's correction. A new
       // cluster begins with lower revisions, and its writes must count as later.
       journal.setWrite({ ...write, revision: Math.min(write.revision, revision) });
@@ -140,14 +151,23 @@ export class LostWrites implements LossFacts {
 /** Tells how a repetition differs from the stored step. Null if it has restored the write. */
 function problemOf(entry: JournalEntry, outcome: StepOutcome): string | null {
   const success = entry.late ?? (entry.order !== undefined && entry.error === undefined ? entry : null);
-  const effect = outcome.write === undefined ? 'has written nothing' : 'has written';
+  const isWritten = hasRepeated(entry, outcome);
+  const effect = isWritten
+    ? 'has written'
+    : `has ${outcome.write ? 'not made its last transaction' : 'written nothing'}`;
   if ('error' in outcome) {
     // A step that has failed after its last transaction may do so again.
-    const isSame = success === null && outcome.write !== undefined && outcome.write.once === entry.write!.once;
-    return isSame ? null : `${effect}, and has failed: ${storedMessage(outcome.error)}`;
+    return success === null && isWritten ? null : `${effect}, and has failed: ${storedMessage(outcome.error)}`;
   }
+  // The flow may have reacted to the failure, for example with a refund.
+  if (success === null && entry.order !== undefined) return `${effect}, and has succeeded, although it had failed`;
   const { result } = outcome.value;
   if (success !== null && !isDeepStrictEqual(result, success.result))
     return `${effect}, and has returned another result: ${JSON.stringify(result)}`;
-  return outcome.write === undefined ? effect : null;
+  return isWritten ? null : effect;
+}
+
+/** An earlier transaction of the step may have survived, so only the last one counts. */
+function hasRepeated(entry: JournalEntry, { write }: StepOutcome): boolean {
+  return write !== undefined && write.once === entry.write!.once;
 }

@@ -174,6 +174,71 @@ describe('an open run', () => {
     expect(await books()).toEqual(['waiting', 71, 0]);
   });
 
+  /** Restores the cluster to before the steps of `code`, which follow a message. */
+  async function restoredAfter(code: (run: Run, shop: Shop) => Promise<unknown>) {
+    const opened = await open(async (run, { shop }) => {
+      await run.waitFor('approved');
+      await code(run, shop);
+      await run.waitFor('end');
+    });
+    await opened.send('approved');
+    await opened.world.restore(opened.started);
+    return opened;
+  }
+
+  test.for<[string, (run: Run, shop: Shop) => Promise<unknown>]>([
+    [
+      'has sent a message',
+      (run, shop) =>
+        run.step('debit', ({ key }) => shop.transact((tx) => tx.send(WITHDRAW, 'w2', 'pay'), { once: key })),
+    ],
+    ['is inside a step', (run, shop) => run.step('outer', () => run.step('debit', ({ key }) => add(shop, -30, key)))],
+  ])('needs a settle for a step that %s', async ([, code]) => {
+    const { world, retry } = await restoredAfter(code);
+    expect(await world.run()).toMatchObject(held('"debit". Correct the keys by hand'));
+    await expect(retry()).rejects.toThrow('it is held');
+  });
+
+  test('stays held if the repetition of a failed step succeeds', async () => {
+    let isLocked = true;
+    const { world, retry } = await restoredAfter((run, shop) => {
+      const transfer = async ({ key }: StepAttempt): Promise<void> => {
+        await add(shop, -30, key);
+        if (isLocked) throw new NonRetryableError('the receiver is locked');
+      };
+      return run.step('debit', transfer).catch(() => null);
+    });
+    isLocked = false;
+    await retry();
+    expect(await world.run()).toMatchObject(held('has succeeded, although it had failed'));
+  });
+
+  test('stays held if the repetition makes only the first of two transactions', async () => {
+    const { world, retry } = await restoredAfter((run, shop) =>
+      run.step('debit', async ({ key }) => {
+        await shop.transact((tx) => tx.put('reserved', true), { once: `${key}/reserve` });
+        await shop.transact((tx) => tx.add('wallet', -30, { min: 0 }), { once: `${key}/debit` });
+      }),
+    );
+    await world.call((shop) => add(shop, -90));
+    await retry();
+    expect(await world.run()).toMatchObject(held('has not made its last transaction'));
+  });
+
+  test('is held although the snapshot has an older record of its key', async () => {
+    const { world, send, books } = await open(async (run, { shop }) => {
+      await run.waitFor('approved');
+      await run.step('debit', () => add(shop, -30, 'fee'));
+      await run.waitFor('end');
+    });
+    await world.call((shop) => shop.transact(() => 100, { once: { key: 'fee', ttl: '1m' } }));
+    const snapshot = await world.snapshot();
+    await world.cluster.advance('70s');
+    await send('approved');
+    await world.restore(snapshot);
+    expect(await books()).toEqual(['held', 100, 0]);
+  });
+
   test('is held for a step that has failed after its transaction', async () => {
     const { world, send, started, retry, books } = await open(async (run, { shop }) => {
       await run.waitFor('approved');
@@ -263,8 +328,24 @@ describe('a cancelled run', () => {
     await world.restore(started);
     await cancel();
     expect(await books()).toEqual(['held', 100, 0]);
+    expect(await world.run()).toMatchObject(held('A settle also skips its undo'));
     await repairs[repair]();
     expect(await books()).toEqual(['cancelled', 100, 0]);
+  });
+
+  test('refunds a debit that a retry has made with another result, after a settle', async () => {
+    const { world, send, started, cancel, retry, settle, books } = await open(async (run, { shop }) => {
+      await run.waitFor('approved');
+      await run.step('debit', ({ key }) => add(shop, -30, key), { undo: ({ key }) => add(shop, 30, key) });
+      await run.waitFor('end');
+    });
+    await send('approved');
+    await world.restore(started);
+    await world.call((shop) => add(shop, 1));
+    await cancel();
+    await retry();
+    await settle();
+    expect(await books()).toEqual(['cancelled', 101, 0]);
   });
 
   test.for(['before', 'after'])('repeats a lost undo: snapshot %s the debit', async (moment) => {
