@@ -45,6 +45,11 @@ export const TYPES: Readonly<Record<string, keyof typeof CONVERSIONS>> = {
   lease: 'string',
 };
 
+/** Whether the option `once` is a string that the cluster takes as a key. */
+export function isOnceKey(once: unknown): once is string {
+  return typeof once === 'string' && once.length > 0 && once.length <= 255;
+}
+
 export function warnOfMissingKey(problem: string): void {
   if (!hasWarned) warn(`${problem}, so a write that you repeat is applied again`);
   hasWarned = true;
@@ -66,7 +71,7 @@ export function convertOptions(options: Readonly<Record<string, unknown>>, known
     (changes ??= {})['once'] = undefined;
   } else if (typeof key !== 'boolean' && asText(key) !== key) {
     (changes ??= {})['once'] = { ...(once as object), key: asText(key) };
-  } else if (typeof once === 'string' && once !== '' && (known as { readonly once?: unknown }).once === 1) {
+  } else if (isOnceKey(once) && (known as { readonly once?: unknown }).once === 1) {
     // `transact` has further fields in `once`, and reads a string itself, without this slow copy.
     (changes ??= {})['once'] = { key: once };
   }

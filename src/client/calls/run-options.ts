@@ -2,7 +2,7 @@
 import { durationMs } from '../../base/duration-option.ts';
 import { invalidOption } from '../../errors.ts';
 import type { CallOptions } from '../options.ts';
-import { TYPES, warnOfMissingKey } from './loose-values.ts';
+import { isOnceKey, TYPES, warnOfMissingKey } from './loose-values.ts';
 
 /**
  * Throws ERR_INVALID_ARGUMENT for an option of another type, or text that UTF-8 cannot encode. Each
@@ -25,8 +25,8 @@ export function checkType(name: string, value: unknown, type: string): void {
 /** A missing header may be the empty string, and a number may be a flag, so neither is a key. */
 function onceOf(once: CallOptions['once']): { readonly key: string } | false | undefined {
   if (once === undefined || once === false || typeof once === 'object') return once;
-  if (typeof once === 'string' && once !== '') return { key: once };
-  warnOfMissingKey(`once is ${once === '' ? 'empty' : `a ${typeof once} instead of a string`}`);
+  if (isOnceKey(once)) return { key: once };
+  warnOfMissingKey('once is not a string of 1 to 255 characters');
   return undefined;
 }
 

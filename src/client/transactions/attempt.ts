@@ -7,7 +7,6 @@
  */
 import { MAX_TXN_OPERATIONS } from '../../api/limits.ts';
 import { durationMs } from '../../base/duration-option.ts';
-import type { ClientEnvironment } from '../../base/environment.ts';
 import { jsonText } from '../../base/stored-json.ts';
 import { textOf, utf8 } from '../../base/utf8.ts';
 import { invalid, invalidOption, KvorumError } from '../../errors.ts';
@@ -20,7 +19,7 @@ import { Stopwatch, type FunctionClock } from './function-clock.ts';
 import { includes, longer, precedes, rangeOf, type ListedRange } from './listed-range.ts';
 import { LongNumbers } from './long-numbers.ts';
 import { recordText, resultOf, type OnceRecord, type StoredRecord } from './once-record.ts';
-import { OverlappingReads, type OrderedKeys } from './overlapping-reads.ts';
+import { OverlappingReads } from './overlapping-reads.ts';
 import { isObsolete, type Snapshot } from './snapshot.ts';
 import type { AddBounds, KeyTransaction, KitAttempt, KitWork, TransactionListOptions } from './transaction-types.ts';
 import {
@@ -51,18 +50,13 @@ export interface Check {
 
 export type Outcome = { readonly value: unknown } | { readonly error: unknown };
 
-export interface TransactionRequest extends OrderedKeys {
+export interface TransactionRequest {
   readonly work: KitWork<unknown>;
   /** Prefix of the client. The keys of an attempt include it, and those of `tx` do not. */
   readonly scope: string;
   readonly record: OnceRecord | null;
   /** Calls the function of the user in the asynchronous context of its caller. */
   inContext<T>(this: void, attempt: Attempt, call: () => T): T;
-}
-
-export interface AttemptTime {
-  readonly environment: ClientEnvironment;
-  readonly clock: FunctionClock;
 }
 
 export class Attempt implements KitAttempt {
@@ -81,25 +75,28 @@ export class Attempt implements KitAttempt {
   outcome: Outcome = { value: undefined };
   /** The function has been called, and has not ended. */
   isRunning = false;
+  /** The revision of the snapshot cannot be read any more, so the outcome means nothing. */
+  isObsolete = false;
   writtenAt: number | null = null;
   readonly #request: TransactionRequest;
   readonly #earlier: ReadonlyMap<string, Write> | undefined;
   readonly #openSnapshot: () => Snapshot;
-  readonly #overlaps: OverlappingReads;
+  readonly #overlaps = new OverlappingReads();
   readonly #rangeNames = new Set<string>();
   readonly #longNumbers = new LongNumbers();
   readonly #endTasks: (() => Promise<void>)[] = [];
   #snapshot: Snapshot | null = null;
   #failure: { readonly error: unknown } | null = null;
   #isRepetition = false;
-  #isCompacted = false;
+  /** The function has changed a key itself, and not only through the kit. */
+  #hasOwnWrite = false;
   #writtenBytes = 0;
   /** Reads of `tx` that have not ended. */
   #openReads = 0;
 
   /** `openSnapshot` is called at the first read. */
   constructor(
-    { environment, clock }: AttemptTime,
+    clock: FunctionClock,
     request: TransactionRequest,
     openSnapshot: () => Snapshot,
     earlier?: ReadonlyMap<string, Write>,
@@ -108,16 +105,10 @@ export class Attempt implements KitAttempt {
     this.#openSnapshot = openSnapshot;
     this.#earlier = earlier;
     this.stopwatch = new Stopwatch(clock);
-    this.#overlaps = new OverlappingReads(environment, this.stopwatch, request);
   }
 
   get snapshot(): Snapshot {
     return (this.#snapshot ??= this.#openSnapshot());
-  }
-
-  /** The outcome means nothing, so the function must run again. */
-  get isObsolete(): boolean {
-    return this.#isCompacted || this.#overlaps.needsRepetition;
   }
 
   /** Whether the attempt has read nothing but this snapshot. */
@@ -140,14 +131,14 @@ export class Attempt implements KitAttempt {
       this.writes.clear();
       this.commitTasks.length = 0;
     }
-    this.stopwatch.stop();
+    this.stopwatch.pause();
   }
 
   /** `revision`: that of the commit; null if the attempt has needed none. */
   committed(revision: number | null): void {
     const { record } = this.#request;
     if (this.#isRepetition) this.writtenAt = this.checks.get(record!.key)?.entry?.modRevision ?? revision;
-    else if (this.writes.size > (record === null ? 0 : 1)) this.writtenAt = revision;
+    else if (this.#hasOwnWrite && this.writes.size > 0) this.writtenAt = revision;
   }
 
   async #callFunction(): Promise<Outcome> {
@@ -190,7 +181,7 @@ export class Attempt implements KitAttempt {
   #writeRecord(record: OnceRecord, { value }: { value: unknown }): Outcome {
     try {
       const result = value === undefined ? null : jsonText('the result of the transaction', value);
-      this.#write(record.key, putOf(record.key, recordText(record, result), { ttlMs: record.ttlMs, isRecord: true }));
+      this.#store(record.key, putOf(record.key, recordText(record, result), { ttlMs: record.ttlMs, isRecord: true }));
       return { value: result === null ? undefined : JSON.parse(result) };
     } catch (error) {
       return { error };
@@ -232,7 +223,7 @@ export class Attempt implements KitAttempt {
 
   putText(given: string, text: string): void {
     const key = this.#fullKey(given);
-    this.#write(key, putOf(key, text, 'none', textCodec.contentType));
+    this.#store(key, putOf(key, text, 'none', textCodec.contentType));
   }
 
   onCommit(task: () => void): void {
@@ -244,7 +235,7 @@ export class Attempt implements KitAttempt {
   }
 
   #getValue(key: string): Promise<unknown> {
-    return this.#overlaps.read(key, () => this.#get(key));
+    return this.#overlaps.read(key, this.#get(key));
   }
 
   async #get(key: string): Promise<unknown> {
@@ -311,10 +302,11 @@ export class Attempt implements KitAttempt {
     const json = jsonText(`the value of ${JSON.stringify(given)}`, value);
     const key = this.#fullKey(given);
     if (options !== undefined) checkNames('tx.put', options, { ttl: 1 });
-    const ttl = options?.ttl;
+    // Earlier releases ignored the option, so programs may pass these values for no TTL.
+    const ttl = options?.ttl === Infinity ? undefined : options?.ttl || undefined;
     const lease = ttl === undefined ? 'kept' : { ttlMs: checkKeyTtl('ttl', durationMs('ttl', ttl)), isRecord: false };
     this.#write(key, putOf(key, this.#longNumbers.withDigits(key, json), lease));
-    this.#overlaps.put(key, value);
+    this.#overlaps.put(key);
   }
 
   /** Without bounds, the addition is complete when this returns, so it needs no `await`. */
@@ -378,6 +370,11 @@ export class Attempt implements KitAttempt {
   }
 
   #write(key: string, write: Write): void {
+    this.#hasOwnWrite = true;
+    this.#store(key, write);
+  }
+
+  #store(key: string, write: Write): void {
     this.#count(this.keys, key);
     const earlier = this.writes.get(key);
     this.#writtenBytes += write.bytes - (earlier?.bytes ?? 0);
@@ -409,7 +406,7 @@ export class Attempt implements KitAttempt {
     try {
       return await reading;
     } catch (error) {
-      this.#isCompacted ||= isObsolete(error);
+      this.isObsolete ||= isObsolete(error);
       throw error;
     } finally {
       this.stopwatch.resume();

@@ -24,6 +24,8 @@ export class Claims<G extends object> {
   /** By keys, and by the prefixes that a group both lists and writes. */
   readonly #writers = new Map<string, G>();
   readonly #readers = new Map<string, G>();
+  /** Keys and prefixes that calls have read before they lost. */
+  readonly #losers = new Map<string, G>();
   readonly #listers = new Map<string, G>();
   /** Includes the lengths of the prefixes in `#listers`, so that a key needs few lookups. */
   readonly #prefixLengths = new Set<number>();
@@ -41,11 +43,12 @@ export class Claims<G extends object> {
     }
   }
 
-  /** `hasLost`: also the writers that have not listed a prefix wait. */
-  claimReads(group: G, { reads, prefixes, numbers }: Footprint, hasLost: boolean): void {
+  claimSlowReads(group: G, { reads, prefixes }: Footprint): void {
     for (const name of [...reads, ...prefixes]) this.#claim(this.#readers, name, group);
-    if (!hasLost) return;
-    for (const key of numbers) this.#claim(this.#readers, key, group);
+  }
+
+  claimLostReads(group: G, { reads, prefixes, numbers }: Footprint): void {
+    for (const key of [...reads, ...numbers]) this.#claim(this.#losers, key, group);
     for (const prefix of prefixes) {
       this.#claim(this.#listers, prefix, group);
       this.#prefixLengths.add(prefix.length);
@@ -71,8 +74,8 @@ export class Claims<G extends object> {
     return this.#ofGroup.get(group)?.some(([claims, name]) => claims !== this.#adders && test(name)) === true;
   }
 
-  /** Finds the groups that write what a call reads, and those that have claimed what it writes. */
-  findByKeys(footprint: Footprint, readsNumbers: boolean, found: Found<G>): void {
+  /** Finds the groups that write what a call reads, and the slow ones that read its writes. */
+  findBlockers(footprint: Footprint, readsNumbers: boolean, found: Found<G>): void {
     const { reads, prefixes, numbers, puts, additions } = footprint;
     find(this.#writers, reads, found);
     find(this.#writers, prefixes, found);
@@ -80,12 +83,15 @@ export class Claims<G extends object> {
     if (this.#readers.size > 0) find(this.#readers, [...puts, ...additions, ...changedPrefixes(footprint)], found);
   }
 
-  /** Finds the groups that have claimed a prefix into which a call writes. */
-  findByLists({ puts, additions }: Footprint, found: Found<G>): void {
-    for (const length of this.#prefixLengths) {
-      const prefixes = [...puts, ...additions].map((key) => key.slice(0, length));
-      find(this.#listers, prefixes, found);
+  /** Returns a group that has lost, and has read or listed a key that a call writes. */
+  loserOf({ puts, additions }: Footprint): G | undefined {
+    if (this.#losers.size + this.#listers.size === 0) return undefined;
+    for (const key of [...puts, ...additions]) {
+      let group = this.#losers.get(key);
+      for (const length of this.#prefixLengths) group ??= this.#listers.get(key.slice(0, length));
+      if (group !== undefined) return group;
     }
+    return undefined;
   }
 
   /** Returns a group that adds to one of the numbers of a call. */

@@ -58,7 +58,6 @@ export class FunctionClock {
 export class Stopwatch {
   readonly #clock: FunctionClock;
   #pauseCount = 0;
-  #isStopped = false;
   #ms = 0;
   #since: number;
 
@@ -67,22 +66,11 @@ export class Stopwatch {
     this.#since = clock.enter();
   }
 
-  /** The function waits for the cluster. */
-  get isWaiting(): boolean {
-    return this.#pauseCount > 0 && !this.#isStopped;
-  }
-
   get ms(): number {
     return this.#pauseCount > 0 ? this.#ms : this.#ms + this.#clock.now() - this.#since;
   }
 
-  /** The function has ended, or nothing waits for it any more. */
-  stop(): void {
-    this.#isStopped = true;
-    this.pause();
-  }
-
-  /** Pauses may overlap. */
+  /** Pauses may overlap. A pause without `resume` stops the watch. */
   pause(): void {
     if (this.#pauseCount++ === 0) this.#ms += this.#clock.leave() - this.#since;
   }

@@ -39,7 +39,7 @@ export function transact<T>(
   const transactor = transactors.get(root) ?? new Transactor(caller);
   transactors.set(root, transactor);
   const inContext = contextOfCaller();
-  return transactor.run({ work, scope, record, orderedKeys: null, inContext, timeoutMs, signal }) as Promise<T>;
+  return transactor.run({ work, scope, record, inContext, timeoutMs, signal }) as Promise<T>;
 }
 
 function refuseWrite(): void {

@@ -73,8 +73,8 @@ export interface TransactOptions {
 /** @internal Further calls of an attempt, with which the kit starts runs and sends messages. */
 export interface KitAttempt {
   /**
-   * Revision of the writes, once this attempt is committed. Null if the function has written
-   * nothing. For a repetition, it is the revision of the first call, whatever that has written.
+   * Revision of the writes, once this attempt is committed. Null if the function has changed no
+   * key itself. For a repetition, it is the revision of the first call, whatever that has written.
    */
   readonly writtenAt: number | null;
   /**

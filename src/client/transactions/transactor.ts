@@ -19,7 +19,7 @@ import { reasonOf, sleep, type ClientEnvironment } from '../../base/environment.
 import { isTransient, withOutcome } from '../../base/retry.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Calls } from '../calls/caller.ts';
-import { Attempt, type AttemptTime, type Outcome, type TransactionRequest } from './attempt.ts';
+import { Attempt, type Outcome, type TransactionRequest } from './attempt.ts';
 import { Claims, type Footprint } from './claims.ts';
 import { Commit, type Conflict } from './commit.ts';
 import { FunctionClock } from './function-clock.ts';
@@ -45,6 +45,8 @@ const MAX_BACKOFF_MS = 500;
 /** Time after a conflict for which a key counts as contended. */
 const CONTENDED_MS = 2000;
 const MAX_CONTENDED = 1000;
+/** Longest wait for a call that has lost, which may go on losing against other clients. */
+const MAX_WAIT_FOR_LOSER_MS = 1000;
 /** Share of its commits after which a busy key without known contention is left to others. */
 const YIELD_SHARE = 1 / 32;
 
@@ -60,10 +62,6 @@ interface Call extends TransactionCall {
   /** Attempt that is under way, or else the last one. */
   current: Attempt | null;
   footprint: Footprint;
-  /** Group that the call waits for. */
-  blocker: Group | null;
-  /** A list has kept the call waiting. `over`: for half of its time, so lists no longer do. */
-  waitForList: 'begun' | 'over' | null;
   /** The last attempt is part of a commit that has no outcome yet. */
   isTaken: boolean;
   isAnswered: boolean;
@@ -84,12 +82,14 @@ interface Group {
   /** Keys and ranges of these calls. Null when no further call can join. */
   names: Set<string> | null;
   readonly waiting: Call[];
+  /** Called when the group has ended. */
+  readonly onEnd: (() => void)[];
 }
 
 export class Transactor {
   readonly #caller: Calls;
   readonly #environment: ClientEnvironment;
-  readonly #time: AttemptTime;
+  readonly #clock: FunctionClock;
   readonly #numbers: NumberSupport;
   readonly #claims = new Claims<Group>();
   /** Keys and ranges of the last conflicts, the oldest first, with the end of their contention. */
@@ -101,7 +101,7 @@ export class Transactor {
   constructor(caller: Calls) {
     this.#caller = caller;
     this.#environment = caller.environment;
-    this.#time = { environment: caller.environment, clock: new FunctionClock(caller.environment) };
+    this.#clock = new FunctionClock(caller.environment);
     this.#numbers = new NumberSupport(caller);
   }
 
@@ -110,13 +110,12 @@ export class Transactor {
     signal?.throwIfAborted();
     if (this.#count >= MAX_CALLS) throw overloaded(`${MAX_CALLS} transactions of this client are open`, MAX_CALLS);
     const { promise, resolve, reject } = Promise.withResolvers<unknown>();
-    const { work, scope, record, orderedKeys, inContext } = request;
+    const { work, scope, record, inContext } = request;
     // Without a spread, after which V8 would add each further field slowly.
     const call: Call = {
       work,
       scope,
       record,
-      orderedKeys,
       inContext,
       timeoutMs,
       signal,
@@ -124,8 +123,6 @@ export class Transactor {
       last: null,
       current: null,
       footprint: { reads: [], prefixes: [], numbers: [], puts: [], additions: [] },
-      blocker: null,
-      waitForList: null,
       isTaken: false,
       isAnswered: false,
       conflicts: 0,
@@ -138,7 +135,7 @@ export class Transactor {
         this.#count--;
         cancel();
         // A function that hangs must not count as running.
-        call.current?.stopwatch.stop();
+        call.current?.stopwatch.pause();
         signal?.removeEventListener('abort', onAbort);
         if ('value' in outcome) resolve(outcome.value);
         else reject(outcome.error);
@@ -154,7 +151,7 @@ export class Transactor {
 
   /** Makes the first attempt, which shows the keys of a call. Never rejects. */
   async #begin(call: Call): Promise<void> {
-    const attempt = new Attempt(this.#time, call, () => {
+    const attempt = new Attempt(this.#clock, call, () => {
       if (this.#snapshot?.isOpen !== true) this.#snapshot = new Snapshot(this.#caller);
       this.#snapshot.extendTo(call.deadline);
       return this.#snapshot;
@@ -163,13 +160,21 @@ export class Transactor {
     if (call.isAnswered) return;
     if (attempt.isObsolete) return this.#dispatch([call]);
     if (attempt.writes.size === 0) return answerCommitted(call, null);
+    const loser = this.#claims.loserOf(call.footprint);
+    if (loser !== undefined && !this.#blockersOf(call).includes(loser)) {
+      await this.#waitForLoser(call, loser);
+      if (call.isAnswered) return;
+    }
     const [blocker, other] = this.#blockersOf(call);
     if (blocker === undefined) {
       const adding = this.#claims.adderOf(call.footprint);
       if (adding !== undefined && admits(adding, call)) this.#add(adding, call);
-      else this.#open(call, attempt.snapshot);
+      else {
+        call.isTaken = true;
+        this.#open(call, attempt.snapshot);
+      }
     } else if (other === undefined && admits(blocker, call)) this.#add(blocker, call);
-    else if (blocker.waiting.length < MAX_WAITING) this.#wait(call, blocker);
+    else if (blocker.waiting.length < MAX_WAITING) blocker.waiting.push(call);
     else {
       const problem = `${MAX_WAITING} transactions are waiting for ${JSON.stringify(call.contended)}`;
       call.answer({ error: overloaded(problem, MAX_WAITING) });
@@ -180,11 +185,10 @@ export class Transactor {
   #dispatch(calls: readonly Call[]): void {
     let shared: Group | undefined;
     for (const call of calls) {
-      call.blocker = null;
       if (call.isAnswered) continue;
       const blocker = this.#blockersOf(call).find((group) => group !== shared || !admits(group, call));
       if (blocker !== undefined) {
-        this.#wait(call, blocker);
+        blocker.waiting.push(call);
         // A call that needs two busy keys would be passed between their groups without end, because
         // each key is claimed again at once. So later calls for either key queue behind it.
         if (!blocker.isSlow) this.#claims.redirect(call.awaited, blocker, (holder) => !holder.isSlow);
@@ -194,36 +198,22 @@ export class Transactor {
     }
   }
 
-  #wait(call: Call, blocker: Group): void {
-    blocker.waiting.push(call);
-    call.blocker = blocker;
+  /** A writer waits only once, and keeps its attempt, so the wait does not make it fail. */
+  #waitForLoser(call: Call, loser: Group): Promise<void> {
+    const ms = Math.min(MAX_WAIT_FOR_LOSER_MS, (call.deadline - this.#environment.now()) / 2);
+    return new Promise((resolve) => {
+      const cancel = this.#environment.after(ms, resolve);
+      loser.onEnd.push(cancel, resolve);
+    });
   }
 
   #blockersOf(call: Call): Group[] {
     const groups: Group[] = [];
-    const note = (group: Group, name: string): void => {
+    this.#claims.findBlockers(call.footprint, this.#readsNumbers(call), (group, name) => {
       call.awaited.add(name);
       if (!groups.includes(group) && groups.push(group) === 1) call.contended = name;
-    };
-    this.#claims.findByKeys(call.footprint, this.#readsNumbers(call), note);
-    if (call.waitForList === 'over') return groups;
-    this.#claims.findByLists(call.footprint, (group, prefix) => {
-      note(group, prefix);
-      if (group.isSlow) this.#limitWaitForList(call);
     });
     return groups;
-  }
-
-  /** A slow list may take longer than the writers of its range can wait. It then loses again. */
-  #limitWaitForList(call: Call): void {
-    if (call.waitForList !== null) return;
-    call.waitForList = 'begun';
-    const goAhead = (): void => {
-      call.waitForList = 'over';
-      const at = call.blocker?.waiting.indexOf(call) ?? -1;
-      if (at >= 0) this.#dispatch(call.blocker!.waiting.splice(at, 1));
-    };
-    this.#environment.after((call.deadline - this.#environment.now()) / 2, goAhead, true);
   }
 
   /** Whether the additions of a call conflict like reads. Near a bound they do, and so it loses. */
@@ -233,7 +223,13 @@ export class Transactor {
 
   /** `snapshot`: that of the first attempt of the call, which can be committed as it is. */
   #open(call: Call, snapshot?: Snapshot): Group {
-    const group: Group = { isSlow: isSlow(call), calls: [], names: isSlow(call) ? null : new Set(), waiting: [] };
+    const group: Group = {
+      isSlow: isSlow(call),
+      calls: [],
+      names: isSlow(call) ? null : new Set(),
+      waiting: [],
+      onEnd: [],
+    };
     this.#add(group, call);
     void this.#serve(group, snapshot);
     return group;
@@ -246,9 +242,9 @@ export class Transactor {
   }
 
   #claim(group: Group, call: Call): void {
-    const hasLost = call.conflicts > 0;
     this.#claims.claimWrites(group, call.footprint, this.#readsNumbers(call));
-    if (hasLost || isSlow(call)) this.#claims.claimReads(group, call.footprint, hasLost);
+    if (isSlow(call)) this.#claims.claimSlowReads(group, call.footprint);
+    if (call.conflicts > 0) this.#claims.claimLostReads(group, call.footprint);
   }
 
   /** Commits a group, and dispatches the calls that are left. Never rejects. */
@@ -261,10 +257,8 @@ export class Transactor {
       snapshot = await this.#commit(group, await this.#execute(group, snapshot, snapshot === first));
     }
     this.#claims.release(group);
-    const { calls, waiting } = group;
-    // A slow call that keeps losing against other clients lets those of its own client pass.
-    const yields = group.isSlow && calls.some(({ conflicts }) => conflicts % CONFLICTS_IN_A_ROW === 0);
-    this.#dispatch(yields ? [...waiting.splice(0), ...calls] : [...calls, ...waiting.splice(0)]);
+    this.#dispatch([...group.calls, ...group.waiting]);
+    for (const task of group.onEnd) task();
   }
 
   /**
@@ -288,7 +282,7 @@ export class Transactor {
     const endsAt = this.#environment.now() + SLOW_MS;
     for (let call = calls.shift(); call !== undefined; call = calls.shift()) {
       if (call.isAnswered) continue;
-      const attempt = new Attempt(this.#time, call, () => snapshot, commit.writes);
+      const attempt = new Attempt(this.#clock, call, () => snapshot, commit.writes);
       if (!(await this.#runUnlessSlow(call, attempt))) break;
       if (call.isAnswered) continue;
       if (attempt.isObsolete || !commit.add(attempt)) {

@@ -41,7 +41,10 @@ describe('a string', () => {
   test('is no key if it is empty, and causes a warning', async () => {
     const revenue = shop.client.counter('revenue');
     for (const _ of [1, 2]) await all(revenue.add(1, { once: '' }));
-    expect([...(await all(revenue.get())), shop.warnings]).toEqual([2, [expect.stringContaining('once is empty')]]);
+    expect([...(await all(revenue.get())), shop.warnings]).toEqual([
+      2,
+      [expect.stringContaining('once is not a string of 1')],
+    ]);
   });
 });
 

@@ -1,5 +1,5 @@
 /** Pages of `tx.list`, and what `tx.put` does with TTLs, long numbers and overlapping reads. */
-import { describe, expect, test, vi } from 'vitest';
+import { describe, expect, test } from 'vitest';
 
 import type { KeyTransaction, TransactionListOptions } from '../../../src/client/index.ts';
 import { SimShop, times } from './sim-shop.ts';
@@ -100,6 +100,11 @@ describe('ttl', () => {
     expect([...(await all(holding)), await stored('hold')]).toEqual([undefined, 1]);
   });
 
+  test.each([null, 0, false, Infinity])('the TTL %o means none', async (ttl) => {
+    await all(shop.client.transact((tx) => tx.put('k', 1, { ttl: ttl as never })));
+    expect(await all(shop.other.get('k'))).toMatchObject([{ lease: null }]);
+  });
+
   test('an invalid TTL is refused, and another option causes a warning', async () => {
     const calls = [{ ttl: '2d' }, { tll: '2s' }].map((options) =>
       shop.client.transact((tx) => tx.put('k', 1, options)),
@@ -142,60 +147,11 @@ describe('overlapping reads', () => {
     expect([...results, shop.warnings]).toEqual([[undefined, 10], []]);
   });
 
-  test('parallel changes of a number all count, and cause a warning that names tx.add', async () => {
+  test('two puts after them are committed as they are, and cause a warning that names tx.add', async () => {
     await all(shop.other.put('stock', 10));
-    const take = async (tx: KeyTransaction, at: number): Promise<void> => {
-      const left = (await tx.get<number>('stock'))!;
-      await tx.get(`prices/${at}`);
-      if (at !== 1) tx.put('stock', left - 1);
-    };
-    await all(shop.client.transact((tx) => Promise.all(times(4, (at) => take(tx, at)))));
+    const takeTotal = async (tx: KeyTransaction): Promise<void> =>
+      tx.put('stock', (await tx.get<number>('stock'))! - 3);
+    await all(shop.client.transact((tx) => Promise.all([takeTotal(tx), takeTotal(tx)])));
     expect([await stored('stock'), shop.warnings]).toEqual([7, [expect.stringContaining('tx.add()')]]);
-  });
-
-  test('parallel changes count if they read back, and if each attempt has another key', async () => {
-    let attempts = 0;
-    const counting = shop.client.transact((tx) => {
-      const key = `totals/${++attempts}`;
-      const count = async (): Promise<unknown> => (tx.put(key, ((await tx.get<number>(key)) ?? 0) + 1), tx.get(key));
-      return Promise.all([count(), count()]);
-    });
-    await all(counting);
-    expect([attempts, await stored('totals/3')]).toEqual([3, 2]);
-  });
-
-  test('parallel changes count if their branches share other keys, at different speeds', async () => {
-    await all(shop.other.put('stock', 10));
-    const take = async (tx: KeyTransaction, at: number): Promise<void> => {
-      await tx.get('price');
-      const left = (await tx.get<number>('stock'))!;
-      for (let reads = at; reads > 0; reads--) await tx.get('price');
-      tx.put('stock', left - 1);
-      await tx.get('stock');
-    };
-    await all(shop.client.transact((tx) => Promise.all(times(3, (at) => take(tx, at)))));
-    expect(await stored('stock')).toBe(7);
-  });
-
-  test('a function that throws while its reads take turns leaves no timer', async () => {
-    await all(shop.other.put('stock', 1));
-    const take = async (tx: KeyTransaction): Promise<void> => {
-      const left = (await tx.get<number>('stock'))!;
-      if (left < 1) throw new Error('sold out');
-      tx.put('stock', left - 1);
-    };
-    expect(await all(shop.client.transact((tx) => Promise.all(times(4, () => take(tx)))))).toEqual(['sold out']);
-    using schedule = vi.spyOn(shop.cluster.time, 'schedule');
-    await shop.cluster.advance(200);
-    expect(schedule.mock.calls.filter(([ms]) => ms === 5).length).toBeLessThan(5);
-  });
-
-  test('parallel puts of the same object are committed as they are', async () => {
-    const claim = async (tx: KeyTransaction): Promise<void> => {
-      if ((await tx.get('seat')) !== null) throw new Error('taken');
-      tx.put('seat', { of: 'ann' });
-    };
-    await all(shop.client.transact((tx) => Promise.all([claim(tx), claim(tx)])));
-    expect(await stored('seat')).toEqual({ of: 'ann' });
   });
 });

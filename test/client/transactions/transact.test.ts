@@ -411,6 +411,18 @@ describe('shared commits', () => {
     expect(longestMs).toBeLessThan(550);
   });
 
+  test('a slow writer waits for a list that has lost for at most a second, and runs once', async () => {
+    const job = client.transact(total(3000), { timeout: '20s' });
+    await all(sleep(100).then(() => other.put('inbox/other', 1)));
+    await cluster.advance(3000);
+    const [began, attempts] = [cluster.now, [] as number[]];
+    await cluster.run(
+      client.transact(async (tx) => (attempts.push(cluster.now), await sleep(1000), tx.put('inbox/late', 1))),
+    );
+    expect([attempts.length, Math.round((cluster.now - began) / 100)]).toEqual([1, 20]);
+    await all(job);
+  });
+
   test('appends get a turn while a list keeps losing against another client', async () => {
     const state = { isOver: false };
     void (async () => {

@@ -190,13 +190,22 @@ describe('an open run', () => {
     [
       'has sent a message',
       (run, shop) =>
-        run.step('debit', ({ key }) => shop.transact((tx) => tx.send(WITHDRAW, 'w2', 'pay'), { once: key })),
+        run.step('debit', ({ key }) =>
+          shop.transact((tx) => (tx.send(WITHDRAW, 'w2', 'pay'), tx.add('wallet', -30)), { once: key }),
+        ),
     ],
     ['is inside a step', (run, shop) => run.step('outer', () => run.step('debit', ({ key }) => add(shop, -30, key)))],
   ])('needs a settle for a step that %s', async ([, code]) => {
     const { world, retry } = await restoredAfter(code);
     expect(await world.run()).toMatchObject(held('"debit". Correct the keys by hand'));
     await expect(retry()).rejects.toThrow('it is held');
+  });
+
+  test('is not held for a transaction that has only started a run', async () => {
+    const { world } = await restoredAfter((run, shop) =>
+      run.step('start', ({ key }) => shop.transact((tx) => tx.start(WITHDRAW, 'w2', 0), { once: key })),
+    );
+    expect(await world.run()).toMatchObject({ state: 'waiting' });
   });
 
   test('stays held if the repetition of a failed step succeeds', async () => {
