@@ -78,6 +78,7 @@ export class Attempt implements KitAttempt {
   /** The revision of the snapshot cannot be read any more, so the outcome means nothing. */
   isObsolete = false;
   writtenAt: number | null = null;
+  isRepetition = false;
   readonly #request: TransactionRequest;
   readonly #earlier: ReadonlyMap<string, Write> | undefined;
   readonly #openSnapshot: () => Snapshot;
@@ -87,7 +88,6 @@ export class Attempt implements KitAttempt {
   readonly #endTasks: (() => Promise<void>)[] = [];
   #snapshot: Snapshot | null = null;
   #failure: { readonly error: unknown } | null = null;
-  #isRepetition = false;
   /** The function has changed a key itself, and not only through the kit. */
   #hasOwnWrite = false;
   #writtenBytes = 0;
@@ -125,7 +125,7 @@ export class Attempt implements KitAttempt {
       this.#callFunction(),
     ]);
     this.outcome = stored ?? outcome;
-    this.#isRepetition = stored !== null && 'value' in stored;
+    this.isRepetition = stored !== null && 'value' in stored;
     if (stored === null && record !== null && 'value' in outcome) this.outcome = this.#writeRecord(record, outcome);
     if (stored !== null || 'error' in this.outcome) {
       this.writes.clear();
@@ -137,7 +137,7 @@ export class Attempt implements KitAttempt {
   /** `revision`: that of the commit; null if the attempt has needed none. */
   committed(revision: number | null): void {
     const { record } = this.#request;
-    if (this.#isRepetition) this.writtenAt = this.checks.get(record!.key)?.entry?.modRevision ?? revision;
+    if (this.isRepetition) this.writtenAt = this.checks.get(record!.key)?.entry?.modRevision ?? revision;
     else if (this.#hasOwnWrite && this.writes.size > 0) this.writtenAt = revision;
   }
 

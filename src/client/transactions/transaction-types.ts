@@ -77,6 +77,8 @@ export interface KitAttempt {
    * key itself. For a repetition, it is the revision of the first call, whatever that has written.
    */
   readonly writtenAt: number | null;
+  /** The attempt has found its record of `once`, so an earlier call has made the writes. */
+  readonly isRepetition: boolean;
   /**
    * Resolves with the text of a key, or null. Only its creation or deletion is a conflict. If
    * `isUnlikely`, a key that was not read yet is taken as missing, which the commit then checks.

@@ -160,7 +160,8 @@ export class Transactor {
     if (call.isAnswered) return;
     if (attempt.isObsolete) return this.#dispatch([call]);
     if (attempt.writes.size === 0) return answerCommitted(call, null);
-    const loser = this.#claims.loserOf(call.footprint);
+    // A signal may have a short deadline, which the call cannot see.
+    const loser = call.signal === undefined ? this.#claims.loserOf(call.footprint) : undefined;
     if (loser !== undefined && !this.#blockersOf(call).includes(loser)) {
       await this.#waitForLoser(call, loser);
       if (call.isAnswered) return;
@@ -198,9 +199,10 @@ export class Transactor {
     }
   }
 
-  /** A writer waits only once, and keeps its attempt, so the wait does not make it fail. */
+  /** A writer waits only once, keeps its attempt, and leaves itself time for further attempts. */
   #waitForLoser(call: Call, loser: Group): Promise<void> {
-    const ms = Math.min(MAX_WAIT_FOR_LOSER_MS, (call.deadline - this.#environment.now()) / 2);
+    const spareMs = (call.deadline - this.#environment.now()) / 2 - call.last!.stopwatch.ms;
+    const ms = Math.max(0, Math.min(MAX_WAIT_FOR_LOSER_MS, spareMs));
     return new Promise((resolve) => {
       const cancel = this.#environment.after(ms, resolve);
       loser.onEnd.push(cancel, resolve);
@@ -244,7 +246,8 @@ export class Transactor {
   #claim(group: Group, call: Call): void {
     this.#claims.claimWrites(group, call.footprint, this.#readsNumbers(call));
     if (isSlow(call)) this.#claims.claimSlowReads(group, call.footprint);
-    if (call.conflicts > 0) this.#claims.claimLostReads(group, call.footprint);
+    // A call that goes on losing although its own client waits has its rivals elsewhere.
+    if (call.conflicts > 0 && call.conflicts < CONFLICTS_IN_A_ROW) this.#claims.claimLostReads(group, call.footprint);
   }
 
   /** Commits a group, and dispatches the calls that are left. Never rejects. */

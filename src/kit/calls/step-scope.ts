@@ -23,6 +23,8 @@ export interface StepScope {
   waitsFor(call: Promise<unknown>): void;
   /** The function of the step has committed a transaction of this service. */
   wrote(write: StepWrite, service: string): void;
+  /** Gives the earlier and later writes of the step the field `needsSettle`. */
+  forbidRetry(): void;
 }
 
 /** The last transaction of `service.transact` that a step or undo has committed. */
@@ -31,7 +33,7 @@ export interface StepWrite {
   /** Idempotency key of the transaction, if its record is among the keys of the run's service. */
   readonly once?: string | undefined;
   /**
-   * A retry cannot restore the write. The step is inside another step, or it has started a run or
+   * A retry cannot restore the write. The step is inside another step, or may have started a run or
    * sent a message, which the database may bring back as well.
    */
   readonly needsSettle?: true;

@@ -70,9 +70,10 @@ export class ServiceTransactions {
     try {
       const result = await client.transactForKit(typeof work === 'function' ? call : work, options, keys.onceRecords);
       const once = keyOf(options);
+      // The first call of a repetition may have sent messages, or have had an older kind of record.
+      if (items.exist || last?.isRepetition === true) currentStep()?.forbidRetry();
       const revision = last?.writtenAt ?? null;
-      if (revision !== null)
-        currentStep()?.wrote({ revision, once, ...(items.exist && { needsSettle: true }) }, service);
+      if (revision !== null) currentStep()?.wrote({ revision, once }, service);
       if (once !== undefined) {
         noteTransaction();
         noteOnceKey(this.#context, 'transact', once);

@@ -434,6 +434,22 @@ describe('shared commits', () => {
     expect(longestMs).toBeLessThan(500);
   });
 
+  test('a sequence of writers waits only for the first attempts of a list that keeps losing', async () => {
+    const state = { isOver: false };
+    const rival = async (): Promise<void> => {
+      for (; !state.isOver; await sleep(30)) await other.put('inbox/other', 1);
+    };
+    const importing = async (): Promise<number> => {
+      await sleep(150);
+      for (const at of times(40, (each) => each)) await client.transact((tx) => tx.put(`inbox/${at}`, 1));
+      return cluster.now;
+    };
+    const began = cluster.now;
+    const job = client.transact(total(100), { timeout: '3s' }).finally(() => (state.isOver = true));
+    const [endedAt] = await all(importing(), job, rival());
+    expect((endedAt as number) - began).toBeLessThan(1000);
+  });
+
   test('a short timeout does not fail the other calls of its reads', async () => {
     await all(count(), other.put('warm', 1));
     cluster.nodes[0]!.clientDelayMs = () => 3;

@@ -38,7 +38,8 @@ export async function markCopy(context: KitContext, copy: Journal, present: Jour
     const isLost = await isWriteLost(context, present, write);
     // A restore may also have taken back the write of a retry.
     const { isRepeated, ...rest } = write;
-    if (isLost !== wasLost || isRepeated) copy.setWrite({ ...rest, ...(isLost && { isLost }) });
+    const isUndone = isRepeated && !present?.writes.some((each) => each.revision === write.revision);
+    if (isLost !== wasLost || isUndone) copy.setWrite({ ...rest, ...(isLost && { isLost }) });
   }
 }
 

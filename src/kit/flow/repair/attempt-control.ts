@@ -71,6 +71,9 @@ export class AttemptControl implements StepScope {
   backOff: OpenBackOff | null = null;
   /** Of all these attempts. Null if they have written nothing. */
   write: StepWrite | null = null;
+  /** Keys of `once` of all their writes; undefined for a write without one. */
+  onceKeys: Set<string | undefined> | null = null;
+  #needsSettle = false;
   readonly #environment: KitEnvironment;
   readonly #run: ControlledRun;
   readonly #isInner: boolean;
@@ -117,9 +120,20 @@ export class AttemptControl implements StepScope {
   wrote(write: StepWrite, service: string): void {
     const { revision, once } = write;
     const isKept = once !== undefined && once.length <= MAX_ONCE_LENGTH && service === this.#run.service;
-    const last = revision < (this.write?.revision ?? 0) ? this.write! : { revision, ...(isKept && { once }) };
-    const needsSettle = this.#isInner || (write.needsSettle ?? this.write?.needsSettle) === true;
-    this.write = { ...last, ...(needsSettle && { needsSettle }) };
+    const own = { revision, ...(isKept && { once }) };
+    const last = revision < (this.write?.revision ?? 0) ? this.write! : own;
+    (this.onceKeys ??= new Set()).add(own.once);
+    this.#needsSettle ||= this.#isInner || write.needsSettle === true;
+    this.#note(last);
+  }
+
+  forbidRetry(): void {
+    this.#needsSettle = true;
+    if (this.write !== null) this.#note(this.write);
+  }
+
+  #note(write: StepWrite): void {
+    this.write = { ...write, ...(this.#needsSettle && { needsSettle: true }) };
     this.#run.noteWrite({ ...this.write, step: this.name, ...(this.purpose === 'undo' && { isUndo: true }) });
   }
 

@@ -67,7 +67,7 @@ export class LostWrites implements LossFacts {
     return this.#marked.some((write) => this.#isRepeatable(write));
   }
 
-  /** Whether a settle of this step also settles its undo. A write that a retry has made needs it. */
+  /** Whether a settle of this step also settles its undo. Not if a retry has made the write. */
   skipsUndo(name: string): boolean {
     const { record, entries } = this.#run.journal;
     if (record.failure === undefined || (entries.get(name)?.undo ?? 'done') === 'done') return false;
@@ -81,7 +81,9 @@ export class LostWrites implements LossFacts {
   /** `run.tx` and the undos of children remember their successes, and would not be called again. */
   #isRepeatable({ step, isCarried, needsSettle }: RunWrite): boolean {
     if (this.hasEnded || isCarried === true || needsSettle === true) return false;
-    return this.#run.journal.entries.get(step)!.type === 'step';
+    const { type, undo, undoWrite } = this.#run.journal.entries.get(step)!;
+    // An earlier release does not record the write of an undo, which may be lost too.
+    return type === 'step' && (undo !== 'done' || undoWrite !== undefined);
   }
 
   /** Performs a retry. Called before the function of the flow. */
@@ -118,7 +120,10 @@ export class LostWrites implements LossFacts {
     if (outcome !== null && !run.hasLeft) {
       const { hangsSince: _, ...entry } = journal.entries.get(name)!;
       journal.set(name, entry);
-      const repeated = hasRepeated(fields, outcome) && { revision: outcome.write!.revision, isRepeated: true as const };
+      // A step that writes under new keys would take effect again with each retry.
+      const repeated = hasRepeated(fields, outcome)
+        ? { revision: outcome.write!.revision, isRepeated: true as const }
+        : outcome.write && { needsSettle: true as const };
       const kept = { ...fields.write!, ...repeated, problem: problem?.slice(0, MAX_PROBLEM) ?? '' };
       journal.setWrite({ ...(problem === null ? outcome.write! : kept), step: name });
     }
@@ -168,6 +173,6 @@ function problemOf(entry: JournalEntry, outcome: StepOutcome): string | null {
 }
 
 /** An earlier transaction of the step may have survived, so only the last one counts. */
-function hasRepeated(entry: JournalEntry, { write }: StepOutcome): boolean {
-  return write !== undefined && write.once === entry.write!.once;
+function hasRepeated(entry: JournalEntry, { onceKeys }: StepOutcome): boolean {
+  return onceKeys?.has(entry.write!.once) === true;
 }

@@ -194,6 +194,18 @@ describe('an open run', () => {
           shop.transact((tx) => (tx.send(WITHDRAW, 'w2', 'pay'), tx.add('wallet', -30)), { once: key }),
         ),
     ],
+    [
+      'has sent a message in a transaction of its own',
+      (run, shop) =>
+        run.step('debit', async ({ key }) => {
+          await add(shop, -30, key);
+          await shop.transact((tx) => tx.send(WITHDRAW, 'w2', 'pay'), { once: `${key}/send` });
+        }),
+    ],
+    [
+      'has found the record of an earlier attempt',
+      (run, shop) => run.step('debit', async () => (await add(shop, -30, 'fee'), await add(shop, -30, 'fee'))),
+    ],
     ['is inside a step', (run, shop) => run.step('outer', () => run.step('debit', ({ key }) => add(shop, -30, key)))],
   ])('needs a settle for a step that %s', async ([, code]) => {
     const { world, retry } = await restoredAfter(code);
@@ -232,6 +244,28 @@ describe('an open run', () => {
     await world.call((shop) => add(shop, -90));
     await retry();
     expect(await world.run()).toMatchObject(held('has not made its last transaction'));
+  });
+
+  test('continues if the repetition makes its transactions in another order', async () => {
+    const items = ['cup', 'tea'];
+    const { retry, books } = await restoredAfter((run, shop) =>
+      run.step('debit', async ({ key }) => {
+        for (const item of items) await add(shop, -15, `${key}/${item}`);
+      }),
+    );
+    items.reverse();
+    await retry();
+    expect(await books()).toEqual(['waiting', 70, 0]);
+  });
+
+  test('takes no second retry if the repetition has written under another key', async () => {
+    let attempts = 0;
+    const { retry, books } = await restoredAfter((run, shop) =>
+      run.step('debit', () => add(shop, -30, `attempt ${++attempts}`)),
+    );
+    await retry();
+    await expect(retry()).rejects.toThrow('Correct the keys by hand');
+    expect(await books()).toEqual(['held', 70, 0]);
   });
 
   test('is held although the snapshot has an older record of its key', async () => {

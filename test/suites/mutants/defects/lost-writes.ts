@@ -209,8 +209,8 @@ export const lostWrites = inArea('kit', [
     name: 'lost-write-counts-an-earlier-transaction',
     file: HOLD,
     about: 'A repetition must make the last transaction of its step.',
-    find: ' && write.once === entry.write!.once',
-    replace: '',
+    find: 'onceKeys?.has(entry.write!.once) === true',
+    replace: 'Boolean(onceKeys)',
   },
   {
     name: 'lost-write-trusts-an-older-record',
