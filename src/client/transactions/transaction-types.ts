@@ -29,7 +29,7 @@ export interface KeyTransaction {
    * safe integer, or an overflow, fails the transaction with ERR_INVALID_ARGUMENT.
    *
    * @example
-   * if (!(await tx.add('stock/cup', -1, { min: 0 }))) return { refused: 'sold out' };
+   * const isSold = await client.transact((tx) => tx.add('stock/cup', -1, { min: 0 }));
    */
   add(this: void, key: string, amount: number, bounds?: AddBounds): Promise<boolean>;
   /** Deletes a key at the commit. A missing key is no error. */

@@ -32,6 +32,22 @@ export const OF_CLIENT: readonly Race[] = [
     defect: ['${requestId}', '${caller}'],
   },
   {
+    sample: ['docs/coordinate/transactions.md', 'give the cup back'],
+    before: `const order = { id: caller, customer: 'ann', cents: 30 };
+      await client.put('stock/cup', '5');
+      await client.put('wallets/ann', '40')`,
+    state: "Promise.all(['stock/cup', 'wallets/ann', 'sales/today'].map(stored))",
+    expected: { effects: [], state: ['4', '10', '30'] },
+    defect: ["await tx.add('stock/cup', 1);", ''],
+  },
+  {
+    sample: ['docs/coordinate/transactions.md', 'Give a returned seat'],
+    before: "const event = 'e', ticket = { customer: caller }",
+    state: "Promise.all(['waiting/', 'tickets/'].map((prefix) => client.count({ prefix })))",
+    expected: { effects: [], state: [0, 2] },
+    defect: [/await tx\.list\((.*)\);/u, '(await client.list($1)).entries; await sleep(50);'],
+  },
+  {
     sample: ['docs/coordinate/transactions.md', 'pay your open orders'],
     before: `const customer = 'ann', id = caller;
       for (const old of ['a', 'b']) await client.put('open-orders/ann/' + old, 'true');
@@ -168,6 +184,15 @@ export const OF_KIT: readonly Race[] = [
     state: "stored('stock/cup')",
     expected: { effects: ['4', '4'], state: '5' },
     defect: ['${requestId}', '${caller}'],
+  },
+  {
+    sample: ['docs/coordinate/transactions.md', 'const refundAll'],
+    before: `const orders = service('orders'), event = 'e';
+      for (let at = 0; at < 60; at++) await client.put('tickets/e/' + at, '{"customer":"ann","cents":5}')`,
+    after: 'await sleep(10_000)',
+    state: "stored('wallets/ann')",
+    expected: { effects: [], state: '300' },
+    defect: ['count > 0;', 'count > 50;'],
   },
   {
     sample: ['docs/coordinate/transactions.md', 'a repeated webhook'],
