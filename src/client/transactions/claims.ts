@@ -7,7 +7,7 @@
  * lose again and again against the requests of its own process.
  */
 
-/** What the last attempt of a call has used. */
+/** Keys and prefixes that the last attempt of a call has used. */
 export interface Footprint {
   readonly reads: readonly string[];
   readonly prefixes: readonly string[];

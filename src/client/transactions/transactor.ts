@@ -11,7 +11,7 @@
  * Only a group without writes needs no commit. Invariant: the revision of its snapshot was chosen
  * after each of its calls began.
  *
- * Additions do not conflict, so they wait for no commit. Those that are ready together share one,
+ * Additions do not conflict, so they do not wait. Additions that are ready together share a commit,
  * and their functions need not run again.
  */
 import { MAX_TXN_OPERATIONS } from '../../api/limits.ts';
@@ -246,7 +246,7 @@ export class Transactor {
   #claim(group: Group, call: Call): void {
     this.#claims.claimWrites(group, call.footprint, this.#readsNumbers(call));
     if (isSlow(call)) this.#claims.claimSlowReads(group, call.footprint);
-    // A call that goes on losing although its own client waits has its rivals elsewhere.
+    // If a call keeps losing while its own client waits, other clients cause the conflicts.
     if (call.conflicts > 0 && call.conflicts < CONFLICTS_IN_A_ROW) this.#claims.claimLostReads(group, call.footprint);
   }
 

@@ -92,7 +92,7 @@ export interface RunFacts {
  * - `advanceInner`: like `advance`, only for the waits that open steps have called.
  * - `closeChildren`: waits for the open children, and cancels them if the run has failed.
  * - `replayAgain`: stores what the replay has found out, and calls the function anew.
- * - `reload`: stores the journal, and calls the function anew.
+ * - `reload`: stores the journal, and calls the function again.
  * - `hold`: stores the reason, and replays the run later.
  * - `cancel`: performs the due cancel.
  * - `giveUp`: stores the failure of the run, and then ends the steps that back off.
