@@ -20,7 +20,7 @@ export type { RunInfo, RunList } from './flow/record/run-list.ts';
 export type { SpanReader } from './flow/record/run-scan.ts';
 export { HELD } from './flow/records.ts';
 export { repairParked, repairRun } from './flow/repair/repair-calls.ts';
-export type { RepairClient } from './flow/repair/repair-calls.ts';
+export type { RepairClient, RepairCommit } from './flow/repair/repair-calls.ts';
 export type { Repair, RepairAction } from './flow/repair/repair-request.ts';
 export { refusalOf, unsettledSteps } from './flow/repair/repair-rules.ts';
 export { ServiceKeys, shardOf, SHARDS } from './keys.ts';

@@ -4,9 +4,15 @@ import { describe, expect, test } from 'vitest';
 import { showRun } from '../../cmd/output/run-output.ts';
 import { mostUrgent, problemsHeading, problemsText, readProblems } from '../../console/state/flow-problems.ts';
 import { parkedHeads } from '../../console/state/parked-events.ts';
+import { txnBody } from '../../console/state/repair-commit.ts';
 import { actionsOf, repairCommand, repairOf } from '../../console/state/repair-form.ts';
 import { errorParts } from '../../console/state/run-facts.ts';
 import { findRuns } from '../../console/state/run-search.ts';
+import { text } from '../../src/client/codec.ts';
+import { txnJson } from '../../src/client/transport/txn-wire.ts';
+import { txnRequest } from '../../src/client/txn.ts';
+import { repairParked, repairRun } from '../../src/kit/browser-tools.ts';
+import type { RepairClient, RepairCommit } from '../../src/kit/browser-tools.ts';
 import { describeFinishedRun, describeOpenRun } from '../../src/kit/flow/record/describe-run.ts';
 import type { FinishedRun, JournalEntry, RunRecord } from '../../src/kit/flow/records.ts';
 import { ServiceKeys } from '../../src/kit/keys.ts';
@@ -132,4 +138,27 @@ describe('repairs', () => {
       "kvorum kit cancel --reason 'by phone' -- orders checkout -7",
     );
   });
+});
+
+test('the console sends the commit of each repair as a client does', async () => {
+  const list = listOf({
+    ...openRun(orders, 'checkout', 'ä/1', { run: 'a' }),
+    [orders.finished('checkout', '2')]: { run: 'b', at: 1, error, steps: [], input: '😀' },
+  });
+  const commits: RepairCommit[] = [];
+  const client: RepairClient = {
+    list: (options) => list(options),
+    async get(key) {
+      const [entry] = (await list({ start: key, end: `${key}\0` })).entries;
+      return entry === undefined ? null : { value: entry.value, createRevision: 3, modRevision: 4 };
+    },
+    txn: (commit) => Promise.resolve({ succeeded: commits.push(commit) > 0 }),
+  };
+  const [service, settings] = ['orders/eu', { author: 'operator', waitMs: 0 }];
+  await repairRun(client, { service, flow: 'checkout', id: 'ä/1' }, { action: 'cancel' }, settings);
+  await repairRun(client, { service, flow: 'checkout', id: '2' }, { action: 'restart' }, settings);
+  await repairParked(client, { service, topic: 'sales', key: 'k', position: 1 }, 'drop', settings);
+  expect(commits).toHaveLength(3);
+  for (const commit of commits)
+    expect({ ...txnBody(commit), else: [] }).toEqual(txnJson(await txnRequest(commit, text)));
 });

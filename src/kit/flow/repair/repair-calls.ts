@@ -9,7 +9,7 @@ import { shardOfKey } from '../../../base/key-hash.ts';
 import { randomId } from '../../../base/random-id.ts';
 import { text } from '../../../client/codec.ts';
 import { createRevision, missing, modRevision } from '../../../client/txn.ts';
-import type { Guard, Operation } from '../../../client/txn.ts';
+import type { DeleteOperation, Guard, PutOperation } from '../../../client/txn.ts';
 import { KvorumError } from '../../../errors.ts';
 import { checkPart, ServiceKeys, shardOf } from '../../keys.ts';
 import { readRun, readWholeInput } from '../record/read-run.ts';
@@ -26,15 +26,16 @@ interface StoredEntry {
   readonly modRevision: number;
 }
 
-interface Commit {
-  readonly if: readonly Guard[];
-  readonly then: readonly Operation[];
+/** The console can send only text keys, comparisons of numbers, puts and deletions. */
+export interface RepairCommit {
+  readonly if: readonly Guard<never>[];
+  readonly then: readonly (PutOperation | DeleteOperation)[];
 }
 
 /** Part of a `Client` that repairs need. */
 export interface RepairClient extends RunReader {
   get(key: string): Promise<StoredEntry | null>;
-  txn(commit: Commit): Promise<{ readonly succeeded: boolean }>;
+  txn(commit: RepairCommit): Promise<{ readonly succeeded: boolean }>;
 }
 
 export interface RepairSettings {
@@ -195,7 +196,7 @@ async function restartCommit(
   run: ServiceRun,
   entry: StoredEntry,
   given: { readonly input: { readonly input: unknown } | null; readonly at: number },
-): Promise<Commit> {
+): Promise<RepairCommit> {
   const { service, flow, id } = run;
   const keys = new ServiceKeys(service);
   const finished = JSON.parse(entry.value) as FinishedRun;
@@ -250,11 +251,11 @@ async function isAnswered(
   return false;
 }
 
-export function putJson(key: string, value: RepairRequest | RunRecord): Operation {
+export function putJson(key: string, value: RepairRequest | RunRecord): PutOperation {
   return putText(key, JSON.stringify(value));
 }
 
 /** The client's `put` and `del` would bring their check of options into the console's script. */
-function putText(key: string, value: string): Operation {
+function putText(key: string, value: string): PutOperation {
   return { type: 'put', key, value, contentType: text.contentType };
 }
