@@ -7,16 +7,7 @@ import {
   type RestoredFacts,
   type StartFacts,
 } from '../../../src/node/startup/start-decision.ts';
-
-const BOTH = [false, true];
-
-/** Returns all combinations. The type demands a list for each fact. */
-function enumerate<T>(values: { readonly [K in keyof T]: readonly T[K][] }): T[] {
-  let all = [{}];
-  for (const [name, list] of Object.entries<readonly unknown[]>(values))
-    all = all.flatMap((facts) => list.map((value) => ({ ...facts, [name]: value })));
-  return all as T[];
-}
+import { BOTH, enumerate } from '../../support/enumerate.ts';
 
 const action = (facts: StartFacts): string => decideStart(facts).action;
 

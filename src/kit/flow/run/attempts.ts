@@ -10,6 +10,7 @@
  * nothing, and a failure is settled only if the function throws a NonRetryableError. Before the
  * undo of an unsettled step, undo.ts repeats the step with the same idempotency key until it is
  * settled (`untilSettled`). A strict service does so before the flow gets the error (`doubt`).
+ * attempt-verdict.ts decides which outcomes are settled, and which attempts are repeated.
  */
 import { Backoff } from '../../../base/backoff.ts';
 import type { Shard } from '../../../client/index.ts';
@@ -28,6 +29,8 @@ import { isDeclined, NonRetryableError } from '../../calls/non-retryable-error.t
 import type { KeyUse, StoredValue } from '../records.ts';
 import { CancelledError } from '../repair/cancelled-error.ts';
 import type { StepAttempt, StepContext } from '../types.ts';
+import { verdictOn } from './attempt-verdict.ts';
+import type { AttemptVerdict, FailureFacts, OpenRequestState } from './attempt-verdict.ts';
 import { withTimeout } from './attempt-timeout.ts';
 import type { Overruns } from './attempt-timeout.ts';
 
@@ -180,6 +183,8 @@ export type StepOutcome = ({ readonly value: StoredValue } | { readonly error: u
   readonly onRecorded?: () => void;
 };
 
+type CountedFailure = Pick<FailureFacts, 'isLast' | 'isRefused' | 'wasCertain'>;
+
 /**
  * Calls `work` until it succeeds or may not be repeated. Resolves with null if `stop` aborts first.
  */
@@ -203,10 +208,25 @@ export async function attempt(
   const isAborted = (): boolean =>
     signal.aborted && (reads.isSignalRead || options.isSignalUsed() || requests.hasUnanswered);
   const isKeyUsed = (): boolean => reads.isKeyRead || requests.hasSent;
-  const failure = (error: unknown, isSettled: boolean): AttemptResult => {
-    const isRuledOut = (isSettled || isDeclined(error)) && !(requests.isInconclusive && requests.hasThrown(error));
-    return { error, isSettled, isAborted: isAborted(), mayHaveEffect: isKeyUsed() && !isRuledOut };
-  };
+  const judgeFailure = (error: unknown, { isLast, isRefused, wasCertain }: CountedFailure): AttemptVerdict =>
+    verdictOn({
+      end: 'failure',
+      openRequests: stateOf(requests),
+      isKeyRead: reads.isKeyRead,
+      hasSent: requests.hasSent,
+      untilSettled,
+      isLast,
+      isRefused,
+      isDeclined: isDeclined(error),
+      isConflict: requests.isConflict(error),
+      isInconclusive: requests.isInconclusive && requests.hasThrown(error),
+      rulesOutEffect: requests.rulesOutEffect(error),
+      wasCertain,
+      isCertain: isCertain(),
+      hasOverrun: overruns.has(key),
+      isWatched: doubt !== undefined,
+      repair: control.isEnded ? (CancelledError.is(error) ? 'cut short' : 'ended') : 'none',
+    });
   const callWork = (given: StepAttempt, scope: StepScope, { trace, traceState }: Trace): Promise<unknown> =>
     requests.run(scope, () =>
       runInContext({ idempotencyKey: key, trace, traceState, signal: given.signal }, async () =>
@@ -244,7 +264,16 @@ export async function attempt(
     if (control.isEnded) {
       if (!(await requests.ended(environment))) isUncertain = true;
       const error = lastError ?? new Error('a repair has ended the attempts');
-      return failure(error, isCertain() && !requests.hasOpen());
+      const { isSettled, mayHaveEffect } = verdictOn({
+        end: 'repair',
+        openRequests: stateOf(requests),
+        isKeyRead: reads.isKeyRead,
+        hasSent: requests.hasSent,
+        isCertain: isCertain(),
+        isDeclined: isDeclined(error),
+        isInconclusive: requests.isInconclusive && requests.hasThrown(error),
+      });
+      return { error, isSettled, isAborted: isAborted(), mayHaveEffect };
     }
     const mayHaveEffect = doubt !== undefined && (doubt.isOpen || !isCertain() || requests.hasOpen());
     if (mayHaveEffect && doubt.isExpired && !(control.isRetried && doubt.isNamed)) {
@@ -276,9 +305,16 @@ export async function attempt(
       // The function may have caught the error of a request, or not have waited for its end.
       if (untilSettled) await requests.ended(environment);
       doubt?.countAttempt(isKeyUsed());
-      const isSettled = !requests.hasOpen();
-      if (isSettled || !untilSettled || ++successes >= MAX_SUCCESSES)
-        return { result, isSettled, isAborted: isAborted(), mayHaveEffect: isKeyUsed() };
+      const verdict = verdictOn({
+        end: 'success',
+        openRequests: stateOf(requests),
+        isKeyRead: reads.isKeyRead,
+        hasSent: requests.hasSent,
+        untilSettled,
+        isLast: ++successes >= MAX_SUCCESSES,
+      });
+      if (verdict.next === 'end')
+        return { result, isSettled: verdict.isSettled, isAborted: isAborted(), mayHaveEffect: verdict.mayHaveEffect };
       pauseMs = backoff.next();
     } catch (error) {
       if (KvorumError.is(error, 'ERR_SHARD_LOST')) {
@@ -306,20 +342,12 @@ export async function attempt(
       const isLast = (isAttempt && isSpent) || refusals >= MAX_REFUSALS || leftMs <= 0;
       // The requests that a timeout has aborted end within some turns of the event queue.
       if ((isRefused || isLast || error === timeoutError) && !(await requests.ended(environment))) isUncertain = true;
-      const isOpen = requests.isConflict(error) || (untilSettled && requests.hasOpen());
-      // A wait that a cancel has ended says nothing about the work before it, unlike a refusal.
-      const isCutShort = control.isEnded && CancelledError.is(error);
-      const hasOnlyWaited = wasCertain && !reads.isKeyRead && !requests.hasSent;
-      const isLastConflict = isLast && doubt === undefined;
-      const hasNoEffect = isRefused || isCertain() || requests.rulesOutEffect(error);
-      const isSettled = (isCutShort ? hasOnlyWaited : hasNoEffect) && !requests.hasOpen(isLastConflict);
-      let isEnd = isLast || (isRefused && !isOpen);
-      if (isEnd && doubt !== undefined && !control.isEnded && (!isSettled || overruns.has(key))) {
-        doubt.isOpen = true;
-        isEnd = false;
-      }
+      const verdict = judgeFailure(error, { isLast, isRefused, wasCertain });
+      const isEnd = verdict.next === 'end';
+      if (verdict.next === 'doubt') doubt!.isOpen = true;
       onFailure?.({ error, attempts, countedAttempts, isAttempt, isLast: isEnd, retryAfterMs: askedMs, pauseMs });
-      if (isEnd) return failure(error, isSettled);
+      if (isEnd)
+        return { error, isSettled: verdict.isSettled, isAborted: isAborted(), mayHaveEffect: verdict.mayHaveEffect };
     } finally {
       if (isLateRepetition && isKeyUsed()) options.onOldKey();
     }
@@ -334,6 +362,11 @@ export async function attempt(
     await control.pause(pauseMs, stop);
   }
   return null;
+}
+
+function stateOf(requests: OpenRequests): OpenRequestState {
+  if (!requests.hasOpen()) return 'none';
+  return requests.hasOpen(true) ? 'unknown' : 'conflicts';
 }
 
 /** Reads the clock itself: after a pause of the process, the signal of the shard comes too late. */

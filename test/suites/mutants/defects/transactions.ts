@@ -198,9 +198,9 @@ export const transactions = inArea('transactions', [
   },
   {
     name: 'transact-leaves-a-step-in-doubt',
-    file: 'src/kit/flow/run/attempts.ts',
+    file: 'src/kit/flow/run/attempt-verdict.ts',
     about: 'A transaction that throws shows that its step has had no effect.',
-    find: ' || requests.rulesOutEffect(error)',
+    find: ' || facts.rulesOutEffect',
     replace: '',
   },
   {
