@@ -6,6 +6,7 @@
 import { warn } from '../../base/warning.ts';
 
 let hasWarned = false;
+let hasWarnedOfFields = false;
 
 /** Text of a number, a flag, or an object that has a text of its own, such as an ObjectId. */
 export function asText<T>(value: T): T | string {
@@ -55,6 +56,16 @@ export function warnOfMissingKey(problem: string): void {
   hasWarned = true;
 }
 
+/** 0.8.0 has dropped all other fields, and a `ttl` meant as seconds would end a record early. */
+function withTextKey({ key, request, ...others }: Readonly<Record<string, unknown>>): object {
+  const ignored = Object.keys(others).filter((name) => others[name] !== undefined);
+  if (ignored.length > 0 && !hasWarnedOfFields) {
+    hasWarnedOfFields = true;
+    warn(`once.key is not a string, so once.${ignored[0]} is ignored: convert the key with String()`);
+  }
+  return { key: asText(key), ...(request !== undefined && { request }) };
+}
+
 /** Converts the loose values among the options, and hides those that are not in `known`. */
 export function convertOptions(options: Readonly<Record<string, unknown>>, known: object): object {
   let changes: Record<string, unknown> | undefined;
@@ -70,7 +81,7 @@ export function convertOptions(options: Readonly<Record<string, unknown>>, known
     warnOfMissingKey('once.key is null');
     (changes ??= {})['once'] = undefined;
   } else if (typeof key !== 'boolean' && asText(key) !== key) {
-    (changes ??= {})['once'] = { ...(once as object), key: asText(key) };
+    (changes ??= {})['once'] = withTextKey(once as Readonly<Record<string, unknown>>);
   } else if (isOnceKey(once) && (known as { readonly once?: unknown }).once === 1) {
     // `transact` has further fields in `once`, and reads a string itself, without this slow copy.
     (changes ??= {})['once'] = { key: once };

@@ -23,7 +23,7 @@ export function checkType(name: string, value: unknown, type: string): void {
 }
 
 /** A missing header may be the empty string, and a number may be a flag, so neither is a key. */
-function onceOf(once: CallOptions['once']): { readonly key: string } | false | undefined {
+export function onceOf(once: CallOptions['once']): { readonly key: string } | false | undefined {
   if (once === undefined || once === false || typeof once === 'object') return once;
   if (isOnceKey(once)) return { key: once };
   warnOfMissingKey('once is not a string of 1 to 255 characters');

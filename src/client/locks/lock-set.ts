@@ -7,7 +7,7 @@
  */
 import { MAX_WAIT_MS } from '../../api/call-table/client-limits.ts';
 import { durationMs } from '../../base/duration-option.ts';
-import { runOptions } from '../calls/run-options.ts';
+import { onceOf } from '../calls/run-options.ts';
 import { invalidOption } from '../../errors.ts';
 import type { ClientContext } from '../client-context.ts';
 import { HoldHandle } from './hold.ts';
@@ -30,7 +30,8 @@ export async function acquireSet(
   if (sorted.length === 0 || sorted.length > MAX_NAMES || sorted.some((name) => typeof name !== 'string')) {
     throw invalidOption('names', `must be a list of 1 to ${MAX_NAMES} strings`);
   }
-  const { signal, once } = runOptions(options);
+  const { signal } = options;
+  const once = onceOf(options.once);
   const waitMs = durationMs('wait', options.wait ?? 0, { endless: true });
   const timeoutMs = durationMs('timeout', options.timeout ?? context.caller.options.timeoutMs);
   const until = context.now() + waitMs;

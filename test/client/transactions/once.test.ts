@@ -32,6 +32,10 @@ describe('a string', () => {
     }
   });
 
+  test('a lock of several names still takes null as its timeout', async () => {
+    expect(await all(shop.client.lock(['a', 'b'], { timeout: null as never }))).toMatchObject([{ locks: [{}, {}] }]);
+  });
+
   test('protects a call of an embedded node', async () => {
     const adding = (): Promise<unknown> =>
       shop.cluster.nodes[0]!.call(({ counters }) => counters.add('revenue', 1290, { once: 'order-42' }));
@@ -60,6 +64,16 @@ describe('request', () => {
       expect(results).toEqual([-30, -30, 'ERR_IDEMPOTENCY_MISMATCH', -30]);
     }
     expect(await shop.stored(`once/${key}`)).toEqual({ result: -30, request: '94eefad1691d05c1' });
+  });
+
+  test('a key that is no string ignores a ttl, as in 0.8.0, and causes a warning', async () => {
+    const payOnce = (): Promise<number> => shop.client.transact(debit, { once: { key: 42 as never, ttl: 3600 } });
+    await shop.all(payOnce());
+    await shop.cluster.advance('20s');
+    expect([await shop.all(payOnce()), shop.warnings]).toEqual([
+      [-30],
+      [expect.stringContaining('once.ttl is ignored')],
+    ]);
   });
 
   test('a record without a request fits each repetition', async () => {
