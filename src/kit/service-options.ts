@@ -81,9 +81,9 @@ export interface ServiceOptions<Db = unknown> {
    */
   readonly keepRuns?: Duration | undefined;
   /**
-   * True: where the kit may repeat or lose an effect, the run stops. Default false: it goes on.
-   * Either way, `kvorum_kit_doubts_total` counts the doubt, and the process gets a warning, once
-   * for each flow and code. `strict` also makes `onBug: 'hold'` the default.
+   * `'exact'` or true: where the kit may repeat or lose an effect, the run stops. Default false: it
+   * goes on. Either way, `kvorum_kit_doubts_total` counts the doubt, and the process gets a
+   * warning, once for each flow and code. `strict` also makes `onBug: 'hold'` the default.
    *
    * - KVORUM_UNKNOWN_OUTCOME: a step with an undo or `irreversible` has run out of attempts, and
    *   may have taken effect. The run is stuck. If the step does not use its key, the run waits for
@@ -99,13 +99,20 @@ export interface ServiceOptions<Db = unknown> {
    *   has begun without `strict`.
    * - KVORUM_UNREAD_MESSAGE: a restore has brought back a run that ended more than `keepRuns` ago,
    *   and it has messages that it may not have read. `onError` gets their names.
-   * - KVORUM_OLD_KEY: a step was repeated with its key more than 23 hours after its start, or after
-   *   a longer `retryFor`. As an exception, even a strict run does not stop for this if the step
-   *   has neither an undo nor `irreversible`, or waits for a run or message.
    *
-   * The second, third and fifth need a database, and `keepRuns` above 0.
+   * The second, third and fifth need a database, and `keepRuns` above 0. Only `'exact'` also stops
+   * the run in these cases:
+   *
+   * - KVORUM_GUESSED_ORDER: a replay does not repeat the order of the journal within 10 s. The run
+   *   is held, also if it leaves out an elapsed sleep.
+   * - KVORUM_OLD_KEY: a step would be repeated more than 23 hours after its start, or after a
+   *   longer `retryFor`. The run waits for an operator. With true, it does so only if the step has
+   *   an undo or `irreversible`, and waits for no run or message.
+   * - KVORUM_REUSED_KEY: a step gives its key to a second transaction. That call throws
+   *   ERR_IDEMPOTENCY_MISMATCH, and the run is held.
+   * - A step without a key has used up `attempts: 1`, and has a `maxPause`.
    */
-  readonly strict?: boolean | undefined;
+  readonly strict?: boolean | 'exact' | undefined;
   /** Default of the option `onBug` of all flows. */
   readonly onBug?: FlowOptions['onBug'];
   /**
@@ -222,7 +229,8 @@ export function checkServiceOptions(options: ServiceOptions): void {
   checkOptions('service', options, SERVICE_OPTIONS);
   checkOptions('service', options.connect ?? {}, CONNECT_OPTIONS, 'connect');
   const { db, onBug = 'fail', publishes, strict = false, tracer } = options;
-  if (typeof strict !== 'boolean') throw invalidOption('strict', 'must be true or false');
+  if (typeof strict !== 'boolean' && strict !== 'exact')
+    throw invalidOption('strict', "must be true, false or 'exact'");
   if (onBug !== 'fail' && onBug !== 'hold') throw invalidOption('onBug', "must be 'fail' or 'hold'");
   if (tracer !== undefined && typeof (tracer as Partial<ActiveTracer> | null)?.startActiveSpan !== 'function') {
     throw invalidOption('tracer', "must be a Tracer of OpenTelemetry, such as trace.getTracer('orders')");

@@ -145,7 +145,7 @@ export class ServiceParts {
       service: this.#service,
       environment: this.#clock.environment,
       database: this.#options.db ?? null,
-      isStrict: this.#options.strict === true,
+      isStrict: (this.#options.strict ?? false) !== false,
       keys: new ServiceKeys(this.#service, isCell),
       cell: isCell ? { index, count, contextOf: (key) => this.cellOf(key).context } : undefined,
       get client() {

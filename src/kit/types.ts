@@ -127,6 +127,8 @@ export type OutgoingItem =
       readonly input: unknown;
       /** Version of the flow in the instance that has made the transaction. */
       readonly startVersion?: number | undefined;
+      /** Time of the transaction. Absent if the instance has never read the cluster's clock. */
+      readonly acceptedAt?: number | undefined;
       /** W3C trace context of the transaction. */
       readonly trace?: string | undefined;
       readonly traceState?: string | undefined;

@@ -41,6 +41,10 @@ export class OpenRequests {
   noEffect: { readonly error: unknown } | null = null;
   /** A transaction of the step may have been committed. */
   hasTransacted = false;
+  /** The run is exact, so a second transaction with the key of the step throws. */
+  refusesReusedKey = false;
+  /** Error of such a transaction in the current attempt. */
+  reusedKey: Error | null = null;
 
   constructor(isRepetition: boolean, isStrict = false) {
     this.#isStrict = isStrict;
@@ -135,6 +139,21 @@ export function noteNoEffect(error: unknown): void {
 export function noteTransaction(): void {
   const requests = storage.getStore()?.requests;
   if (requests !== undefined) requests.hasTransacted = true;
+}
+
+/** Throws if the running step belongs to an exact run. Its second transaction has had no effect. */
+export function refuseReusedKey(step: string): void {
+  const requests = storage.getStore()?.requests;
+  if (requests?.refusesReusedKey !== true) return;
+  const message =
+    `the step ${step} has given its idempotency key to a second transaction, which has had no effect. ` +
+    'The first transaction has taken effect, so keep its key, and give each further one a key of its own';
+  requests.reusedKey = new KvorumError('ERR_IDEMPOTENCY_MISMATCH', message, { details: { step } });
+  throw requests.reusedKey;
+}
+
+export function isReusedKey(error: unknown): boolean {
+  return KvorumError.is(error, 'ERR_IDEMPOTENCY_MISMATCH') && 'step' in error.details;
 }
 
 /** Returns null unless the function of a step or undo is the caller. */

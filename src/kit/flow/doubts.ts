@@ -5,7 +5,7 @@
  * The report is a warning and a metric. A program may page or exit in `onError`.
  */
 import { currentContext } from '../calls/call-context.ts';
-import { currentStep } from '../calls/open-requests.ts';
+import { currentStep, refuseReusedKey } from '../calls/open-requests.ts';
 import type { KitContext } from '../types.ts';
 import type { RunName } from './record/describe-run.ts';
 
@@ -17,6 +17,10 @@ const REUSED_KEY_REMEDY =
   'That transaction has had no effect, and has returned the result of the first. Unless it is a retry, ' +
   'give each transaction a key of its own, for example once: `${key}/${item}`';
 
+export const GUESSED_ORDER =
+  'The function has stood still for 10 s, because the code has changed or awaits a slow promise. A race may have ' +
+  "got another winner. With strict: 'exact', the run is held instead";
+
 const CAUSES = {
   unknown_outcome: {
     fact: 'has no result, but may have taken effect',
@@ -26,7 +30,7 @@ const CAUSES = {
   old_key: {
     fact: 'was repeated more than 23 hours after it began',
     risk: OLD_KEY_RISK,
-    stop: `${OLD_KEY_RISK}. Only ${OLD_KEY_GUARD}`,
+    stop: `${OLD_KEY_RISK}. Only ${OLD_KEY_GUARD}. With strict: 'exact', every step does`,
     remedy: OLD_KEY_GUARD,
   },
   repeated_id: {
@@ -54,6 +58,11 @@ const CAUSES = {
     risk: REUSED_KEY_REMEDY,
     stop: REUSED_KEY_REMEDY,
   },
+  guessed_order: {
+    fact: 'is in the journal, and the replay has gone on without it',
+    risk: GUESSED_ORDER,
+    stop: GUESSED_ORDER,
+  },
   unread_message: {
     fact: 'has ended before, and its record does not tell which messages it has read',
     risk: 'Its messages are deleted, and one may have come after that end',
@@ -75,6 +84,7 @@ export const KEYLESS_EFFECT =
   'It has used no idempotency key, yet it is repeated before its undo, and may then take effect again. ' +
   'Pass its key to the receiver. With strict: true, the run waits for an operator instead';
 
+export type DoubtCause = keyof typeof CAUSES;
 export const DOUBT_CAUSES = Object.keys(CAUSES);
 
 /** Counter of a service, which its cells share → causes and flows that have had their warning. */
@@ -85,12 +95,12 @@ const onceKeys = new WeakMap<object, Set<string>>();
 /** `call`: the step or sleep that is in doubt, unless that is the whole run. */
 export function reportDoubt(
   context: KitContext,
-  cause: keyof typeof CAUSES,
-  { flow, id }: RunName,
+  cause: DoubtCause,
+  { flow, id, isStrict = context.isStrict }: RunName & { readonly isStrict?: boolean | undefined },
   call?: string,
   ownSequel = '',
 ): void {
-  const { environment, isStrict, metrics, service } = context;
+  const { environment, metrics, service } = context;
   metrics.doubts.inc({ flow, cause });
   if (environment.onDoubt !== undefined) return environment.onDoubt(cause, id);
   const { fact, risk, stop, remedy } = { remedy: 'the service stops there', ...CAUSES[cause] };
@@ -102,7 +112,8 @@ export function reportDoubt(
 
 /**
  * Notes that a transaction with this `once` has succeeded, and warns if the running attempt of a
- * step or handler has used that key before. `call`: each call has records of its own.
+ * step or handler has used that key before. Throws in a step of an exact run. `call`: each call has
+ * records of its own.
  */
 export function noteOnceKey(context: KitContext, call: 'transact' | 'tx', key: string): void {
   const attempt = currentContext();
@@ -111,20 +122,16 @@ export function noteOnceKey(context: KitContext, call: 'transact' | 'tx', key: s
   const name = `${call} ${context.service} ${key}`;
   if (!used.has(name)) return void onceKeys.set(attempt, used.add(name));
   const step = currentStep();
-  if (step !== null)
-    return reportDoubt(
-      context,
-      'reused_key',
-      step.caller,
-      `the step ${decodeURIComponent(step.name)}`,
-      REUSED_KEY_REMEDY,
-    );
+  if (step !== null) {
+    reportDoubt(context, 'reused_key', step.caller, `the step ${decodeURIComponent(step.name)}`, REUSED_KEY_REMEDY);
+    return refuseReusedKey(decodeURIComponent(step.name));
+  }
   const subject = `the handler with the key ${JSON.stringify(attempt.idempotencyKey)}`;
   const message = `service ${context.service}: ${subject} ${CAUSES.reused_key.fact}. ${REUSED_KEY_REMEDY}`;
   warnOnce(context, 'reused_key', '', message);
 }
 
-function warnOnce({ metrics }: KitContext, cause: keyof typeof CAUSES, place: string, message: string): void {
+function warnOnce({ metrics }: KitContext, cause: DoubtCause, place: string, message: string): void {
   const warned = warnings.get(metrics.doubts) ?? new Set();
   if (warned.has(`${cause} ${place}`)) return;
   warnings.set(metrics.doubts, warned.add(`${cause} ${place}`));

@@ -34,6 +34,7 @@ export interface RunStart {
    */
   readonly mayRepeat?: boolean | undefined;
   readonly firstSentAt?: number | undefined;
+  readonly acceptedAt?: number | undefined;
   readonly startVersion?: number | undefined;
   /** Ends the wait for the commit. */
   readonly signal?: AbortSignal | undefined;
@@ -67,7 +68,7 @@ export function startWrite(
   start: RunStart,
   given?: string,
 ): FlowItemWrite {
-  const { flow, id, input, isAwaited = false, caller, firstSentAt, startVersion } = start;
+  const { flow, id, input, isAwaited = false, caller, firstSentAt, acceptedAt, startVersion } = start;
   const { mayRepeat = currentContext().idempotencyKey !== undefined && currentStep()?.mayBeRestored !== false } = start;
   const key = keys.run(checkPart('flow', flow), checkPart('id', id));
   const run = given ?? newRunId(environment, key);
@@ -77,6 +78,7 @@ export function startWrite(
     format: RUN_FORMAT,
     input: asJson('input', input),
     at,
+    ...(acceptedAt !== undefined && { acceptedAt: Math.min(acceptedAt, at) }),
     ...(isAwaited && { awaited: instance?.name ?? '' }),
     ...(caller !== undefined && { caller }),
     ...traceOf(start.trace === undefined ? currentContext() : start),

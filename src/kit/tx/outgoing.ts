@@ -33,6 +33,8 @@ export interface Envelope {
   readonly dialect: Database['dialect'];
   /** Time of the transaction, in milliseconds since 1970. */
   readonly at: number;
+  /** `at` is the time of the cluster. The clock of a machine may be days off. */
+  readonly isClockSet?: boolean;
   readonly trace: Trace;
   readonly tracer?: ActiveTracer | undefined;
 }
@@ -100,7 +102,15 @@ export class OutgoingTransaction implements Transaction {
 
   start<Input>(flow: StartableFlow<Input>, id: string, input: Input): void {
     const name = nameOfFlow(flow, this.#envelope.service);
-    this.#add({ type: 'start', flow: name, id: checkPart('id', id), input, startVersion: versionOfFlow(flow) });
+    const acceptedAt = this.#envelope.isClockSet === true ? this.#envelope.at : undefined;
+    this.#add({
+      type: 'start',
+      flow: name,
+      id: checkPart('id', id),
+      input,
+      startVersion: versionOfFlow(flow),
+      acceptedAt,
+    });
   }
 
   send(flow: StartableFlow<unknown>, id: string, message: string, data: unknown = null): void {

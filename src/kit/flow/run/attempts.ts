@@ -131,6 +131,10 @@ export interface AttemptOptions {
   readonly untilSettled?: boolean | undefined;
   /** If present, a failure ends the attempts only if it is settled. */
   readonly doubt?: OutcomeDoubt | undefined;
+  /** Stops the repetitions of a step without `doubt` once its key is too old. */
+  readonly keyGuard?: OutcomeDoubt | undefined;
+  /** See `ServiceOptions.strict`. */
+  readonly isExact: boolean;
   /** Whether the step began so long ago that its provider may have forgotten the key. */
   readonly isKeyOld: () => boolean;
   /** Called after an attempt with such a key, if an earlier attempt may have taken effect. */
@@ -193,13 +197,14 @@ export async function attempt(
   options: AttemptOptions,
 ): Promise<AttemptResult | null> {
   const { context, shard, stop, span, onFailure, isRepetition, control, overruns } = options;
-  const { untilSuccess = false, untilSettled = false, doubt } = options;
+  const { untilSuccess = false, untilSettled = false, doubt, keyGuard: guard = doubt } = options;
   const { key, signal } = options.attempt;
   const { environment } = context;
   const { timeoutMs, maxPauseMs = BACKOFF.maxMs, retryForMs = Infinity } = options.limits ?? {};
   const backoff = new Backoff(environment, { baseMs: BACKOFF.baseMs, maxMs: maxPauseMs });
   const wait = new Backoff(environment, { baseMs: WAIT.baseMs, maxMs: Math.min(WAIT.maxMs, maxPauseMs) });
   const requests = new OpenRequests(isRepetition, doubt !== undefined);
+  requests.refusesReusedKey = options.isExact;
   /** An attempt may take effect later in a way that `requests` does not show. */
   let isUncertain = isRepetition;
   const reads = { isKeyRead: false, isSignalRead: false };
@@ -275,11 +280,11 @@ export async function attempt(
       });
       return { error, isSettled, isAborted: isAborted(), mayHaveEffect };
     }
-    const mayHaveEffect = doubt !== undefined && (doubt.isOpen || !isCertain() || requests.hasOpen());
-    if (mayHaveEffect && doubt.isExpired && !(control.isRetried && doubt.isNamed)) {
+    const mayHaveEffect = guard !== undefined && (guard.isOpen || !isCertain() || requests.hasOpen());
+    if (mayHaveEffect && guard.isExpired && !(control.isRetried && guard.isNamed)) {
       if (control.hasLeft) return null;
       control.isRetried = false;
-      doubt.show();
+      guard.show();
       control.backOff = { endsAt: environment.now() + OPERATOR_MS, store: () => undefined };
       await control.pause(OPERATOR_MS, stop);
       continue;
@@ -298,10 +303,12 @@ export async function attempt(
     // Earlier attempts cannot take effect any more.
     const wasCertain = isCertain();
     // An expired doubt allows only the attempt of an operator, who was told to ask the provider.
-    const isLateRepetition = (!wasCertain || requests.hasOpen()) && options.isKeyOld() && doubt?.isExpired !== true;
+    const isLateRepetition = (!wasCertain || requests.hasOpen()) && options.isKeyOld() && guard?.isExpired !== true;
     control.attemptBegins();
     try {
       const result = await call(earlier + attempts + 1);
+      // The function may have caught that error.
+      if (requests.reusedKey !== null) throw requests.reusedKey;
       // The function may have caught the error of a request, or not have waited for its end.
       if (untilSettled) await requests.ended(environment);
       doubt?.countAttempt(isKeyUsed());
@@ -322,6 +329,11 @@ export async function attempt(
         shard.release();
         return null;
       }
+      const { reusedKey } = requests;
+      requests.reusedKey = null;
+      // No further attempt can correct the code. An undo has no other way than to go on.
+      if (reusedKey !== null && !untilSuccess && !untilSettled)
+        return { error: reusedKey, isSettled: false, isAborted: isAborted(), mayHaveEffect: true };
       lastError = error;
       if (!requests.hasThrown(error)) isUncertain = true;
       const isRefused = (NonRetryableError.is(error) || (doubt !== undefined && isDeclined(error))) && !untilSuccess;

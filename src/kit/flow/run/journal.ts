@@ -462,7 +462,7 @@ export class Journal {
     const writes = this.#writes?.get(name);
     const entry = writes === undefined ? given : { ...given, ...writes };
     const value = JSON.stringify(entry);
-    const bytes = bytesOf(value) - (this.#sizes.get(name) ?? 0);
+    const bytes = bytesOf(value) - uncountedBytes(entry) - (this.#sizes.get(name) ?? 0);
     // Entries without a result are small, and an error must always have room. An undo stores its
     // step again, with the same result.
     const before = this.entries.get(name);
@@ -669,7 +669,7 @@ export class Journal {
     const entry = parseEntry(value);
     this.entries.set(name, entry);
     this.#notice(entry);
-    this.#resize(name, bytesOf(value));
+    this.#resize(name, bytesOf(value) - uncountedBytes(entry));
     this.#lastOrder = Math.max(this.#lastOrder, entry.order ?? 0);
     this.#lastStarted = Math.max(this.#lastStarted, entry.started ?? 0);
     if (entry.message !== undefined) this.#taken.add(entry.message);
@@ -752,4 +752,10 @@ async function readAroundMessages(client: Client, key: string): ReturnType<typeo
     readAll(client, { start: `${key}m0`, end: key + CHILDREN_PART }),
   ]);
   return { revision: Math.min(before.revision, after.revision), entries: [...before.entries, ...after.entries] };
+}
+
+/** These fields do not count towards the limit of a run, since a run of 0.8.0 may just fit it. */
+function uncountedBytes({ write, undoWrite, follows, givenAfter }: JournalEntry): number {
+  if ((write ?? undoWrite ?? follows ?? givenAfter) === undefined) return 0;
+  return bytesOf(JSON.stringify({ write, undoWrite, follows, givenAfter })) - 1;
 }

@@ -3,7 +3,6 @@ import { KvorumError } from '../../../errors.ts';
 import type { SpanOptions } from '../../calls/spans.ts';
 import type { KitEnvironment } from '../../types.ts';
 import { NonRetryableError } from '../../calls/non-retryable-error.ts';
-import { reportDoubt } from '../doubts.ts';
 import { resultName, storedValue } from '../records.ts';
 import type { StoredBackOff } from '../records.ts';
 import type { Activity, AttemptControl } from '../repair/attempt-control.ts';
@@ -12,7 +11,7 @@ import { storedError } from '../stored-error.ts';
 import { attempt } from './attempts.ts';
 import type { AttemptResult, FailedAttempt, StepOutcome } from './attempts.ts';
 import { pauseAfterLosses } from './lost-owners.ts';
-import type { DeclaredFlow, DeclaredStep, RunAttemptOptions, Resident, RunOwner } from './run-types.ts';
+import type { DeclaredFlow, DeclaredStep, FailedRun, RunAttemptOptions, Resident, RunOwner } from './run-types.ts';
 import type { Stall } from './stall-watch.ts';
 import { keyLifetimeMs, startOfStep } from './step-doubt.ts';
 import { stepKey } from './step-key.ts';
@@ -21,7 +20,7 @@ import type { KeyedRun } from './step-key.ts';
 /** Time after which operators see that an attempt is still under way. */
 const HANG_MS = 60_000;
 
-interface AttemptedRun extends KeyedRun {
+interface AttemptedRun extends KeyedRun, Pick<FailedRun, 'isExact' | 'reportDoubt'> {
   readonly flow: DeclaredFlow;
   readonly resident: Pick<Resident, 'wasEvicted'>;
   readonly repairs: RunRepairs;
@@ -174,11 +173,12 @@ export class RunAttempts {
       untilSuccess: given.untilSuccess,
       untilSettled: given.untilSettled,
       doubt,
+      keyGuard: given.keyGuard,
+      isExact: run.isExact,
       isKeyOld: () =>
         hasKeyAge &&
         environment.wallNow() - startOfStep(run.journal, name, ownStart) >= keyLifetimeMs(given.limits?.retryForMs),
-      onOldKey: () =>
-        reportDoubt(context, 'old_key', { flow: run.flow.name, id: run.id }, `the step ${decodeURIComponent(name)}`),
+      onOldKey: () => run.reportDoubt('old_key', `the step ${decodeURIComponent(name)}`),
       beginsAfterStop: given.beginsAfterStop,
       attempt: { key, signal: shard.signal },
       attempts: Math.max(1, given.attempts - earlier.failures),

@@ -47,11 +47,17 @@ export class RunClock {
     if (this.#inner?.has(name) !== true) this.#given.push(name);
   }
 
-  /** `wallMs`: the present time of the cluster. */
-  read(wallMs: number): number {
+  /** Returns the time before the first result. `wallMs`: the present time of the cluster. */
+  start(wallMs: number): number {
     const { entries, record } = this.#journal;
     const clockAt = record.clockAt ?? Math.min(wallMs, ...[...entries.values()].flatMap(({ at }) => at ?? []));
     if (record.clockAt === undefined) this.#journal.startClock(clockAt);
+    return clockAt;
+  }
+
+  read(wallMs: number): number {
+    const { entries } = this.#journal;
+    const clockAt = this.start(wallMs);
     this.#order.isStrict = true;
     // The entry of a new result follows its turn.
     this.#given = this.#given.filter((name) => {

@@ -75,6 +75,10 @@ export class RunHandle implements Run {
     return this.#live.signal;
   }
 
+  get acceptedAt(): number {
+    return this.#live.acceptedAt;
+  }
+
   /** Steps and waits whose outcome the flow does not use so far. */
   get ignored(): readonly CallPromise<unknown>[] {
     return this.#promises.filter(({ isObserved }) => !isObserved);

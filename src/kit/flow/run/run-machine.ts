@@ -48,6 +48,8 @@ export interface ReplayFacts {
   readonly isMisled: boolean;
   /** Why an incomplete replay cannot continue. Null while it may. */
   readonly mismatch: string | null;
+  /** See `ServiceOptions.strict`. Such a replay can also have a mismatch beside an open wait. */
+  readonly isExact: boolean;
 }
 
 /** See lost-writes.ts. */
@@ -88,7 +90,8 @@ export interface RunFacts {
 /**
  * - `advance`: ends the waits whose message or time has come, and stores the journal.
  * - `advanceAdded`: like `advance`, for waits with `added: 'run'` during a replay. The run keeps a
- *   due timer, since the next owner may have code without these waits.
+ *   due timer, since the next owner may have code without these waits. With `holdReason`, the run
+ *   is held until the end of a wait lets its replay continue.
  * - `advanceInner`: like `advance`, only for the waits that open steps have called.
  * - `closeChildren`: waits for the open children, and cancels them if the run has failed.
  * - `replayAgain`: stores what the replay has found out, and calls the function anew.
@@ -101,7 +104,8 @@ export interface RunFacts {
  * - `handOver`: stores the journal and leaves.
  */
 export type RunEffect =
-  | { readonly type: 'advance' | 'advanceAdded' | 'advanceInner' | 'closeChildren' | 'replayAgain' | 'reload' }
+  | { readonly type: 'advance' | 'advanceInner' | 'closeChildren' | 'replayAgain' | 'reload' }
+  | { readonly type: 'advanceAdded'; readonly holdReason?: string }
   | { readonly type: 'cancel' | 'giveUp' | 'conclude' | 'undo' | 'stick' | 'handOver' }
   | { readonly type: 'hold'; readonly reason: string };
 
@@ -190,11 +194,15 @@ export class RunMachine {
   }
 
   #replay({ replay, hasOpenStep, hasOpenWait }: RunFacts): RunEffect | null {
-    if (hasOpenWait) {
-      this.#phase = 'replaying';
-      return { type: 'advanceAdded' };
+    const reason = hasOpenStep ? null : replay.mismatch;
+    if (!hasOpenWait) return reason === null ? null : this.#hold(reason);
+    if (replay.isExact && reason !== null) {
+      this.#phase = 'held';
+      return { type: 'advanceAdded', holdReason: reason };
     }
-    return replay.mismatch === null || hasOpenStep ? null : this.#hold(replay.mismatch);
+    // Each load of a held run needs 10 s to find its mismatch again.
+    if (!replay.isExact || replay.isStill) this.#phase = 'replaying';
+    return { type: 'advanceAdded' };
   }
 
   /**

@@ -12,6 +12,9 @@
  * only the attempts that its options allow, counted over all owners and including the repetition
  * before its undo. Then an operator decides, too. But a `maxPause` beside `attempts: 1` can only
  * describe repetitions, and programs of 0.6.0 ask for them in this way in steps with an undo.
+ *
+ * An exact run makes neither that exception, nor one for steps that wait. It also stops all other
+ * steps after `KEY_MS`, although the flow still gets their errors.
  */
 import { KvorumError } from '../../../errors.ts';
 import { isDeclined } from '../../calls/non-retryable-error.ts';
@@ -30,7 +33,10 @@ const REPEATED_KEYLESS = `${REPEATED}, although it has used no idempotency key. 
 const ASK = 'Settle the step if it has taken effect, or else retry it';
 const FORGOTTEN = `The provider may have forgotten its key, so ask there. ${ASK}`;
 
-type DoubtedRun = Pick<FailedRun, 'earlierReason' | 'journal' | 'now' | 'report' | 'reportUnknown' | 'save'>;
+type DoubtedRun = Pick<
+  FailedRun,
+  'earlierReason' | 'isExact' | 'journal' | 'now' | 'report' | 'reportUnknown' | 'save'
+>;
 
 /** With a long `retryFor`, a step declares that its provider keeps the key for that long. */
 export function keyLifetimeMs(retryForMs = 0): number {
@@ -82,7 +88,8 @@ export class StepDoubt implements OutcomeDoubt {
     const entry = run.journal.entries.get(name);
     this.#run = run;
     this.#name = name;
-    this.#asksForRepetitions = attempts === 1 && limits?.maxPauseMs !== undefined && isIrreversible !== true;
+    this.#asksForRepetitions =
+      !run.isExact && attempts === 1 && limits?.maxPauseMs !== undefined && isIrreversible !== true;
     this.#attempts = this.#asksForRepetitions ? Infinity : attempts;
     this.#retryForMs = limits?.retryForMs;
     const { hasUsedKey, keylessAttempts } = entry ?? {};
@@ -115,6 +122,7 @@ export class StepDoubt implements OutcomeDoubt {
     const limitMs = this.isKeyless ? (this.#retryForMs ?? KEY_MS) : keyLifetimeMs(this.#retryForMs);
     const hasAttempts = (this.#keyUse.keylessAttempts ?? 0) < this.#attempts;
     if (hasAttempts && this.#run.now() < startOfStep(journal, this.#name, this.#createdAt) + limitMs) return false;
+    if (this.#run.isExact) return true;
     const { hasChild } = journal.entries.get(this.#name) ?? {};
     const all = [...journal.entries.values()];
     // A step that waits for a run or a message is meant to take days, and each deploy repeats it.

@@ -3,28 +3,21 @@ import { expect, test } from 'vitest';
 
 import { RunMachine } from '../../../../src/kit/flow/run/run-machine.ts';
 import type { RunEffect, RunFacts } from '../../../../src/kit/flow/run/run-machine.ts';
+import { BOTH, enumerate } from '../../../support/enumerate.ts';
 
 interface Decision extends RunFacts {
   readonly outcome: 'none' | 'returned' | 'bug';
   readonly effect: RunEffect['type'] | undefined;
 }
 
-const BOTH = [false, true];
-
-function combinations<T>(choices: { readonly [Name in keyof T]: readonly T[Name][] }): T[] {
-  return Object.entries<readonly unknown[]>(choices).reduce<object[]>(
-    (all, [name, values]) => all.flatMap((each) => values.map((value) => ({ ...each, [name]: value }))),
-    [{}],
-  ) as T[];
-}
-
-const DECISIONS = combinations<Omit<Decision, 'effect'>>({
-  replay: combinations<RunFacts['replay']>({
+const DECISIONS = enumerate<Omit<Decision, 'effect'>>({
+  replay: enumerate<RunFacts['replay']>({
     isComplete: BOTH,
     takesNewResults: BOTH,
     isStill: BOTH,
     owesResults: BOTH,
     isMisled: BOTH,
+    isExact: BOTH,
     mismatch: [null, 'the code lacks a step'],
   }).filter(
     ({ isComplete, owesResults, isMisled, mismatch }) =>

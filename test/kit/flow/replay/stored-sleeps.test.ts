@@ -26,10 +26,10 @@ function replayed(stored: readonly number[], asked: readonly number[], now: numb
     const counted = new Proxy(entry, { get: (_, field): unknown => (reads++, Reflect.get(entry, field)) });
     return [`sleep/${i + 1}`, counted] as const;
   });
-  const replay = new Replay({ entries: new Map(entries), decisions: {}, messages: [] }, []);
+  const replay = new Replay({ entries: new Map(entries), decisions: {}, messages: [] }, [], false);
   const matches: Replayed['matches'] = [];
   for (const [i, ms] of asked.entries()) {
-    if (afterPromises) replay.quiet(now, false);
+    if (afterPromises) replay.quiet(now, false, false);
     const request = { message: null, name: undefined, duration: Math.max(0, ms), overdueMs: Math.max(0, -ms) };
     const call = replay.identifyWait(request, { inStep: undefined, isInner: false, from: now }, now);
     const note = (name: string, from: number | null): void => void (matches[i] = [Number(name.slice(6)) - 1, from]);
@@ -37,9 +37,9 @@ function replayed(stored: readonly number[], asked: readonly number[], now: numb
     if (call.sleep === undefined) note(call.name, null);
     else replay.defer(call, (match) => typeof match === 'object' && note(match.storedAs, match.guessedFrom));
   }
-  replay.quiet(now, false);
+  replay.quiet(now, false, false);
   replay.stoodStill(REPLAY_MS);
-  replay.quiet(now, false);
+  replay.quiet(now, false, false);
   return { matches, reads };
 }
 

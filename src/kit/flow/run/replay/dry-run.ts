@@ -184,6 +184,9 @@ class DrySteps {
     return {
       id: run.id,
       signal: run.signal,
+      get acceptedAt() {
+        return run.acceptedAt;
+      },
       now: () => run.now(),
       step: step('step'),
       tx: step('tx'),
