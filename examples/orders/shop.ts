@@ -3,7 +3,7 @@
  * that is sent twice takes effect once.
  */
 // Your project imports 'kvorum/client' and 'kvorum/kit'.
-import type { Duration, KeyTransaction } from '../../src/client/index.ts';
+import type { KeyTransaction } from '../../src/client/index.ts';
 import type { Service } from '../../src/kit/index.ts';
 
 export interface Order {
@@ -33,9 +33,9 @@ function close(tx: KeyTransaction, id: string, order: Order, state: 'paid' | 'ex
 }
 
 /** Declares the flow of the shop. Call it before `service.start`. */
-export function openShop(service: Service, payWithin: Duration) {
+export function openShop(service: Service, payWithinMs: number) {
   const expireUnpaid = service.flow('expire-unpaid', async (run, id: string) => {
-    await run.sleep(payWithin, { name: 'time to pay' });
+    await run.sleep(new Date(run.acceptedAt + payWithinMs), { name: 'time to pay' });
     const expire = async (tx: KeyTransaction): Promise<void> => {
       const order = await tx.get<Order>(`orders/${id}`);
       if (order?.state !== 'open') return;

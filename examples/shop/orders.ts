@@ -10,7 +10,7 @@ const { app, db, cluster, run } = instance(`
     state text not null, parcel text, placed_at bigint not null);
   create table if not exists sales (item text primary key, sold int not null, revenue int not null)`);
 
-const orders = service('orders', { cluster, db, strict: true });
+const orders = service('orders', { cluster, db, strict: 'exact' });
 const inventory = orders.httpClient('inventory', { timeout: '5s', concurrency: 50 });
 const payments = orders.httpClient('payments', { timeout: '10s', concurrency: 50 });
 const bank = orders.httpClient('bank', { url: process.env['SHOP_BANK'], timeout: '2s' });
@@ -23,7 +23,8 @@ const { SHOP_BANK_STEP: bankStep, SHOP_BANK_STEP_WAS: was } = process.env;
 const needsAddress = process.env['SHOP_NEEDS_ADDRESS'] === '1';
 const packingTimeout = process.env['SHOP_PACKING_TIMEOUT'] ?? '2d';
 
-const checkout = orders.flow('checkout', checkOut);
+// The scenario `rolling-deploy` reorders steps under open runs, for which an exact run is held.
+const checkout = orders.flow('checkout', checkOut, { strict: true });
 
 async function checkOut(flow: Run<Order>, order: Order): Promise<void> {
   await flow.step('accept', () => null, { undo: () => setState(order.id, 'cancelled') });

@@ -230,7 +230,7 @@ export function checkServiceOptions(options: ServiceOptions): void {
   checkOptions('service', options.connect ?? {}, CONNECT_OPTIONS, 'connect');
   const { db, onBug = 'fail', publishes, strict = false, tracer } = options;
   if (typeof strict !== 'boolean' && strict !== 'exact')
-    throw invalidOption('strict', "must be true, false or 'exact'");
+    throw invalidOption('strict', "must be true or false, or 'exact'");
   if (onBug !== 'fail' && onBug !== 'hold') throw invalidOption('onBug', "must be 'fail' or 'hold'");
   if (tracer !== undefined && typeof (tracer as Partial<ActiveTracer> | null)?.startActiveSpan !== 'function') {
     throw invalidOption('tracer', "must be a Tracer of OpenTelemetry, such as trace.getTracer('orders')");

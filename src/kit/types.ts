@@ -127,7 +127,7 @@ export type OutgoingItem =
       readonly input: unknown;
       /** Version of the flow in the instance that has made the transaction. */
       readonly startVersion?: number | undefined;
-      /** Time of the transaction. Absent if the instance has never read the cluster's clock. */
+      /** Time of the transaction. Absent if 0.8.0 or earlier has made it. */
       readonly acceptedAt?: number | undefined;
       /** W3C trace context of the transaction. */
       readonly trace?: string | undefined;

@@ -34,7 +34,7 @@ test('a declined card reaches the catch of a strict flow, and a 503 does not', {
   const node = await startNode({ dataDir, listen: '127.0.0.1:0' });
   const shop = service('shop', {
     cluster: node.client(),
-    strict: true,
+    strict: 'exact',
     onError: (error) => t.diagnostic(String(error)),
   });
   t.after(async () => {

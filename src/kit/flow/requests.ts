@@ -78,7 +78,7 @@ export function startWrite(
     format: RUN_FORMAT,
     input: asJson('input', input),
     at,
-    ...(acceptedAt !== undefined && { acceptedAt: Math.min(acceptedAt, at) }),
+    ...(acceptedAt !== undefined && { acceptedAt }),
     ...(isAwaited && { awaited: instance?.name ?? '' }),
     ...(caller !== undefined && { caller }),
     ...traceOf(start.trace === undefined ? currentContext() : start),

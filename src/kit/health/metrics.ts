@@ -21,7 +21,7 @@ export class KitMetrics {
     this.registry,
     'doubts_total',
     'Times that a run could repeat or lose an effect, by cause: unknown_outcome, old_key, ' +
-      'repeated_id, other_input, late_copy, unnamed_sleep, reused_key, unread_message',
+      'repeated_id, other_input, late_copy, unnamed_sleep, reused_key, guessed_order, unread_message',
     ['flow', 'cause'],
   );
 

@@ -33,8 +33,6 @@ export interface Envelope {
   readonly dialect: Database['dialect'];
   /** Time of the transaction, in milliseconds since 1970. */
   readonly at: number;
-  /** `at` is the time of the cluster. The clock of a machine may be days off. */
-  readonly isClockSet?: boolean;
   readonly trace: Trace;
   readonly tracer?: ActiveTracer | undefined;
 }
@@ -102,7 +100,7 @@ export class OutgoingTransaction implements Transaction {
 
   start<Input>(flow: StartableFlow<Input>, id: string, input: Input): void {
     const name = nameOfFlow(flow, this.#envelope.service);
-    const acceptedAt = this.#envelope.isClockSet === true ? this.#envelope.at : undefined;
+    const acceptedAt = this.#envelope.at;
     this.#add({
       type: 'start',
       flow: name,

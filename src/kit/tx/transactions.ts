@@ -119,11 +119,10 @@ export class Transactions {
     const result = await this.#database.transaction(async (sql) => {
       [sent, outgoing] = [[], null];
       const at = Math.floor(environment.wallNow());
-      const isClockSet = this.#isClockSet();
-      const doneAt = isClockSet ? at : UNDATED;
+      const doneAt = this.#isClockSet() ? at : UNDATED;
       const earlier = key === null ? null : await insertDone(sql, key, doneAt);
       if (earlier !== null) return earlier.result as T;
-      const tx = new OutgoingTransaction(sql, { service, cell, dialect, at, isClockSet, trace, tracer });
+      const tx = new OutgoingTransaction(sql, { service, cell, dialect, at, trace, tracer });
       let value = await tx.call(work, this.#database);
       if (key !== null && value !== undefined) {
         const text = jsonText('the result of the transaction', value);

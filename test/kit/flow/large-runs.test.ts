@@ -2,6 +2,7 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 
 import type { Flows } from '../../../src/kit/flow/flows.ts';
+import type { JournalEntry } from '../../../src/kit/flow/records.ts';
 import { Journal } from '../../../src/kit/flow/run/journal.ts';
 import { FlowWorld } from './flow-world.ts';
 
@@ -66,4 +67,17 @@ test('an unexpected error halts only its run, and the next owner continues it', 
   expect(await world.cluster.run(world.caller.flows.execute('quick', world.id, undefined))).toBe('done');
   await world.owner(declare);
   expect(await failureOf()).toMatchObject({ message: 'failed' });
+});
+
+test('the fields that 0.8.0 did not store leave the same room for results', () => {
+  const entry = { type: 'step', order: 1, result: 'booked' } as const;
+  const added = { follows: 0, write: { revision: 7, once: 'orders/pay/1/row' } };
+  const sizesOf = (stored: JournalEntry): number[] => {
+    const run = { flow: 'pay', id: '1', record: { run: 'a' }, entries: { a: stored }, decisions: {} };
+    const journal = Journal.of('run/', run);
+    const loaded = journal.bytes;
+    journal.set('b', stored);
+    return [loaded, journal.bytes];
+  };
+  expect(sizesOf({ ...entry, ...added })).toEqual(sizesOf(entry));
 });

@@ -55,13 +55,13 @@ export class LedgerWorld {
   }
 
   /** Returns the function of a step or undo. */
-  effect(what: string): (attempt: StepAttempt) => void {
-    return ({ key }) => void this.#ledger.set(key, what);
-  }
+  readonly effect =
+    (what: string) =>
+    ({ key }: StepAttempt): void =>
+      void this.#ledger.set(key, what);
 
-  delay(ms: number): Promise<void> {
-    return new Promise((resolve) => void this.cluster.time.schedule(ms, resolve));
-  }
+  readonly delay = (ms: number): Promise<void> =>
+    new Promise((resolve) => void this.cluster.time.schedule(ms, resolve));
 
   async up(
     code: Code,
