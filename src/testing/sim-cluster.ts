@@ -304,8 +304,14 @@ export class SimCluster {
   /**
    * Advances time until the condition is true. Throws with `what` in the message if that takes
    * longer than `limitMs`.
+   *
+   * A synchronous condition is called after each event. An asynchronous condition is awaited while
+   * time advances, and is called again 10 ms after it has resolved with false.
+   *
+   * @example
+   * await cluster.until(async () => (await client.get('orders/42')) !== null, 'a stored order');
    */
-  async until(condition: () => boolean, what: string, limitMs = LIMIT_MS): Promise<void> {
+  async until(condition: () => boolean | PromiseLike<boolean>, what: string, limitMs = LIMIT_MS): Promise<void> {
     try {
       await this.time.run(condition, limitMs);
     } catch (cause) {

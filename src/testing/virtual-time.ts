@@ -19,6 +19,8 @@ const LONG_STEP_MS = 2;
 const CALLBACK_TURNS = 3;
 /** Number of times that the queue must be empty before the simulation counts as finished. */
 const MAX_IDLE = 16;
+/** Pause between two calls of an asynchronous condition, each of which may send requests. */
+const POLL_MS = 10;
 
 /** Clock and timers of a simulation. Time passes only by running the next event. */
 export class VirtualTime {
@@ -57,15 +59,20 @@ export class VirtualTime {
 
   /**
    * Runs events until `done` returns true. Throws if that takes more than `limitMs` of virtual
-   * time.
+   * time. If `done` returns a promise, events also run while that promise is pending.
    */
-  async run(done: () => boolean, limitMs: number): Promise<void> {
-    const end = this.now + limitMs;
+  run(done: () => boolean | PromiseLike<boolean>, limitMs: number): Promise<void> {
+    return this.#run(done, this.now + limitMs, limitMs);
+  }
+
+  /** `end`: time at which the limit is reached. */
+  async #run(done: () => boolean | PromiseLike<boolean>, end: number, limitMs: number): Promise<void> {
     // A function called just before may not have scheduled its first event yet.
     await settleMicrotasks();
     let idle = 0;
     let isDrained = false;
-    while (!done()) {
+    let result;
+    while (!(result = done())) {
       const at = this.#events.nextAt;
       if (at === Infinity) {
         // If all other nodes are down, a starting node may need even longer to schedule its first
@@ -81,7 +88,7 @@ export class VirtualTime {
         continue;
       }
       isDrained = false;
-      if (at > end) throw new Error(`not reached within ${limitMs} virtual milliseconds`);
+      if (at > end) throw limitError(limitMs);
       this.#executed++;
       this.#events.step();
       await settleMicrotasks();
@@ -89,6 +96,22 @@ export class VirtualTime {
         this.#hasCallbacks = false;
         for (let i = 0; i < CALLBACK_TURNS; i++) await new Promise((resolve) => nextTurn(resolve));
       }
+    }
+    if (typeof result === 'object' && 'then' in result) await this.#poll(result, done, end, limitMs);
+  }
+
+  /** Calls an asynchronous condition until it is true. `first`: result of its first call. */
+  async #poll(
+    first: PromiseLike<boolean>,
+    done: () => boolean | PromiseLike<boolean>,
+    end: number,
+    limitMs: number,
+  ): Promise<void> {
+    for (let result = Promise.resolve(first); ; result = Promise.resolve(done())) {
+      await this.#run(trackSettled(result), end, limitMs);
+      if (await result) return;
+      if (this.now >= end) throw limitError(limitMs);
+      await this.pass(Math.min(POLL_MS, end - this.now));
     }
   }
 
@@ -103,18 +126,27 @@ export class VirtualTime {
 
   /** Runs events until the promise settles, and returns its result. */
   async settle<T>(promise: Promise<T>, limitMs = 10_000): Promise<T> {
-    let settled = false;
-    const mark = (): void => {
-      settled = true;
-    };
-    promise.then(mark, mark);
-    await this.run(() => settled, limitMs);
+    await this.run(trackSettled(promise), limitMs);
     return promise;
   }
 
   process(random: () => number, clock: ProcessClock = {}): VirtualProcess {
     return new VirtualProcess(this, random, clock);
   }
+}
+
+/** Returns a function that tells whether the promise has settled. */
+function trackSettled(promise: Promise<unknown>): () => boolean {
+  let isSettled = false;
+  const mark = (): void => {
+    isSettled = true;
+  };
+  promise.then(mark, mark);
+  return () => isSettled;
+}
+
+function limitError(limitMs: number): Error {
+  return new Error(`not reached within ${limitMs} virtual milliseconds`);
 }
 
 const RESOLVED = Promise.resolve();
