@@ -199,10 +199,11 @@ async function repairOne(
   values: RepairValues,
   what: Repair,
 ): Promise<ExitCode> {
-  const { repairRun, repairParked } = await import('../../src/kit/tools.ts');
+  const { repairAcceptedRun, repairParked } = await import('../../src/kit/tools.ts');
   const client = await cells.of(run.service, run.id);
   const settings = { author: localUser(), waitMs: values.timeout };
-  const result = await repairRun(client, run, what, settings).catch(async (error: unknown) => {
+  const clientOf = (id: string) => cells.of(run.service, id);
+  const result = await repairAcceptedRun(clientOf, run, what, settings).catch(async (error: unknown) => {
     if (!KvorumError.is(error, 'ERR_NOT_FOUND')) throw error;
     const { listParked } = await import('../../src/kit/tools.ts');
     const parked = (await listParked(client, run.service)).find(

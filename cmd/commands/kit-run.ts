@@ -25,11 +25,12 @@ export const lookUpRun: CommandDeclaration<typeof KIT_OPTIONS> = {
   notes:
     'Of an error with long fields, the text shows only type, code, status, statusCode and outcome. -o json has all.',
   run: async ({ args: [service = '', flow = '', id = ''], values, given }) => {
-    const { readRun } = await import('../../src/kit/tools.ts');
+    const { readQueuedRun, readRun } = await import('../../src/kit/tools.ts');
     const { showRun } = await import('../output/run-output.ts');
     return await withKit({ values, given }, { service }, async (cells) => {
       const client = await cells.of(service, id);
-      const run = await readRun(client, { service, flow, id });
+      const name = { service, flow, id };
+      const run = (await readRun(client, name)) ?? (await readQueuedRun((key) => cells.of(service, key), name));
       if (run === null) {
         await checkFlowName(cells, service, flow);
         const message =

@@ -13,6 +13,7 @@ export { kitTableStatements } from './database/tables.ts';
 export type { Database } from './database/types.ts';
 export { countVersions, exportRuns } from './flow/inspection.ts';
 export type { VersionCount } from './flow/inspection.ts';
+export { readQueuedRun, repairAcceptedRun } from './flow/loops/queued-runs.ts';
 export { childrenText } from './flow/record/children-text.ts';
 export type { RunName } from './flow/record/describe-run.ts';
 export { foldFields } from './flow/record/error-fields.ts';

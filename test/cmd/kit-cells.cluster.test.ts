@@ -1,14 +1,14 @@
 /** `kvorum kit` and `kvorum doctor` on two cells of one real node each. The tests run in order. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { z } from 'zod';
 
 import type { Cells } from '../../src/client/index.ts';
 import { initCells } from '../../src/client/cells/init-cells.ts';
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
 import { cellOfKey } from '../../src/kit/cells/cell-place.ts';
-import { service, topic } from '../../src/kit/index.ts';
+import { oneAtATime, service, topic } from '../../src/kit/index.ts';
 import type { Service } from '../../src/kit/index.ts';
 import { listParked } from '../../src/kit/topic/inspection.ts';
 import { suiteDirectory } from '../support/temporary-directory.ts';
@@ -161,6 +161,19 @@ describe('repairs', () => {
     expect(await answer('kit cancel orders --flow checkout --yes')).toMatchObject({
       runs: IDS.map((id) => ({ id, isApplied: true })),
     });
+  });
+
+  test('a run that waits in a queue of the other cell is found and cancelled', async () => {
+    const shop = service('shop', { cluster: cells });
+    onTestFinished(() => shop.close());
+    const payout = shop.flow('payout', (run) => run.waitFor('never'));
+    const payouts = oneAtATime('payouts', payout);
+    shop.flow(payouts, payouts.loop);
+    await shop.start();
+    for (const id of IDS) await payouts.add(shop, IDS[0], id, null);
+    expect(await answer(`kit run shop payout ${IDS[1]}`)).toMatchObject({ state: 'waiting', startedAt: null });
+    expect(await kvorum(`kit cancel shop payout ${IDS[1]}`)).toMatchObject({ code: 0 });
+    await vi.waitUntil(async () => (await shop.run(payout, IDS[1]))?.state === 'cancelled', POLL);
   });
 
   test('a reset waits for the stop of the service, and then empties both cells', async () => {

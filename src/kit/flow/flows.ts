@@ -18,6 +18,7 @@ import { runSchedule } from './flow-schedule.ts';
 import type { ScheduledFlow } from './flow-schedule.ts';
 import type { DeclaredFlow } from './run/run-types.ts';
 import { JournalMemory, MAX_JOURNAL_BYTES } from './journal-memory.ts';
+import { clientsOf, readQueuedRun } from './loops/queued-runs.ts';
 import { readRun } from './record/read-run.ts';
 import type { RunDescription } from './record/run-description.ts';
 import type { RunHistory } from './record/run-history.ts';
@@ -232,7 +233,10 @@ export class Flows implements ServicePart {
   /** Resolves with null if neither the cluster nor the database has the run. */
   async describe(flow: string, id: string): Promise<RunDescription | null> {
     const { client, service } = this.#context;
-    const run = (await readRun(client, { service, flow, id })) ?? (await this.#history?.find({ flow, id })) ?? null;
+    const run =
+      (await readRun(client, { service, flow, id })) ??
+      (await this.#history?.find({ flow, id })) ??
+      (await readQueuedRun(clientsOf(this.#context), { service, flow, id }));
     if (run?.state !== 'running' || run.reason !== null || this.#context.instance !== null) return run;
     // Only a producer can see a service without any instance.
     const count = await unlessForbidden(instancesOf(client, service).then((instances) => instances?.length ?? 0));

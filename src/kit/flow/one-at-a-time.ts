@@ -2,7 +2,8 @@
 import { KvorumError, messageOf } from '../../errors.ts';
 import { checkPart } from '../keys.ts';
 import type { Transaction } from '../tx/types.ts';
-import { loopFunctions, NEXT_MESSAGE, REMEMBERED_IDS, RESTARTED } from './loops/loop-messages.ts';
+import { loopFunctions, NEXT_MESSAGE, QUEUED_MESSAGE, REMEMBERED_IDS, RESTARTED } from './loops/loop-messages.ts';
+import type { QueueMarker } from './loops/queue-markers.ts';
 import { asJson } from './records.ts';
 import { CancelledError } from './repair/cancelled-error.ts';
 import { reportInFlow } from './run/flow-context.ts';
@@ -49,11 +50,14 @@ export interface OneAtATime<Input> extends Flow<readonly string[], never> {
  * keys without work, a service keeps about 64 MiB of ids: 100,000 keys with one UUID, or 14,000
  * with 100. Beyond that, it forgets the keys that have been idle longest.
  *
- * The looping flow has one run for each key that has work. An added run can be looked up from its
- * turn on. Until its turn, a restarted run waits for the message `oneAtATime/turn`, and can be
- * cancelled. A cancel of the loop drops the waiting runs, and refuses new ones until you `restart`
- * the loop. If a run is too old for `restart`, add it again under a new id: `startRun` would not
- * wait for its turn.
+ * Until its turn, `service.run` shows an added run as `waiting`, without a `startedAt`.
+ * `service.cancel` ends such a run before its first step, and the other runs keep their order. If
+ * you restart the run before the queue has reached it, it gets its old place back.
+ *
+ * The looping flow has one run for each key that has work. Until its turn, a restarted run waits
+ * for the message `oneAtATime/turn`, and can be cancelled too. A cancel of the loop drops the
+ * waiting runs, and refuses new ones until you `restart` the loop. If a run is too old for
+ * `restart`, add it again under a new id: `startRun` would not wait for its turn.
  *
  * @example
  * const payouts = oneAtATime('payouts', payout);
@@ -95,9 +99,16 @@ export function oneAtATime<Input>(name: string, flow: Flow<Input, unknown>): One
       );
     }
     const data = { id: checkPart('id', id), input: asJson('input', input) };
-    if ('startRun' in via)
-      return via.startRun(self, key, []).then(() => via.send(self, key, NEXT_MESSAGE, data, { once: id }));
+    // The marker comes before the message, so that a run in the queue always has one.
+    const marker: QueueMarker = { loop: { flow: name, id: key }, input: data.input };
+    if ('startRun' in via) {
+      return via
+        .startRun(self, key, [])
+        .then(() => via.send(flow, id, QUEUED_MESSAGE, marker, { once: key }))
+        .then(() => via.send(self, key, NEXT_MESSAGE, data, { once: id }));
+    }
     via.start(self, key, []);
+    via.send(flow, id, QUEUED_MESSAGE, marker);
     return via.send(self, key, NEXT_MESSAGE, data);
   };
   const self = { name, loop, add } as OneAtATime<Input>;

@@ -12,6 +12,7 @@ import { checkPart } from '../keys.ts';
 import type { FlowItem, FlowItemWrite } from '../tx/types.ts';
 import type { KitContext, RequestContext } from '../types.ts';
 import { reportDoubt } from './doubts.ts';
+import { QUEUED_MESSAGE } from './loops/loop-messages.ts';
 import { asJson, restartsOf, RUN_FORMAT, startFields } from './records.ts';
 import type { CallingRun, FinishedRun, RunRecord, StoredMessage } from './records.ts';
 import { MESSAGE_CAUSE, messageKey, putText, storeEarly } from './run/waits/early-messages.ts';
@@ -185,6 +186,11 @@ export async function sendMessage(
   const write = messageWrite(context, message, messageId);
   // The caller may change its data from now on.
   const [{ value }] = write.then;
+  if (message.message === QUEUED_MESSAGE) {
+    // A run that exists or has ended needs no marker, and a repeated `add` is no error.
+    await storeEarly(context, { flow, id }, messageId, JSON.parse(value) as StoredMessage);
+    return;
+  }
   const key = messageKey(context, message, messageId);
   for (;;) {
     // A repetition leaves the first message as it is. If the run has taken that, it drops this one.

@@ -11,6 +11,7 @@ import { currentStep, noteNoEffect, noteTransaction } from '../calls/open-reques
 import { traceOfStart } from '../calls/spans.ts';
 import { marksOf, throwIfMoved } from '../cells/moved-mark.ts';
 import { noteOnceKey } from './doubts.ts';
+import { QUEUED_MESSAGE } from './loops/loop-messages.ts';
 import type { RunRecord, StoredMessage } from './records.ts';
 import { messageWrite, startWrite, warnOfOtherInput } from './requests.ts';
 import type { RunMessage, RunStart } from './requests.ts';
@@ -138,6 +139,7 @@ export class ServiceTransactions {
     let puts = write.then;
     if ((await attempt.find(keys.run(message.flow, message.id))) === null) {
       if ((await attempt.find(keys.finished(message.flow, message.id))) !== null) {
+        if (message.message === QUEUED_MESSAGE) return;
         return this.#reportFinished(attempt, message, `and does not get the message ${message.message}`);
       }
       puts = earlyPuts(this.#context, message, messageId, JSON.parse(write.then[0].value) as StoredMessage);

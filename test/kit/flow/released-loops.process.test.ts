@@ -1,61 +1,68 @@
-/** Loops of `oneAtATime` go from the release 4ff985d to this code, and back. */
+/** Loops of `oneAtATime` go from a release to this code, and back. */
 import { expect, onTestFinished, test } from 'vitest';
 
+import { repairAcceptedRun } from '../../../src/kit/flow/loops/queued-runs.ts';
 import * as kit from '../../../src/kit/index.ts';
 import { simCluster } from '../../../src/testing/index.ts';
 import type { SimProcess } from '../../../src/testing/index.ts';
 import { needs } from '../../support/needs.ts';
 import { history, releasedVersion } from '../../support/processes/released-version.ts';
+import { kitEnvironment } from '../sim.ts';
 import { releasedKit } from './generated/released-kit.ts';
 
 const RELEASE = '4ff985d';
+const LAST_RELEASE = '857dea3';
 const PAYOUT: kit.Flow<null, void> = { name: 'payout' };
+
+async function startShop(release: string) {
+  const released = releasedVersion(release);
+  onTestFinished(() => released.remove());
+  const oldKit = await releasedKit(released);
+  const cluster = await simCluster({ seed: 7, nodes: 1 });
+  onTestFinished(() => cluster.close());
+  const db = cluster.database();
+  const begun: string[] = [];
+  let app: SimProcess<{ shop: kit.Service; payouts: kit.OneAtATime<null> }> | undefined;
+  const deploy = async (code: typeof kit): Promise<void> => {
+    await app?.run(({ shop }) => shop.close());
+    app?.crash();
+    const main = async (options: kit.ServiceOptions) => {
+      const shop = code.service('shop', { ...options, onError: () => undefined });
+      shop.flow(PAYOUT, async (run) => {
+        await run.step('begin', () => void begun.push(run.id));
+        if ((await run.waitFor('end'))!.data !== 'paid') throw new code.NonRetryableError('refused');
+      });
+      const payouts = code.oneAtATime('payouts', PAYOUT);
+      shop.flow(payouts, payouts.loop);
+      await shop.start();
+      return { shop, payouts };
+    };
+    app = await cluster.startProcess(main, { db });
+    await cluster.advance('5s');
+  };
+  const add = (key: string, id: string): Promise<void> =>
+    app!.run(({ shop, payouts }) => payouts.add(shop, key, id, null));
+  const end = async (id: string, outcome = 'paid'): Promise<void> => {
+    await app!.run(({ shop }) => shop.send(PAYOUT, id, 'end', outcome));
+    await cluster.advance('10s');
+  };
+  const openKeys = (): Promise<number> => cluster.run(cluster.client().count({ prefix: 'kit/s/shop/f/' }));
+  return { oldKit, cluster, begun, app: () => app!, deploy, add, end, openKeys };
+}
 
 test(
   'a release continues the loops of this code, and leaves a restarted run waiting for its turn',
   { ...needs(history(RELEASE)), timeout: 120_000 },
   async () => {
-    const released = releasedVersion(RELEASE);
-    onTestFinished(() => released.remove());
-    const oldKit = await releasedKit(released);
-    const cluster = await simCluster({ seed: 7, nodes: 1 });
-    onTestFinished(() => cluster.close());
-    const db = cluster.database();
-    const begun: string[] = [];
-    let app: SimProcess<{ shop: kit.Service; payouts: kit.OneAtATime<null> }> | undefined;
-    const deploy = async (code: typeof kit): Promise<void> => {
-      await app?.run(({ shop }) => shop.close());
-      app?.crash();
-      const main = async (options: kit.ServiceOptions) => {
-        const shop = code.service('shop', { ...options, onError: () => undefined });
-        shop.flow(PAYOUT, async (run) => {
-          await run.step('begin', () => void begun.push(run.id));
-          if ((await run.waitFor('end'))!.data !== 'paid') throw new code.NonRetryableError('refused');
-        });
-        const payouts = code.oneAtATime('payouts', PAYOUT);
-        shop.flow(payouts, payouts.loop);
-        await shop.start();
-        return { shop, payouts };
-      };
-      app = await cluster.startProcess(main, { db });
-      await cluster.advance('5s');
-    };
-    const add = (key: string, id: string): Promise<void> =>
-      app!.run(({ shop, payouts }) => payouts.add(shop, key, id, null));
-    const end = async (id: string, outcome = 'paid'): Promise<void> => {
-      await app!.run(({ shop }) => shop.send(PAYOUT, id, 'end', outcome));
-      await cluster.advance('10s');
-    };
-    const openKeys = (): Promise<number> => cluster.run(cluster.client().count({ prefix: 'kit/s/shop/f/' }));
-
+    const { oldKit, cluster, begun, app, deploy, add, end, openKeys } = await startShop(RELEASE);
     await deploy(oldKit);
     await add('idle', 'paid before');
     await end('paid before');
     for (const id of ['1', '2', '3']) await add('busy', id);
     await end('1', 'refused');
     await deploy(kit);
-    expect(await app!.run(({ shop, payouts }) => shop.run(payouts, 'idle'))).toBeNull();
-    await app!.run(({ shop }) => shop.restart(PAYOUT, '1'));
+    expect(await app().run(({ shop, payouts }) => shop.run(payouts, 'idle'))).toBeNull();
+    await app().run(({ shop }) => shop.restart(PAYOUT, '1'));
     await cluster.skip('2d');
     await cluster.advance('5s');
     await add('idle', 'paid before');
@@ -66,11 +73,42 @@ test(
     await cluster.skip('1h');
     for (const id of ['paid later', '2', '3']) await end(id);
     expect(begun).toEqual(['paid before', '1', '2', 'paid later', '3']);
-    expect(await app!.run(({ shop }) => shop.run(PAYOUT, '1'))).toMatchObject({ state: 'held' });
+    expect(await app().run(({ shop }) => shop.run(PAYOUT, '1'))).toMatchObject({ state: 'held' });
 
     await deploy(kit);
     await cluster.advance('5s');
     await end('1');
     expect([begun.slice(5), await openKeys()]).toEqual([['1'], 0]);
+  },
+);
+
+test(
+  'queues that 0.8.0 or this code has filled drain in order after a deploy of the other, without cancelled runs',
+  { ...needs(history(LAST_RELEASE)), timeout: 120_000 },
+  async () => {
+    const { oldKit, cluster, begun, app, deploy, add, end, openKeys } = await startShop(LAST_RELEASE);
+    const cancel = (id: string) => app().run(({ shop }) => shop.cancel(PAYOUT, id));
+    await deploy(oldKit);
+    for (const id of ['1', '2', '3']) await add('busy', id);
+    await deploy(kit);
+    await end('1');
+    for (const id of ['4', 'cancelled', '5', '1']) await add('busy', id);
+    await app().run(({ shop, payouts }) =>
+      shop.tx((tx) => ['6', 'cancelled later', '7', '2'].forEach((id) => payouts.add(tx, 'busy', id, null))),
+    );
+    await cluster.advance('5s');
+    await cancel('cancelled');
+
+    await deploy(oldKit);
+    // The command line is newer than the service.
+    const run = { service: 'shop', flow: PAYOUT.name, id: 'cancelled later' };
+    const settings = { author: 'ada', environment: kitEnvironment(cluster) };
+    const client = cluster.client();
+    await cluster.run(repairAcceptedRun(() => client, run, { action: 'cancel' }, settings));
+    for (const id of ['2', '3', '4', '5', '6', '7']) await end(id);
+    expect(begun).toEqual(['1', '2', '3', '4', '5', '6', '7']);
+    await cluster.skip('1435m');
+    await cluster.advance('10m');
+    expect(await openKeys()).toBe(0);
   },
 );

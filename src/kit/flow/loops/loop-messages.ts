@@ -16,11 +16,19 @@ export const NEXT_MESSAGE = 'next';
 /** Message to a restarted run. Its data is the `ParentLink` to the loop. */
 export const TURN_MESSAGE = 'oneAtATime/turn';
 
+/** Early message to a run that waits in a queue. Its data is a `QueueMarker`. */
+export const QUEUED_MESSAGE = 'oneAtATime/queued';
+
 /** Input of a child that the loop does not start, since a restart has done so. */
 export const RESTARTED = 'oneAtATime/restarted';
 
 /** `run` and `call` in the link of a restarted run that waits for its turn. */
 export const NO_CALL = '';
+
+/** Whether the kit has sent a message to a run of a loop. The flow never has to read it. */
+export function isLoopMessage(message: string): boolean {
+  return message === QUEUED_MESSAGE || message === TURN_MESSAGE;
+}
 
 export function isSameRun(one: RunName | undefined, other: RunName): boolean {
   return one?.flow === other.flow && one.id === other.id;

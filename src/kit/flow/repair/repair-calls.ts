@@ -76,6 +76,8 @@ const MAX_NOTE_BYTES = 500;
 const MAX_REQUESTS = 20;
 /** Number of attempts if the run ends or starts between the read and the commit. */
 const MAX_ATTEMPTS = 3;
+/** Ends the message of the error for an unknown run. */
+export const NO_SUCH_RUN = 'has no such run';
 
 /**
  * Stores a request, and waits for the answer of the run's owner. Rejects with ERR_NOT_FOUND if the
@@ -86,20 +88,19 @@ export async function repairRun(
   client: RepairClient,
   run: ServiceRun,
   repair: Repair,
-  { author, startedAt, keylessStep, waitMs = WAIT_MS, environment = REAL_ENVIRONMENT }: RepairSettings,
+  settings: RepairSettings,
 ): Promise<RepairResult> {
+  const { startedAt, keylessStep, environment = REAL_ENVIRONMENT } = settings;
   const { action } = repair;
   const keys = new ServiceKeys(checkPart('service', run.service));
-  const fields = { action, author: checkPart('author', author), ...fieldsOf(repair) };
+  const { key, fields } = newRequest(run, repair, settings);
   const input = 'input' in repair ? { input: asJson('input', repair.input) } : null;
-  const prefix = requestsKey(keys, { flow: checkPart('flow', run.flow), id: checkPart('id', run.id) });
-  const key = `${prefix}${action}-${randomId(environment)}`;
   const refuse = (refusal: RepairRefusal): KvorumError => refusalError(run, action, refusal);
   for (let i = 0; i < MAX_ATTEMPTS; i++) {
     // Before the description, so that the guard of the commit covers it.
     const entry = await client.get(action === 'restart' ? keys.finished(run.flow, run.id) : keys.run(run.flow, run.id));
     const description = await readRun(client, run);
-    if (description === null) throw refuse({ code: 'ERR_NOT_FOUND', message: `${run.service} has no such run` });
+    if (description === null) throw refuse({ code: 'ERR_NOT_FOUND', message: `${run.service} ${NO_SUCH_RUN}` });
     if (startedAt !== undefined && startedAt !== description.startedAt) break;
     if (keylessStep !== undefined && !isKeylessDoubtOf(keylessStep, description.reason)) break;
     if (action === 'cancel' && description.repairs.some((each) => each.action === 'cancel')) return { isApplied: true };
@@ -131,12 +132,35 @@ export async function repairRun(
     if (!succeeded && keylessStep !== undefined) continue;
     if (!succeeded && action === 'restart') throw refuse(conflict('it was restarted meanwhile'));
     if (!succeeded) throw refuse({ code: 'ERR_RUN_FINISHED', message: 'it has ended meanwhile' });
-    if (!(await isAnswered(client, key, waitMs, environment))) return { isApplied: false, ...target };
-    const refused = await client.get(refusalKey(keys, key));
-    if (refused !== null) throw refuse(JSON.parse(refused.value) as RepairRefusal);
-    return { isApplied: true, ...target };
+    return { isApplied: await awaitAnswer(client, run, action, key, settings), ...target };
   }
   throw refuse(conflict('it has changed meanwhile. Look at it again'));
+}
+
+/** Validates a repair. Returns the key of its request, and the fields that the caller decides. */
+export function newRequest(
+  { service, flow, id }: ServiceRun,
+  repair: Repair,
+  { author, environment = REAL_ENVIRONMENT }: RepairSettings,
+): { readonly key: string; readonly fields: Omit<RepairRequest, 'run'> } {
+  const { action } = repair;
+  const fields = { action, author: checkPart('author', author), ...fieldsOf(repair) };
+  const prefix = requestsKey(new ServiceKeys(service), { flow: checkPart('flow', flow), id: checkPart('id', id) });
+  return { key: `${prefix}${action}-${randomId(environment)}`, fields };
+}
+
+/** Resolves with false if the owner has not answered in time. Rejects with its refusal. */
+export async function awaitAnswer(
+  client: RepairClient,
+  run: ServiceRun,
+  action: Repair['action'],
+  request: string,
+  { waitMs = WAIT_MS, environment = REAL_ENVIRONMENT }: RepairSettings,
+): Promise<boolean> {
+  if (!(await isAnswered(client, request, waitMs, environment))) return false;
+  const refused = await client.get(refusalKey(new ServiceKeys(run.service), request));
+  if (refused !== null) throw refusalError(run, action, JSON.parse(refused.value) as RepairRefusal);
+  return true;
 }
 
 /**

@@ -2,8 +2,8 @@
 import { checkOptions } from '../../options.ts';
 import type { OptionNames } from '../../options.ts';
 import type { KitContext } from '../../types.ts';
+import { clientsOf, repairAcceptedRun } from '../loops/queued-runs.ts';
 import type { RunName } from '../record/describe-run.ts';
-import { repairRun } from './repair-calls.ts';
 import type { RepairResult } from './repair-calls.ts';
 import type { Repair, RepairAction } from './repair-request.ts';
 
@@ -52,9 +52,9 @@ export async function repairOwnRun(
   options: RepairOptions & { readonly input?: unknown },
 ): Promise<RepairResult> {
   checkOptions<RepairOptions>(action, options, OPTIONS[action]);
-  const { service, client, environment } = context;
+  const { service, environment } = context;
   const { author = service, input, ...fields } = options;
   // `repairRun` validates the fields.
   const repair = { action, ...fields, ...(input !== undefined && { input }) } as Repair;
-  return await repairRun(client, { service, ...run }, repair, { author, environment });
+  return await repairAcceptedRun(clientsOf(context), { service, ...run }, repair, { author, environment });
 }

@@ -34,7 +34,7 @@ export interface RepairRequest {
   readonly author: string;
   /**
    * Revision at which the run was started, so that the request cannot hit a later run of the same
-   * id. Absent for a restart, whose commit starts the run.
+   * id. Absent if the commit of the request starts the run, as that of a restart does.
    */
   readonly createRevision?: number;
   /** `RunRecord.run` as the caller has seen it. It changes when the run continues as new. */

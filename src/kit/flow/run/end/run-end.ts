@@ -8,6 +8,7 @@ import type { EndingChild } from '../../children/child-end.ts';
 import { END_PART } from '../../children/child-keys.ts';
 import { reportDoubt } from '../../doubts.ts';
 import { startForMessages } from '../../loops/idle-loops.ts';
+import { cancelMarker } from '../../loops/loop-children.ts';
 import { finishedRecord } from '../../record/finished-record.ts';
 import { RUN_FORMAT, storedValue } from '../../records.ts';
 import type { FinishedRun, RowFacts, RunRecord, StoredValue } from '../../records.ts';
@@ -20,7 +21,14 @@ import { hasCaller } from '../run-caller.ts';
 import type { RunOwner } from '../run-types.ts';
 import { messageIdOf } from '../waits/early-messages.ts';
 import type { RunWaits } from '../waits/run-waits.ts';
-import { deletionOfRun, knownMessageIds, MAX_DELETED, readLastMessages, unreadError } from './unread-messages.ts';
+import {
+  deletionOfRun,
+  knownMessageIds,
+  MAX_DELETED,
+  readLastMessages,
+  unreadError,
+  unreadMessages,
+} from './unread-messages.ts';
 
 export type RunOutcome = StoredValue | { readonly error: unknown };
 
@@ -88,7 +96,7 @@ export class RunEnd {
     const decided = recorded ?? {
       messageIds: knownMessageIds(journal),
       ...finishedRecord({
-        messages: journal.messages,
+        messages: unreadMessages(journal),
         record: { ...journal.record, ...journal.carriedWrite },
         entries: [...journal.entries],
         outcome: value,
@@ -121,7 +129,8 @@ export class RunEnd {
     const wholeInput = mayRestart ? { run: record.run, input: record.input } : null;
     const deletion = await deletionOfRun(this.#owner, journal);
     if (deletion === null) return run.leave();
-    const operations = [...deletion, ...this.#waits.takeLastTimers().map((timer) => del(timer))];
+    const timers = this.#waits.takeLastTimers().map((timer) => del(timer));
+    const operations = [...deletion, ...timers, ...cancelMarker(context, name, journal)];
     const facts: RowFacts = {
       revision: row.revision,
       ...(row.origin !== finished.run && { origin: row.origin }),
@@ -225,7 +234,7 @@ export class RunEnd {
     const { context } = this.#owner;
     if (recorded === undefined && !('error' in outcome)) return;
     const known = new Set(recorded?.messageIds);
-    const unread = journal.messages.filter((message) => !known.has(message.id));
+    const unread = unreadMessages(journal).filter((message) => !known.has(message.id));
     if (unread.length === 0) return;
     // A row of an older version, or one past `keepRuns`, does not tell which messages its run has
     // got. Any of them may have come after the end.

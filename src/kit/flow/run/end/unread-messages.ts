@@ -12,8 +12,9 @@ import { del, delRange } from '../../../../client/index.ts';
 import type { Operation } from '../../../../client/index.ts';
 import { KvorumError } from '../../../../errors.ts';
 import { endOf } from '../../../keys.ts';
+import { isLoopMessage } from '../../loops/loop-messages.ts';
 import type { StoredMessage } from '../../records.ts';
-import type { Journal } from '../journal.ts';
+import type { Journal, Message } from '../journal.ts';
 import type { RunOwner } from '../run-types.ts';
 import type { MessageReader } from '../waits/message-reader.ts';
 
@@ -44,6 +45,11 @@ export async function readLastMessages({ context, shard }: RunOwner, reader: Mes
 /** See `FinishedRun.messageIds`. */
 export function knownMessageIds({ takenIds, messages }: Journal): readonly string[] {
   return [...[...takenIds].slice(-MAX_TAKEN_IDS), ...messages.slice(0, MAX_UNREAD_IDS).map(({ id }) => id)];
+}
+
+/** Messages that the flow has not read, without those that the kit has sent. */
+export function unreadMessages({ messages }: Journal): readonly Message[] {
+  return messages.filter(({ message }) => !isLoopMessage(message));
 }
 
 export function unreadError(messages: readonly StoredMessage[], isInDoubt: boolean): KvorumError {

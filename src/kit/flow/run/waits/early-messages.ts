@@ -9,6 +9,8 @@ import { KvorumError } from '../../../../errors.ts';
 import { ownedShard } from '../../../cells/cell-shard.ts';
 import { notMoved } from '../../../cells/moved-mark.ts';
 import type { KitContext, RequestContext } from '../../../types.ts';
+import { isLoopMessage } from '../../loops/loop-messages.ts';
+import { markerOf, mayStart } from '../../loops/queue-markers.ts';
 import type { StoredMessage } from '../../records.ts';
 
 interface RunId {
@@ -90,16 +92,20 @@ export async function removeTimers(
     const messageId = isEarly ? cause.slice(EXPIRY_CAUSE.length) : messageIdOf(timer);
     const entry = messageId === null ? null : await client.get(messageKey(context, run, messageId));
     if (messageId === null || entry === null) continue;
-    const { message } = JSON.parse(entry.value) as StoredMessage;
-    if (!isEarly) {
-      then.push(del(entry.key));
-      dropped.push(new KvorumError('ERR_RUN_FINISHED', `the run has ended without reading its message ${message}`));
-    } else if (environment.wallNow() - Number(due) > LATE_MS) {
+    const stored = JSON.parse(entry.value) as StoredMessage;
+    const { message } = stored;
+    if (isEarly && (await isStillQueued(context, run, stored))) {
+      // The marker names its new timer, so that the run deletes the timer when it starts.
+      then.push(...earlyPuts(context, run, messageId, stored));
+    } else if (isEarly && markerOf(stored) === null && environment.wallNow() - Number(due) > LATE_MS) {
       then.push(putText(expiryTimer(context, run, messageId, nextExpiry(context)), ''));
     } else {
       then.push(del(entry.key));
+      if (isLoopMessage(message)) continue;
       dropped.push(
-        new KvorumError('ERR_NOT_FOUND', `the message ${message} was dropped: no run has started for a day`),
+        isEarly
+          ? new KvorumError('ERR_NOT_FOUND', `the message ${message} was dropped: no run has started for a day`)
+          : new KvorumError('ERR_RUN_FINISHED', `the run has ended without reading its message ${message}`),
       );
     }
   }
@@ -108,6 +114,14 @@ export async function removeTimers(
   // A new run of the same id may have begun meanwhile, and needs its timers and messages.
   const { succeeded } = await client.txn({ if: [ownedShard(shard), missing(keys.run(run.flow, run.id))], then });
   return succeeded;
+}
+
+/** Whether a message is the marker of a run whose queue may take longer than a day. */
+async function isStillQueued(context: KitContext, { id }: RunId, message: StoredMessage): Promise<boolean> {
+  const loop = markerOf(message)?.loop;
+  if (loop === undefined) return false;
+  // If the cell of the loop does not answer, the marker waits for another day.
+  return await mayStart(context.cell?.contextOf(loop.id) ?? context, loop, id).catch(() => true);
 }
 
 export function messageKey({ keys }: RequestContext, { flow, id }: RunId, messageId: string): string {

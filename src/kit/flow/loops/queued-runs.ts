@@ -1,0 +1,110 @@
+/**
+ * Looks up and cancels the runs that wait in `oneAtATime`. See queue-markers.ts.
+ *
+ * A cancel starts the run ahead of its turn, together with the request that cancels it. That commit
+ * and the start by the loop both need the id to be free, so only one of them succeeds. From then
+ * on, the run is like a restarted run that is cancelled while it waits: it ends without a step,
+ * gets its result and its row, and can be restarted. The loop finds that result and passes on.
+ */
+import { REAL_ENVIRONMENT } from '../../../base/environment.ts';
+import { missing } from '../../../client/index.ts';
+import type { Client } from '../../../client/index.ts';
+import { KvorumError } from '../../../errors.ts';
+import { joined, ServiceKeys } from '../../keys.ts';
+import type { KitContext } from '../../types.ts';
+import { contextOf } from '../children/child-requests.ts';
+import { describeOpenRun } from '../record/describe-run.ts';
+import { readRun } from '../record/read-run.ts';
+import type { ServiceRun } from '../record/read-run.ts';
+import type { RunDescription } from '../record/run-description.ts';
+import { RUN_FORMAT, startFields } from '../records.ts';
+import type { RunRecord } from '../records.ts';
+import { awaitAnswer, newRequest, NO_SUCH_RUN, putJson, refusalError, repairRun } from '../repair/repair-calls.ts';
+import type { RepairResult, RepairSettings } from '../repair/repair-calls.ts';
+import type { Repair } from '../repair/repair-request.ts';
+import { conflict } from '../repair/repair-rules.ts';
+import { NOW } from '../requests.ts';
+import { childRunId } from '../run-id.ts';
+import { putText } from '../run/waits/early-messages.ts';
+import { NO_CALL } from './loop-messages.ts';
+import { mayStart, readMarkers } from './queue-markers.ts';
+
+/** Returns the client of the cell that has the run of this id. */
+export type ClientOf = (id: string) => Client | Promise<Client>;
+
+export function clientsOf(context: KitContext): ClientOf {
+  return (id) => contextOf(context, id).client;
+}
+
+/** Describes a run that `readRun` has not found. Resolves with null if it is in no queue either. */
+export async function readQueuedRun(clientOf: ClientOf, run: ServiceRun): Promise<RunDescription | null> {
+  const record = await queuedRecord(clientOf, run);
+  // The run may have had its turn meanwhile.
+  if (record === null) return await readRun(await clientOf(run.id), run);
+  return { ...describeOpenRun(run, { record, entries: [], losses: 0 }), state: 'waiting' };
+}
+
+/** Like `repairRun`, and also finds a run that waits in a queue. */
+export async function repairAcceptedRun(
+  clientOf: ClientOf,
+  run: ServiceRun,
+  repair: Repair,
+  settings: RepairSettings,
+): Promise<RepairResult> {
+  const client = await clientOf(run.id);
+  try {
+    return await repairRun(client, run, repair, settings);
+  } catch (error) {
+    if (!KvorumError.is(error, 'ERR_NOT_FOUND') || !error.message.endsWith(NO_SUCH_RUN)) throw error;
+  }
+  const record = await queuedRecord(clientOf, run);
+  if (record !== null && repair.action !== 'cancel')
+    throw refusalError(run, repair.action, conflict(`it waits for its turn in ${record.parent!.flow}`));
+  const result = record === null ? null : await cancelQueued(client, run, record, repair, settings);
+  // The run may have had its turn meanwhile.
+  return result ?? (await repairRun(client, run, repair, settings));
+}
+
+/** Resolves with null if the run has started before the commit. */
+async function cancelQueued(
+  client: Client,
+  run: ServiceRun,
+  record: RunRecord,
+  cancel: Repair,
+  settings: RepairSettings,
+): Promise<RepairResult | null> {
+  const { service, flow, id } = run;
+  const { environment = REAL_ENVIRONMENT } = settings;
+  const keys = new ServiceKeys(service);
+  const { key, fields } = newRequest(run, cancel, settings);
+  const { succeeded } = await client.txn({
+    if: [missing(keys.run(flow, id)), missing(keys.finished(flow, id))],
+    then: [
+      putJson(key, { ...fields, run: record.run }),
+      putJson(keys.run(flow, id), { ...record, at: Math.floor(environment.wallNow?.() ?? Date.now()) }),
+      putText(keys.timer(NOW, flow, id, ''), ''),
+    ],
+  });
+  return succeeded ? { isApplied: await awaitAnswer(client, run, cancel.action, key, settings) } : null;
+}
+
+/** Returns the record that a queued run gets if it starts ahead of its turn. */
+async function queuedRecord(clientOf: ClientOf, run: ServiceRun): Promise<RunRecord | null> {
+  const keys = new ServiceKeys(run.service);
+  const markers = await readMarkers({ client: await clientOf(run.id), keys }, run);
+  if (markers.some(({ isCancelled }) => isCancelled)) return null;
+  for (const { loop, input } of markers) {
+    if (!(await mayStart({ client: await clientOf(loop.id), keys }, loop, run.id))) continue;
+    return {
+      // If the id is a repetition, these two fields make the run end as kit_runs has recorded it.
+      run: childRunId(joined(loop.flow, loop.id), run.id),
+      mayRepeat: true,
+      format: RUN_FORMAT,
+      ...startFields(),
+      input,
+      parent: { ...loop, run: NO_CALL, call: NO_CALL },
+      formerParent: loop,
+    };
+  }
+  return null;
+}
