@@ -11,10 +11,14 @@ export class LoopBooks {
   readonly #beginnings = new Map<string, number>();
   readonly #restarts = new Map<string, number>();
   readonly #cancelled = new Set<string>();
+  /** Payouts that were cancelled in their queue, and have had no restart since. */
+  readonly #prevented = new Set<string>();
   /** Payouts whose last restart has neither begun, nor been cancelled or lost. */
   readonly #awaited = new Set<string>();
   /** Number of restarts that were made while another payout of the seller was open. */
   contendedRestarts = 0;
+  /** Number of accepted cancels of payouts that waited in their queue. */
+  queuedCancels = 0;
 
   idsOf(seller: string): readonly string[] {
     return this.#added.get(seller) ?? [];
@@ -28,6 +32,7 @@ export class LoopBooks {
   restart(seller: string, id: string): void {
     this.#restarts.set(id, (this.#restarts.get(id) ?? 0) + 1);
     this.#awaited.add(id);
+    this.#prevented.delete(id);
     if (this.#open.has(seller)) this.contendedRestarts++;
   }
 
@@ -36,8 +41,15 @@ export class LoopBooks {
     this.#awaited.delete(id);
   }
 
-  /** A restore loses the restarts that have not begun. */
-  restore(): void {
+  /** Called when the cancel of a queued payout has been accepted. */
+  cancelledInQueue(id: string): void {
+    this.#prevented.add(id);
+    this.queuedCancels++;
+  }
+
+  /** A restore loses the restarts that have not begun, and may lose `recentCancels`. */
+  restore(recentCancels: Iterable<string>): void {
+    for (const id of recentCancels) this.#prevented.delete(id);
     this.#awaited.clear();
   }
 
@@ -47,6 +59,7 @@ export class LoopBooks {
     if (!this.#isNew(key)) return before;
     const open = this.#open.get(seller);
     if (open !== undefined) this.faults.push(`${id} has begun beside ${open}`);
+    if (this.#prevented.has(id)) this.faults.push(`${id} has begun after its cancel in the queue`);
     if (before > (this.#restarts.get(id) ?? 0)) this.faults.push(`${id} has begun again without a restart`);
     if (!this.#restarts.has(id)) this.#begun.set(seller, [...(this.#begun.get(seller) ?? []), id]);
     this.#open.set(seller, id);

@@ -3,12 +3,14 @@
  * slow database. It checks these rules:
  *
  * - The payouts of a seller never overlap. They begin in order, once for each start or restart.
+ * - A queued payout can be looked up, and never begins after its cancel.
  * - A seller without payouts has no keys in the cluster.
  * - A request does not wait behind the transactions of runs.
  */
 import type { DatabaseSync } from 'node:sqlite';
 
 import { sleep } from '../../../../src/base/environment.ts';
+import { readQueuedRun, repairAcceptedRun } from '../../../../src/kit/flow/loops/queued-runs.ts';
 import { readRun } from '../../../../src/kit/flow/record/read-run.ts';
 import { repairRun } from '../../../../src/kit/flow/repair/repair-calls.ts';
 import * as kit from '../../../../src/kit/index.ts';
@@ -54,7 +56,7 @@ export async function playLoops(seed: number, options: LoopWorldOptions = {}): P
   const site = new Site(seed, [seed % 3 === 0 ? 2 : 1]);
   try {
     await site.open();
-    return await new LoopWorld(site, new Random(seed), options).play();
+    return await new LoopWorld(site, seed, options).play();
   } finally {
     site.cluster.close();
   }
@@ -63,17 +65,22 @@ export async function playLoops(seed: number, options: LoopWorldOptions = {}): P
 class LoopWorld {
   readonly #site: Site;
   readonly #random: Random;
+  /** Chooses the queued payouts to cancel, so that their number does not change the events. */
+  readonly #cancels: Random;
   readonly #options: LoopWorldOptions;
   readonly #db: DatabaseSync;
   readonly #books = new LoopBooks();
   readonly #apps = new Map<App, typeof kit>();
   /** A restore loses the calls since its snapshot, so only transactions add payouts after it. */
   #hasSnapshot = false;
+  /** Queued payouts that were cancelled since the last snapshot. */
+  readonly #recentCancels = new Set<string>();
   #delayMs = 0;
 
-  constructor(site: Site, random: Random, options: LoopWorldOptions) {
+  constructor(site: Site, seed: number, options: LoopWorldOptions) {
     this.#site = site;
-    this.#random = random;
+    this.#random = new Random(seed);
+    this.#cancels = new Random(seed + 1);
     this.#options = options;
     this.#db = site.cluster.database();
   }
@@ -88,6 +95,7 @@ class LoopWorld {
       this.#delayMs = this.#random.pick([0, 0, 5]);
       for (const seller of SELLERS) if (this.#random.chance(0.3)) await this.#add(seller);
       await this.#repair();
+      await this.#cancelQueued();
       await cluster.advance(this.#random.pick([0, 10, 40, 3000]) + this.#random.between(0, 30));
       await this.#happen(event);
       await cluster.advance(this.#random.between(2000, 8000));
@@ -156,6 +164,9 @@ class LoopWorld {
     await this.#app.run(({ shop, payouts }) =>
       isCall ? payouts.add(shop, seller, id, input) : shop.tx((tx) => payouts.add(tx, seller, id, input)),
     );
+    if (!isCall || isRepeated || this.#apps.get(this.#app) !== kit) return;
+    const run = await this.#app.run(({ shop }) => shop.run(PAYOUT, id));
+    if (run === null) this.#books.faults.push(`${id} was accepted, and is not found`);
   }
 
   async #repair(): Promise<void> {
@@ -182,6 +193,35 @@ class LoopWorld {
     }
   }
 
+  async #cancelQueued(): Promise<void> {
+    const { cluster } = this.#site;
+    const clientOf = (id: string) => this.#site.clientOf(id);
+    const environment = { ...kitEnvironment(cluster), wallNow: () => this.#site.now };
+    for (const id of SELLERS.flatMap((seller) => this.#books.idsOf(seller).slice(-2))) {
+      if (!this.#cancels.chance(0.2)) continue;
+      const name = { service: 'shop', flow: PAYOUT.name, id };
+      const run = await cluster.run(
+        readRun(clientOf(id), name).then((found) => found ?? readQueuedRun(clientOf, name)),
+      );
+      if (run?.startedAt !== null) continue;
+      this.#options.log?.(`${id}: cancel in the queue`);
+      this.#books.cancel(id);
+      const settings = { author: 'ada', waitMs: 0, environment };
+      const isAccepted = await cluster.run(repairAcceptedRun(clientOf, name, { action: 'cancel' }, settings)).then(
+        () => true,
+        (error: unknown) => {
+          if (!kit.KvorumError.is(error) || !/RUN_FINISHED|CAS_FAILED/u.test(error.code)) throw error;
+          return false;
+        },
+      );
+      // If its turn has come first, the payout may begin until its owner learns of the cancel.
+      const entry = await cluster.run(clientOf(id).get(new ServiceKeys('shop').run(PAYOUT.name, id)));
+      if (!isAccepted || entry?.value.includes('"formerParent"') !== true) continue;
+      this.#books.cancelledInQueue(id);
+      this.#recentCancels.add(id);
+    }
+  }
+
   async #happen(event: (typeof EVENTS)[number]): Promise<void> {
     const code = this.#random.pick([kit, kit, this.#options.oldKit ?? kit]);
     if (event === 'deploy') await this.#deploy(code);
@@ -203,13 +243,14 @@ class LoopWorld {
   async #takeSnapshot(): Promise<void> {
     if (this.#options.oldKit !== undefined) return;
     await this.#site.takeSnapshot();
+    this.#recentCancels.clear();
     this.#hasSnapshot = true;
   }
 
   async #restore(): Promise<void> {
     await this.#site.cluster.advance('6s');
     await this.#site.restore(null);
-    this.#books.restore();
+    this.#books.restore(this.#recentCancels);
   }
 
   async #deploy(code: typeof kit): Promise<void> {
