@@ -66,10 +66,11 @@ test('the tutorial of the kit runs, each part with several processes in mind', {
     expect(exit, `docs/workflows/tutorial.md:${line} ended with ${exit}:\n${output}`).toBe(0);
     outputs.push(output);
   }
-  const [flow = '', failure = '', transaction = '', events = ''] = outputs;
+  const [flow = '', failure = '', transaction = '', recorded = '', events = ''] = outputs;
   expect(flow).toMatch(/reserved[^]*charged 1290[^]*shipped[^]*done/u);
   expect(failure).toMatch(/reserved\nreleased\nthe card was declined/u);
   expect(transaction).toContain("{ id: 'order-3', state: 'paid' }");
+  expect(recorded).toContain("{ id: 'declined-1', state: 'failed' }");
   expect(events).toContain('{ total: 1290 }');
 });
 
