@@ -47,10 +47,13 @@ export class Claims<G extends object> {
     for (const name of [...reads, ...prefixes]) this.#claim(this.#readers, name, group);
   }
 
-  claimLostReads(group: G, { reads, prefixes, numbers }: Footprint): void {
-    for (const key of [...reads, ...numbers]) this.#claim(this.#losers, key, group);
+  /** `isUrgent`: the group replaces another group that has claimed the same name. */
+  claimLostReads(group: G, { reads, prefixes, numbers }: Footprint, isUrgent: boolean): void {
+    const claim = (claims: Map<string, G>, name: string): void =>
+      isUrgent ? this.#take(claims, name, group) : this.#claim(claims, name, group);
+    for (const key of [...reads, ...numbers]) claim(this.#losers, key);
     for (const prefix of prefixes) {
-      this.#claim(this.#listers, prefix, group);
+      claim(this.#listers, prefix);
       this.#prefixLengths.add(prefix.length);
     }
   }
@@ -83,15 +86,15 @@ export class Claims<G extends object> {
     if (this.#readers.size > 0) find(this.#readers, [...puts, ...additions, ...changedPrefixes(footprint)], found);
   }
 
-  /** Returns a group that has lost, and has read or listed a key that a call writes. */
-  loserOf({ puts, additions }: Footprint): G | undefined {
-    if (this.#losers.size + this.#listers.size === 0) return undefined;
+  /** Returns the groups that have lost, and have read or listed a key that a call writes. */
+  losersOf({ puts, additions }: Footprint): G[] {
+    if (this.#losers.size + this.#listers.size === 0) return [];
+    const groups = new Set<G | undefined>();
     for (const key of [...puts, ...additions]) {
-      let group = this.#losers.get(key);
-      for (const length of this.#prefixLengths) group ??= this.#listers.get(key.slice(0, length));
-      if (group !== undefined) return group;
+      groups.add(this.#losers.get(key));
+      for (const length of this.#prefixLengths) groups.add(this.#listers.get(key.slice(0, length)));
     }
-    return undefined;
+    return [...groups].filter((group) => group !== undefined);
   }
 
   /** Returns a group that adds to one of the numbers of a call. */

@@ -47,6 +47,11 @@ const CONTENDED_MS = 2000;
 const MAX_CONTENDED = 1000;
 /** Longest wait for a call that has lost, which may go on losing against other clients. */
 const MAX_WAIT_FOR_LOSER_MS = 1000;
+/** Last part of its timeout, in which a call no longer waits for a slow call that has lost. */
+const RESERVE_SHARE = 1 / 4;
+const MAX_RESERVE_MS = 1000;
+/** Interval at which a slow call that has lost looks for such calls. */
+const RESERVE_CHECK_MS = 10;
 /** Share of its commits after which a busy key without known contention is left to others. */
 const YIELD_SHARE = 1 / 32;
 
@@ -66,6 +71,12 @@ interface Call extends TransactionCall {
   isTaken: boolean;
   isAnswered: boolean;
   conflicts: number;
+  /** Number of conflicts at which the writers of its client no longer wait for the call. */
+  protectedUntil: number;
+  /** Conflicts in a row before which such a writer has changed what the call had read. */
+  overtakings: number;
+  /** False if the call has waited for a call that has lost, or must not do so. */
+  mayWaitForLoser: boolean;
   /** Key or prefix for which the call has waited, or had a conflict. */
   contended: string | undefined;
   /** All keys and prefixes for which it has waited. */
@@ -81,7 +92,13 @@ interface Group {
   calls: Call[];
   /** Keys and ranges of these calls. Null when no further call can join. */
   names: Set<string> | null;
-  readonly waiting: Call[];
+  waiting: Call[];
+  /** The group has a call that has lost. */
+  hasLost: boolean;
+  /** The writers of the client wait before they change what that call has read. */
+  isProtected: boolean;
+  /** Such a writer has not waited, since the last commit of the group. */
+  isOvertaken: boolean;
   /** Called when the group has ended. */
   readonly onEnd: (() => void)[];
 }
@@ -126,6 +143,10 @@ export class Transactor {
       isTaken: false,
       isAnswered: false,
       conflicts: 0,
+      protectedUntil: CONFLICTS_IN_A_ROW,
+      overtakings: 0,
+      // A signal may have a short deadline, which the call cannot see.
+      mayWaitForLoser: signal === undefined,
       contended: undefined,
       awaited: new Set(),
       maxGroup: MAX_GROUP,
@@ -160,9 +181,8 @@ export class Transactor {
     if (call.isAnswered) return;
     if (attempt.isObsolete) return this.#dispatch([call]);
     if (attempt.writes.size === 0) return answerCommitted(call, null);
-    // A signal may have a short deadline, which the call cannot see.
-    const loser = call.signal === undefined ? this.#claims.loserOf(call.footprint) : undefined;
-    if (loser !== undefined && !this.#blockersOf(call).includes(loser)) {
+    const loser = this.#loserBefore(call);
+    if (loser !== undefined) {
       await this.#waitForLoser(call, loser);
       if (call.isAnswered) return;
     }
@@ -187,6 +207,11 @@ export class Transactor {
     let shared: Group | undefined;
     for (const call of calls) {
       if (call.isAnswered) continue;
+      const loser = this.#loserBefore(call);
+      if (loser !== undefined) {
+        void this.#waitForLoser(call, loser).then(() => this.#dispatch([call]));
+        continue;
+      }
       const blocker = this.#blockersOf(call).find((group) => group !== shared || !admits(group, call));
       if (blocker !== undefined) {
         blocker.waiting.push(call);
@@ -199,8 +224,18 @@ export class Transactor {
     }
   }
 
+  /** Returns a group that has lost, and for which a writer has to wait. */
+  #loserBefore(call: Call): Group | undefined {
+    if (!call.mayWaitForLoser || call.conflicts > 0) return undefined;
+    const losers = this.#claims.losersOf(call.footprint);
+    const loser = losers.find((group) => group.isProtected && !this.#blockersOf(call).includes(group));
+    for (const group of losers) group.isOvertaken ||= !group.isProtected;
+    return loser;
+  }
+
   /** A writer waits only once, keeps its attempt, and leaves itself time for further attempts. */
   #waitForLoser(call: Call, loser: Group): Promise<void> {
+    call.mayWaitForLoser = false;
     const spareMs = (call.deadline - this.#environment.now()) / 2 - call.last!.stopwatch.ms;
     const ms = Math.max(0, Math.min(MAX_WAIT_FOR_LOSER_MS, spareMs));
     return new Promise((resolve) => {
@@ -212,10 +247,34 @@ export class Transactor {
   #blockersOf(call: Call): Group[] {
     const groups: Group[] = [];
     this.#claims.findBlockers(call.footprint, this.#readsNumbers(call), (group, name) => {
+      if (this.#mustPass(call, group)) return;
       call.awaited.add(name);
       if (!groups.includes(group) && groups.push(group) === 1) call.contended = name;
     });
     return groups;
+  }
+
+  /** A slow call may lose against other clients until its timeout. Its waiters must not fail too. */
+  #mustPass({ deadline, timeoutMs, last }: Call, { isSlow, hasLost }: Group): boolean {
+    if (!isSlow || !hasLost) return false;
+    const reserveMs = Math.min(MAX_RESERVE_MS, RESERVE_SHARE * timeoutMs) + last!.stopwatch.ms;
+    return this.#environment.now() >= deadline - reserveMs;
+  }
+
+  /** Notes that a group has lost. If it is slow, its waiters leave it when their time gets short. */
+  #noteLoss(group: Group): void {
+    if (group.hasLost) return;
+    group.hasLost = true;
+    if (!group.isSlow) return;
+    const look = (): void => {
+      cancel = this.#environment.after(RESERVE_CHECK_MS, look);
+      const passing = new Set(group.waiting.filter((call) => this.#mustPass(call, group)));
+      if (passing.size === 0) return;
+      group.waiting = group.waiting.filter((call) => !passing.has(call));
+      this.#dispatch([...passing]);
+    };
+    let cancel = this.#environment.after(RESERVE_CHECK_MS, look);
+    group.onEnd.push(() => cancel());
   }
 
   /** Whether the additions of a call conflict like reads. Near a bound they do, and so it loses. */
@@ -230,6 +289,9 @@ export class Transactor {
       calls: [],
       names: isSlow(call) ? null : new Set(),
       waiting: [],
+      hasLost: false,
+      isProtected: false,
+      isOvertaken: false,
       onEnd: [],
     };
     this.#add(group, call);
@@ -246,8 +308,10 @@ export class Transactor {
   #claim(group: Group, call: Call): void {
     this.#claims.claimWrites(group, call.footprint, this.#readsNumbers(call));
     if (isSlow(call)) this.#claims.claimSlowReads(group, call.footprint);
-    // If a call keeps losing while its own client waits, other clients cause the conflicts.
-    if (call.conflicts > 0 && call.conflicts < CONFLICTS_IN_A_ROW) this.#claims.claimLostReads(group, call.footprint);
+    if (call.conflicts === 0) return;
+    this.#noteLoss(group);
+    group.isProtected ||= call.conflicts < call.protectedUntil;
+    this.#claims.claimLostReads(group, call.footprint, group.isProtected);
   }
 
   /** Commits a group, and dispatches the calls that are left. Never rejects. */
@@ -260,7 +324,10 @@ export class Transactor {
       snapshot = await this.#commit(group, await this.#execute(group, snapshot, snapshot === first));
     }
     this.#claims.release(group);
-    this.#dispatch([...group.calls, ...group.waiting]);
+    const { calls, waiting } = group;
+    // A slow call that keeps losing lets its waiters go first, whose signals may soon abort.
+    const yields = group.isSlow && calls.some(({ conflicts }) => conflicts >= CONFLICTS_IN_A_ROW);
+    this.#dispatch(yields ? [...waiting, ...calls] : [...calls, ...waiting]);
     for (const task of group.onEnd) task();
   }
 
@@ -340,11 +407,12 @@ export class Transactor {
       const { snapshot, changed } = conflict;
       for (const name of changed) this.#noteContended(name);
       for (const call of calls) {
-        call.conflicts = conflicts;
+        countConflict(call, conflicts, group.isOvertaken);
         call.contended = changedName(call, changed) ?? call.contended;
         this.#claim(group, call);
         putBack(call);
       }
+      group.isOvertaken = false;
       if (conflicts % CONFLICTS_IN_A_ROW !== 0 || splitOffLosers(group, conflict)) return snapshot;
       await this.#backOff(sentAt);
     } catch (error) {
@@ -422,6 +490,19 @@ function changedName({ footprint }: Call, changed: ReadonlySet<string>): string 
 
 function isSlow({ last }: Call): boolean {
   return last!.stopwatch.ms >= SLOW_MS;
+}
+
+/**
+ * If a call loses although the writers of its client wait, other clients cause the conflicts, so
+ * its protection ends. But those clients may stop. The call is therefore protected again once its
+ * own client has overtaken it in enough attempts in a row. That number grows each time, so a call
+ * that cannot win delays ever fewer writers: at most after 1-2, 6-8, 18-20 and 42-44 conflicts.
+ */
+function countConflict(call: Call, conflicts: number, isOvertaken: boolean): void {
+  call.conflicts = conflicts;
+  call.overtakings = isOvertaken ? call.overtakings + 1 : 0;
+  if (call.overtakings >= call.protectedUntil && conflicts % CONFLICTS_IN_A_ROW === 0)
+    call.protectedUntil = conflicts + CONFLICTS_IN_A_ROW;
 }
 
 function admits({ names, calls }: Group, call: Call): boolean {

@@ -436,7 +436,7 @@ describe('shared commits', () => {
 
   test('a sequence of writers waits only for the first attempts of a list that keeps losing', async () => {
     const state = { isOver: false };
-    const rival = async (): Promise<void> => {
+    const otherClient = async (): Promise<void> => {
       for (; !state.isOver; await sleep(30)) await other.put('inbox/other', 1);
     };
     const importing = async (): Promise<number> => {
@@ -446,8 +446,72 @@ describe('shared commits', () => {
     };
     const began = cluster.now;
     const job = client.transact(total(100), { timeout: '3s' }).finally(() => (state.isOver = true));
-    const [endedAt] = await all(importing(), job, rival());
+    const [endedAt] = await all(importing(), job, otherClient());
     expect((endedAt as number) - began).toBeLessThan(1000);
+  });
+
+  /** Another client changes `key` every `everyMs`, until `ms` have passed. */
+  async function changeFor(ms: number, key: string, everyMs = 30): Promise<void> {
+    for (const end = cluster.now + ms; cluster.now < end; await sleep(everyMs)) await other.put(key, 1);
+  }
+  const report = (ms: number) => async (tx: KeyTransaction) => {
+    const n = await tx.get('n');
+    await sleep(ms);
+    tx.put('report', n);
+  };
+
+  test('a writer with a signal gets a turn while a slow function keeps losing', async () => {
+    const job = client.transact(report(100), { timeout: '2s' });
+    const controller = new AbortController();
+    void sleep(1000).then(() => controller.abort(new Error('deadline')));
+    const writer = sleep(500).then(() => client.transact((tx) => tx.put('n', 2), { signal: controller.signal }));
+    expect(await all(job, writer, changeFor(2000, 'n'))).toEqual(['ERR_TIMEOUT', undefined, undefined]);
+  });
+
+  test.each(['reads', 'changes'])('a writer passes a slow loser that %s its key before it times out', async (use) => {
+    const work = async (tx: KeyTransaction): Promise<void> => {
+      if (use === 'changes') await add(tx);
+      await report(2000)(tx);
+    };
+    const job = client.transact(work, { timeout: '5s' });
+    const writer = sleep(2100).then(() => client.transact((tx) => add(tx), { timeout: '1s' }));
+    expect((await all(writer, job, changeFor(2000, 'n', 500)))[0]).toBe(2);
+  });
+
+  test('a list wins against its own client after another client has stopped', async () => {
+    const job = client.transact(total(20), { timeout: '1s' });
+    const [[result]] = await Promise.all([besideAppends(job), changeFor(120, 'inbox/other', 1)]);
+    expect(result).toBeUndefined();
+  });
+
+  test('a list wins against writers that were queued before it lost', async () => {
+    cluster.nodes[0]!.clientDelayMs = () => 5;
+    const busy = cluster.client();
+    const state = { isOver: false };
+    const loop = async (at: number): Promise<void> => {
+      while (!state.isOver) await busy.transact(async (tx) => (await add(tx), tx.put(`inbox/${at}`, 1)));
+    };
+    const job = sleep(100).then(() => busy.transact(total(10), { timeout: '300ms' }));
+    const [result] = await all(
+      job.finally(() => (state.isOver = true)),
+      ...times(800, loop),
+    );
+    expect(result).toBeUndefined();
+  });
+
+  test('occasional writers do not wait again for a list that keeps losing against another client', async () => {
+    const durations: number[] = [];
+    const writing = async (): Promise<void> => {
+      await sleep(400);
+      for (const at of times(8, (each) => each)) {
+        const began = cluster.now;
+        await client.transact((tx) => tx.put(`inbox/${at}`, 1));
+        durations.push(cluster.now - began);
+        await sleep(250);
+      }
+    };
+    await all(client.transact(total(100), { timeout: '3s' }), writing(), changeFor(3000, 'inbox/other'));
+    expect(Math.max(...durations)).toBeLessThan(20);
   });
 
   test('a short timeout does not fail the other calls of its reads', async () => {
