@@ -21,7 +21,14 @@ import { LongNumbers } from './long-numbers.ts';
 import { recordText, resultOf, type OnceRecord, type StoredRecord } from './once-record.ts';
 import { OverlappingReads } from './overlapping-reads.ts';
 import { isObsolete, type Snapshot } from './snapshot.ts';
-import type { AddBounds, KeyTransaction, KitAttempt, KitWork, TransactionListOptions } from './transaction-types.ts';
+import type {
+  AddBounds,
+  KeyTransaction,
+  KitAttempt,
+  KitEffect,
+  KitWork,
+  TransactionListOptions,
+} from './transaction-types.ts';
 import {
   additionOf,
   amountOf,
@@ -78,7 +85,8 @@ export class Attempt implements KitAttempt {
   /** The revision of the snapshot cannot be read any more, so the outcome means nothing. */
   isObsolete = false;
   writtenAt: number | null = null;
-  isRepetition = false;
+  hasOwnWrite = false;
+  effect: KitEffect | undefined;
   readonly #request: TransactionRequest;
   readonly #earlier: ReadonlyMap<string, Write> | undefined;
   readonly #openSnapshot: () => Snapshot;
@@ -88,8 +96,8 @@ export class Attempt implements KitAttempt {
   readonly #endTasks: (() => Promise<void>)[] = [];
   #snapshot: Snapshot | null = null;
   #failure: { readonly error: unknown } | null = null;
-  /** The function has changed a key itself, and not only through the kit. */
-  #hasOwnWrite = false;
+  /** Record of `once` that an earlier call has left. */
+  #found: StoredRecord | null = null;
   #writtenBytes = 0;
   /** Reads of `tx` that have not ended. */
   #openReads = 0;
@@ -125,7 +133,7 @@ export class Attempt implements KitAttempt {
       this.#callFunction(),
     ]);
     this.outcome = stored ?? outcome;
-    this.isRepetition = stored !== null && 'value' in stored;
+    if (this.#found !== null) this.effect = this.#found.effect;
     if (stored === null && record !== null && 'value' in outcome) this.outcome = this.#writeRecord(record, outcome);
     if (stored !== null || 'error' in this.outcome) {
       this.writes.clear();
@@ -137,8 +145,7 @@ export class Attempt implements KitAttempt {
   /** `revision`: that of the commit; null if the attempt has needed none. */
   committed(revision: number | null): void {
     const { record } = this.#request;
-    if (this.isRepetition) this.writtenAt = this.checks.get(record!.key)?.entry?.modRevision ?? revision;
-    else if (this.#hasOwnWrite && this.writes.size > 0) this.writtenAt = revision;
+    this.writtenAt = (record && this.checks.get(record.key)?.entry?.modRevision) ?? revision;
   }
 
   async #callFunction(): Promise<Outcome> {
@@ -170,8 +177,8 @@ export class Attempt implements KitAttempt {
 
   async #readRecord(record: OnceRecord): Promise<Outcome | null> {
     try {
-      const stored = (await this.#get(record.key)) as StoredRecord | null;
-      return stored === null ? null : { value: resultOf(record, stored) };
+      this.#found = (await this.#get(record.key)) as StoredRecord | null;
+      return this.#found === null ? null : { value: resultOf(record, this.#found) };
     } catch (error) {
       return { error };
     }
@@ -181,7 +188,8 @@ export class Attempt implements KitAttempt {
   #writeRecord(record: OnceRecord, { value }: { value: unknown }): Outcome {
     try {
       const result = value === undefined ? null : jsonText('the result of the transaction', value);
-      this.#store(record.key, putOf(record.key, recordText(record, result), { ttlMs: record.ttlMs, isRecord: true }));
+      const text = recordText(record, result, this.effect);
+      this.#store(record.key, putOf(record.key, text, { ttlMs: record.ttlMs, isRecord: true }));
       return { value: result === null ? undefined : JSON.parse(result) };
     } catch (error) {
       return { error };
@@ -370,7 +378,7 @@ export class Attempt implements KitAttempt {
   }
 
   #write(key: string, write: Write): void {
-    this.#hasOwnWrite = true;
+    this.hasOwnWrite = true;
     this.#store(key, write);
   }
 

@@ -7,7 +7,7 @@ import { hashOfBytes } from '../../base/xxh32.ts';
 import { invalidOption, KvorumError } from '../../errors.ts';
 import { refuseOthers } from '../calls/unknown-options.ts';
 import { checkKeyTtl } from '../locks/key-leases.ts';
-import type { TransactOptions } from './transaction-types.ts';
+import type { KitEffect, TransactOptions } from './transaction-types.ts';
 
 export interface OnceRecord {
   readonly key: string;
@@ -19,6 +19,8 @@ export interface OnceRecord {
 export interface StoredRecord {
   readonly result?: unknown;
   readonly request?: string;
+  /** Only in records of the kit, and not in those of 0.8.0. */
+  readonly effect?: KitEffect;
 }
 
 /** Throws ERR_INVALID_ARGUMENT for an invalid option. `prefix`: that of all records. */
@@ -34,8 +36,12 @@ export function recordOf(prefix: string, once: TransactOptions['once']): OnceRec
 }
 
 /** `result`: JSON text, or null for undefined. */
-export function recordText({ request }: OnceRecord, result: string | null): string {
-  const fields = [result && `"result":${result}`, request && `"request":"${request}"`];
+export function recordText({ request }: OnceRecord, result: string | null, effect: KitEffect | undefined): string {
+  const fields = [
+    result && `"result":${result}`,
+    request && `"request":"${request}"`,
+    effect && `"effect":"${effect}"`,
+  ];
   return `{${fields.filter(Boolean).join(',')}}`;
 }
 

@@ -70,15 +70,17 @@ export interface TransactOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
+/** @internal `keys`: the function has changed keys. `items`: it has made a start or a message. */
+export type KitEffect = 'none' | 'keys' | 'items' | 'keys and items';
+
 /** @internal Further calls of an attempt, with which the kit starts runs and sends messages. */
 export interface KitAttempt {
-  /**
-   * Revision of the writes, once this attempt is committed. Null if the function has changed no
-   * key itself. For a repetition, it is the revision of the first call, whatever that has written.
-   */
+  /** Revision of the commit, once there is one. For a repetition, it is that of the first call. */
   readonly writtenAt: number | null;
-  /** The attempt has found its record of `once`, so an earlier call has made the writes. */
-  readonly isRepetition: boolean;
+  /** The function has changed a key itself, and not only through the kit. */
+  readonly hasOwnWrite: boolean;
+  /** Stored in the record of `once`. When a repetition has ended, it has that of the first call. */
+  effect: KitEffect | undefined;
   /**
    * Resolves with the text of a key, or null. Only its creation or deletion is a conflict. If
    * `isUnlikely`, a key that was not read yet is taken as missing, which the commit then checks.

@@ -23,8 +23,10 @@ export interface StepScope {
   waitsFor(call: Promise<unknown>): void;
   /** The function of the step has committed a transaction of this service. */
   wrote(write: StepWrite, service: string): void;
-  /** Gives the earlier and later writes of the step the field `needsSettle`. */
+  /** Takes `onceHashes` from the earlier and later writes of the step. */
   forbidRetry(): void;
+  /** If this attempt is the retry of a lost write: the only transactions that it may commit. */
+  readonly lostHashes: readonly number[] | undefined;
 }
 
 /** The last transaction of `service.transact` that a step or undo has committed. */
@@ -33,14 +35,24 @@ export interface StepWrite {
   /** Idempotency key of the transaction, if its record is among the keys of the run's service. */
   readonly once?: string | undefined;
   /**
-   * A retry cannot restore the write. The step is inside another step, or may have started a run or
-   * sent a message, which the database may bring back as well.
+   * Hashes of the keys of `once` of all transactions in which the step has changed keys. Absent if
+   * a retry could do something twice, for example because one of them has no such key.
    */
-  readonly needsSettle?: true;
+  readonly onceHashes?: readonly number[] | undefined;
   /** A retry has made the write again, but the step has had another outcome. */
   readonly isRepeated?: true;
   /** A restore may have taken the transaction back. See lost-writes.ts. */
   readonly isLost?: true;
   /** Reason why the last retry has not removed `isLost`. */
   readonly problem?: string;
+}
+
+/** Limit on `onceHashes`, which then take about 1 KiB of a journal. */
+const MAX_ONCE_HASHES = 100;
+
+/** Returns the later of two writes of a step, with the hashes of both. */
+export function mergeWrites(earlier: StepWrite, write: StepWrite): StepWrite {
+  const last = write.revision < earlier.revision ? earlier : write;
+  const all = earlier.onceHashes && write.onceHashes && [...new Set([...earlier.onceHashes, ...write.onceHashes])];
+  return { ...last, onceHashes: all !== undefined && all.length <= MAX_ONCE_HASHES ? all : undefined };
 }

@@ -3,8 +3,10 @@
  * A run and a message are keys too, so they are part of the same commit.
  */
 import { randomId } from '../../base/random-id.ts';
+import { utf8 } from '../../base/utf8.ts';
+import { hashOfBytes } from '../../base/xxh32.ts';
 import type { KeyTransaction, TransactOptions } from '../../client/index.ts';
-import type { KitAttempt } from '../../client/transactions/transaction-types.ts';
+import type { KitAttempt, KitEffect } from '../../client/transactions/transaction-types.ts';
 import { KvorumError } from '../../errors.ts';
 import { currentContext } from '../calls/call-context.ts';
 import { currentStep, noteNoEffect, noteTransaction } from '../calls/open-requests.ts';
@@ -58,11 +60,15 @@ export class ServiceTransactions {
     }
     let thrown: { readonly error: unknown } | undefined;
     let last = null as KitAttempt | null;
-    const items = { exist: false };
+    const step = currentStep();
     const call = async (tx: KeyTransaction, attempt: KitAttempt): Promise<T> => {
       last = attempt;
       try {
-        return await work(this.#extend(tx, attempt, items));
+        const items = { exist: false };
+        const result = await work(this.#extend(tx, attempt, items));
+        attempt.effect = effectOf(attempt.hasOwnWrite, items.exist);
+        if (step?.lostHashes !== undefined) checkRepeated(step.lostHashes, hashOf(service, options), attempt.effect);
+        return result;
       } catch (error) {
         thrown = { error };
         throw error;
@@ -71,10 +77,13 @@ export class ServiceTransactions {
     try {
       const result = await client.transactForKit(typeof work === 'function' ? call : work, options, keys.onceRecords);
       const once = keyOf(options);
-      // The first call of a repetition may have sent messages, or have had an older kind of record.
-      if (items.exist || last?.isRepetition === true) currentStep()?.forbidRetry();
-      const revision = last?.writtenAt ?? null;
-      if (revision !== null) currentStep()?.wrote({ revision, once }, service);
+      // A record of 0.8.0 does not tell what its transaction has done.
+      const { effect = 'keys and items', writtenAt: revision } = last!;
+      if (effect === 'items' || effect === 'keys and items') step?.forbidRetry();
+      if (step !== null && revision !== null && (effect === 'keys' || effect === 'keys and items')) {
+        const hash = hashOf(service, options);
+        step.wrote({ revision, once, ...(hash !== null && { onceHashes: [hash] }) }, service);
+      }
       if (once !== undefined) {
         noteTransaction();
         noteOnceKey(this.#context, 'transact', once);
@@ -158,6 +167,31 @@ export class ServiceTransactions {
     const error = new KvorumError('ERR_RUN_FINISHED', `the run ${id} of ${flow} has finished, ${consequence}`);
     attempt.onCommit(() => this.#context.report(error, { part: `flow ${flow}`, key: id }));
   }
+}
+
+function effectOf(hasKeys: boolean, hasItems: boolean): KitEffect {
+  if (hasItems) return hasKeys ? 'keys and items' : 'items';
+  return hasKeys ? 'keys' : 'none';
+}
+
+/** Null for a transaction without `once`. Journals store this hash, so it must never change. */
+function hashOf(service: string, options: TransactOptions): number | null {
+  const once = keyOf(options);
+  return once === undefined ? null : hashOfBytes(utf8(`${service}/${once}`), 0) >>> 0;
+}
+
+/**
+ * Throws unless a transaction does what it did before the restore: see lost-writes.ts. It then
+ * leaves no record, so a refusal does not take the place of the lost transaction.
+ */
+function checkRepeated(lostHashes: readonly number[], hash: number | null, effect: KitEffect): void {
+  const isLost = hash !== null && lostHashes.includes(hash);
+  if (effect === (isLost ? 'keys' : 'none')) return;
+  const problem =
+    isLost && effect === 'none'
+      ? 'a lost transaction would change no key this time'
+      : 'a transaction would make a change that it did not make before the restore';
+  throw new KvorumError('ERR_CAS_FAILED', problem);
 }
 
 /** Whether the transaction is the idempotent effect of the step that calls it. */

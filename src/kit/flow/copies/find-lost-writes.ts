@@ -23,23 +23,26 @@ import { Journal } from '../run/journal.ts';
 export async function isWriteLost(
   { client, keys }: KitContext,
   present: Journal | null,
-  { revision, once }: RunWrite,
+  { revision, once, isLost: isMarked }: RunWrite,
 ): Promise<boolean> {
   const known = present?.writes.filter((write) => write.revision === revision) ?? [];
   // The snapshot may have been taken after an earlier restore.
   if (known.length > 0) return known.some(({ isLost }) => isLost);
+  // The record may be that of a retry which has had another outcome.
+  if (isMarked === true) return true;
   // An older record belongs to an earlier use of the key.
   return once === undefined || ((await client.get(keys.onceRecords + once))?.modRevision ?? 0) < revision;
 }
 
 /** Corrects the marks of a copy that is about to replace the journal `present`. */
 export async function markCopy(context: KitContext, copy: Journal, present: Journal | null): Promise<void> {
-  for (const { isLost: wasLost = false, ...write } of copy.writes) {
+  for (const write of copy.writes) {
     const isLost = await isWriteLost(context, present, write);
-    // A restore may also have taken back the write of a retry.
-    const { isRepeated, ...rest } = write;
-    const isUndone = isRepeated && !present?.writes.some((each) => each.revision === write.revision);
-    if (isLost !== wasLost || isUndone) copy.setWrite({ ...rest, ...(isLost && { isLost }) });
+    // A restore may also have taken back what a retry has done.
+    const { isLost: wasLost = false, isRepeated: _, problem, ...rest } = write;
+    const isRetryKept = present?.writes.some((each) => each.revision === write.revision && each.problem === problem);
+    if (isLost !== wasLost || (problem !== undefined && isRetryKept !== true))
+      copy.setWrite({ ...rest, ...(isLost && { isLost }) });
   }
 }
 

@@ -3,6 +3,7 @@
  * of their run. A repair can hasten or end them.
  */
 import type { Shard } from '../../../client/index.ts';
+import { mergeWrites } from '../../calls/step-scope.ts';
 import type { StepScope, StepWrite } from '../../calls/step-scope.ts';
 import type { KitEnvironment } from '../../types.ts';
 import type { RunWrite } from '../records.ts';
@@ -55,6 +56,7 @@ export class AttemptControl implements StepScope {
   readonly fields: RunAttemptOptions['fields'];
   readonly isTransaction: boolean;
   readonly mayBeRestored: boolean;
+  readonly lostHashes: readonly number[] | undefined;
   hadChild = false;
   /** Idempotency key of the attempts. Null before the first attempt. */
   key: string | null = null;
@@ -71,9 +73,8 @@ export class AttemptControl implements StepScope {
   backOff: OpenBackOff | null = null;
   /** Of all these attempts. Null if they have written nothing. */
   write: StepWrite | null = null;
-  /** Keys of `once` of all their writes; undefined for a write without one. */
-  onceKeys: Set<string | undefined> | null = null;
-  #needsSettle = false;
+  readonly onceKeys = null;
+  #isRetryForbidden = false;
   readonly #environment: KitEnvironment;
   readonly #run: ControlledRun;
   readonly #isInner: boolean;
@@ -105,6 +106,8 @@ export class AttemptControl implements StepScope {
     this.purpose = purpose;
     this.fields = fields;
     this.isTransaction = fields.type === 'tx';
+    const write = purpose === 'repetition' ? run.journal.entries.get(name)?.write : undefined;
+    this.lostHashes = write?.isLost === true ? write.onceHashes : undefined;
   }
 
   get caller(): StepScope['caller'] {
@@ -118,22 +121,20 @@ export class AttemptControl implements StepScope {
   }
 
   wrote(write: StepWrite, service: string): void {
-    const { revision, once } = write;
+    const { once, ...rest } = write;
     const isKept = once !== undefined && once.length <= MAX_ONCE_LENGTH && service === this.#run.service;
-    const own = { revision, ...(isKept && { once }) };
-    const last = revision < (this.write?.revision ?? 0) ? this.write! : own;
-    (this.onceKeys ??= new Set()).add(own.once);
-    this.#needsSettle ||= this.#isInner || write.needsSettle === true;
-    this.#note(last);
+    const own = isKept ? write : rest;
+    this.#note(this.write === null ? own : mergeWrites(this.write, own));
   }
 
   forbidRetry(): void {
-    this.#needsSettle = true;
+    this.#isRetryForbidden = true;
     if (this.write !== null) this.#note(this.write);
   }
 
+  /** The replay does not reach an inner step, because the outer step has its outcome. */
   #note(write: StepWrite): void {
-    this.write = { ...write, ...(this.#needsSettle && { needsSettle: true }) };
+    this.write = this.#isRetryForbidden || this.#isInner ? { ...write, onceHashes: undefined } : write;
     this.#run.noteWrite({ ...this.write, step: this.name, ...(this.purpose === 'undo' && { isUndo: true }) });
   }
 

@@ -87,6 +87,7 @@ function scopeUntil(step: StepScope, timeoutSignal: AbortSignal): Required<StepS
       return step.childSignal;
     },
     beforeChild: () => step.beforeChild(),
+    lostHashes: step.lostHashes,
     forbidRetry: () => step.forbidRetry(),
     wrote: (write, service) => step.wrote(write, service),
     waitsFor: (call) => (timeoutSignal.aborted ? undefined : step.waitsFor(call)),

@@ -27,6 +27,7 @@ import {
   END_PART,
   SIGNAL_PART,
 } from '../children/child-keys.ts';
+import { mergeWrites } from '../../calls/step-scope.ts';
 import { readOutcomes } from '../children/child-requests.ts';
 import { isCopied, KEPT_STAMP_MS, nextStamp, parseStamp, STAMP_PART, stampText } from '../copies/version-stamp.ts';
 import type { CopiedCommit, VersionStamp } from '../copies/version-stamp.ts';
@@ -290,7 +291,7 @@ export class Journal {
   /** The field for the next round, or for the record of the end. Empty without a write. */
   get carriedWrite(): Pick<RunRecord, 'lastWrite'> {
     const [last] = this.writes.toSorted((a, b) => b.revision - a.revision);
-    return last === undefined ? {} : { lastWrite: { ...last, isCarried: true } };
+    return last === undefined ? {} : { lastWrite: { ...last, onceHashes: undefined, isCarried: true } };
   }
 
   /** An entry with a write has changes that the cluster lacks. */
@@ -298,11 +299,13 @@ export class Journal {
     return [...(this.#writes?.keys() ?? [])].some((name) => this.#unwritten.has(`${this.key}s/${name}`));
   }
 
-  /** Like `setWrite`, unless the step has a later write, or one that only a repair may replace. */
+  /** Adds a write to those of its step, unless they are lost: only a repair may replace these. */
   addWrite(write: RunWrite): void {
     const earlier = this.#writes?.get(write.step)?.[write.isUndo === true ? 'undoWrite' : 'write'];
-    if (earlier === undefined || (earlier.isLost !== true && earlier.revision <= write.revision))
-      this.setWrite({ ...write, ...(earlier?.needsSettle && { needsSettle: true }) });
+    const { step, isUndo } = write;
+    if (earlier === undefined) this.setWrite(write);
+    else if (earlier.isLost !== true)
+      this.setWrite({ ...mergeWrites(earlier, write), step, ...(isUndo && { isUndo }) });
   }
 
   setWrite(placed: RunWrite): void {

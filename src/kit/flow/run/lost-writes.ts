@@ -9,16 +9,21 @@
  * wait. It is loaded again when no mark is left. An operator removes the marks in two ways:
  *
  * - `retry` executes each marked step again under its key, at the point where the replay asks for
- *   it. Later steps have relied on the stored outcome, so the mark stays unless the step writes
- *   again and has the same outcome. A marked undo is simply opened again.
- * - `settle` accepts the keys as they are.
+ *   it. Later steps have relied on the stored outcome, so the mark stays unless the step makes
+ *   all its transactions again and has the same outcome. A marked undo is simply opened again.
+ * - `settle` accepts the keys as they are. A step that is still open then runs again.
+ *
+ * Invariant: any number of retries makes each lost transaction at most once, and no other. The
+ * journal has the keys of `once` under which the step has changed keys, and service-transaction.ts
+ * lets a repetition commit only these. If the journal lacks them, only `settle` is offered.
  *
  * A cancel is stored, but its undos wait too: they would refund a debit that does not exist.
  */
 import { isDeepStrictEqual } from 'node:util';
 
+import type { StepWrite } from '../../calls/step-scope.ts';
 import { lossReason } from '../records.ts';
-import type { JournalEntry, RunWrite } from '../records.ts';
+import type { JournalEntry, LostWrite, RunWrite } from '../records.ts';
 import { storedMessage } from '../stored-error.ts';
 import type { StepOutcome } from './attempts.ts';
 import type { Replay } from './replay/replay.ts';
@@ -48,10 +53,16 @@ export class LostWrites implements LossFacts {
   }
 
   get reason(): string | null {
-    const marked = this.#marked;
     const { hasEnded, canRetry } = this;
-    const skipsUndo = !hasEnded && marked.some(({ step }) => this.skipsUndo(step));
-    return marked.length === 0 ? null : lossReason(marked, { hasEnded, canRetry, skipsUndo });
+    const { entries } = this.#run.journal;
+    const marked = this.#marked.map((write): LostWrite => {
+      const entry = hasEnded || write.isCarried === true ? undefined : entries.get(write.step);
+      if (entry === undefined) return write;
+      if (this.skipsUndo(write.step)) return { ...write, sequel: 'skipped undo' };
+      if (entry.undo === 'done') return { ...write, sequel: 'past undo' };
+      return entry.order === undefined ? { ...write, sequel: 'next attempt' } : write;
+    });
+    return marked.length === 0 ? null : lossReason(marked, { hasEnded, canRetry });
   }
 
   get isRepeating(): boolean {
@@ -79,8 +90,8 @@ export class LostWrites implements LossFacts {
   }
 
   /** `run.tx` and the undos of children remember their successes, and would not be called again. */
-  #isRepeatable({ step, isCarried, needsSettle }: RunWrite): boolean {
-    if (this.hasEnded || isCarried === true || needsSettle === true) return false;
+  #isRepeatable({ step, isCarried, onceHashes }: RunWrite): boolean {
+    if (this.hasEnded || isCarried === true || onceHashes === undefined) return false;
     const { type, undo, undoWrite } = this.#run.journal.entries.get(step)!;
     // An earlier release does not record the write of an undo, which may be lost too.
     return type === 'step' && (undo !== 'done' || undoWrite !== undefined);
@@ -120,11 +131,7 @@ export class LostWrites implements LossFacts {
     if (outcome !== null && !run.hasLeft) {
       const { hangsSince: _, ...entry } = journal.entries.get(name)!;
       journal.set(name, entry);
-      // A step that writes under new keys would take effect again with each retry.
-      const repeated = hasRepeated(fields, outcome)
-        ? { revision: outcome.write!.revision, isRepeated: true as const }
-        : outcome.write && { needsSettle: true as const };
-      const kept = { ...fields.write!, ...repeated, problem: problem?.slice(0, MAX_PROBLEM) ?? '' };
+      const kept = { ...repeatedWrite(fields, outcome), problem: problem?.slice(0, MAX_PROBLEM) ?? '' };
       journal.setWrite({ ...(problem === null ? outcome.write! : kept), step: name });
     }
     this.#isRetried &&= problem === null;
@@ -143,8 +150,9 @@ export class LostWrites implements LossFacts {
     const marked = this.#marked.filter(({ step }) => step === name);
     for (const { isLost: _isLost, problem: _problem, isRepeated: _isRepeated, ...write } of marked) {
       // The write stays, since another restore may take back the operator's correction. A new
-      // cluster begins with lower revisions, and its writes must count as later.
-      journal.setWrite({ ...write, revision: Math.min(write.revision, revision) });
+      // cluster begins with lower revisions, and its writes must count as later. The correction
+      // has no record of `once`, so a retry could make it twice.
+      journal.setWrite({ ...write, revision: Math.min(write.revision, revision), onceHashes: undefined });
     }
     const { reason } = this;
     if (reason === null) journal.resume();
@@ -159,7 +167,7 @@ function problemOf(entry: JournalEntry, outcome: StepOutcome): string | null {
   const isWritten = hasRepeated(entry, outcome);
   const effect = isWritten
     ? 'has written'
-    : `has ${outcome.write ? 'not made its last transaction' : 'written nothing'}`;
+    : `has ${outcome.write ? 'made only some of its transactions' : 'written nothing'}`;
   if ('error' in outcome) {
     // A step that has failed after its last transaction may do so again.
     return success === null && isWritten ? null : `${effect}, and has failed: ${storedMessage(outcome.error)}`;
@@ -172,7 +180,15 @@ function problemOf(entry: JournalEntry, outcome: StepOutcome): string | null {
   return isWritten ? null : effect;
 }
 
-/** An earlier transaction of the step may have survived, so only the last one counts. */
-function hasRepeated(entry: JournalEntry, { onceKeys }: StepOutcome): boolean {
-  return onceKeys?.has(entry.write!.once) === true;
+/** Whether the cluster has all transactions of the step again. */
+function hasRepeated(entry: JournalEntry, { write }: StepOutcome): boolean {
+  return entry.write!.onceHashes!.every((hash) => write?.onceHashes?.includes(hash) === true);
+}
+
+/** Returns the mark that a repetition with a problem leaves. */
+function repeatedWrite(entry: JournalEntry, outcome: StepOutcome): StepWrite {
+  if (!hasRepeated(entry, outcome)) return entry.write!;
+  // If the step has succeeded, a further retry would only get the same results from the records.
+  const onceHashes = 'error' in outcome ? entry.write!.onceHashes : undefined;
+  return { ...outcome.write!, onceHashes, isLost: true, isRepeated: true };
 }

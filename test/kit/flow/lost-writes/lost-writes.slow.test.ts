@@ -1,6 +1,7 @@
 /** A restore takes back the transaction of a step, while the database has the finished step. */
 import { describe, expect, onTestFinished, test } from 'vitest';
 
+import { json } from '../../../../src/client/index.ts';
 import { unsettledSteps } from '../../../../src/kit/flow/repair/repair-rules.ts';
 import { NonRetryableError } from '../../../../src/kit/index.ts';
 import type { Flow, Run, StepAttempt } from '../../../../src/kit/index.ts';
@@ -202,15 +203,28 @@ describe('an open run', () => {
           await shop.transact((tx) => tx.send(WITHDRAW, 'w2', 'pay'), { once: `${key}/send` });
         }),
     ],
+    ['has no once', (run, shop) => run.step('debit', () => add(shop, -30))],
     [
-      'has found the record of an earlier attempt',
-      (run, shop) => run.step('debit', async () => (await add(shop, -30, 'fee'), await add(shop, -30, 'fee'))),
+      'has no once in its first transaction',
+      (run, shop) => run.step('debit', async ({ key }) => (await add(shop, -30), await add(shop, -5, key))),
     ],
     ['is inside a step', (run, shop) => run.step('outer', () => run.step('debit', ({ key }) => add(shop, -30, key)))],
   ])('needs a settle for a step that %s', async ([, code]) => {
     const { world, retry } = await restoredAfter(code);
     expect(await world.run()).toMatchObject(held('"debit". Correct the keys by hand'));
     await expect(retry()).rejects.toThrow('it is held');
+  });
+
+  test('needs a settle for a step that has found a record of 0.8.0', async () => {
+    const { world, send, started } = await open(async (run, { shop }) => {
+      await run.waitFor('approved');
+      await run.step('debit', () => add(shop, -30, 'old'));
+      await run.waitFor('end');
+    });
+    await world.cluster.run(world.cluster.client().with(json()).put('kit/s/shop/once/old', { result: 70 }));
+    await send('approved');
+    await world.restore(started);
+    expect(await world.run()).toMatchObject(held('"debit". Correct the keys by hand'));
   });
 
   test('is not held for a transaction that has only started a run', async () => {
@@ -234,8 +248,8 @@ describe('an open run', () => {
     expect(await world.run()).toMatchObject(held('has succeeded, although it had failed'));
   });
 
-  test('stays held if the repetition makes only the first of two transactions', async () => {
-    const { world, retry } = await restoredAfter((run, shop) =>
+  test('stays held until a repetition has made both of two transactions', async () => {
+    const { world, retry, books } = await restoredAfter((run, shop) =>
       run.step('debit', async ({ key }) => {
         await shop.transact((tx) => tx.put('reserved', true), { once: `${key}/reserve` });
         await shop.transact((tx) => tx.add('wallet', -30, { min: 0 }), { once: `${key}/debit` });
@@ -243,7 +257,128 @@ describe('an open run', () => {
     );
     await world.call((shop) => add(shop, -90));
     await retry();
-    expect(await world.run()).toMatchObject(held('has not made its last transaction'));
+    expect(await world.run()).toMatchObject(held('has made only some of its transactions'));
+    await world.call((shop) => add(shop, 90));
+    await retry();
+    expect(await books()).toEqual(['waiting', 70, 0]);
+  });
+
+  test('stays held if the repetition leaves out the first of two transactions', async () => {
+    const items = ['cup', 'tea'];
+    const { retry, books } = await restoredAfter((run, shop) =>
+      run.step('debit', async ({ key }) => {
+        for (const item of items) await add(shop, -15, `${key}/${item}`);
+      }),
+    );
+    items.shift();
+    await retry();
+    expect(await books()).toEqual(['held', 85, 0]);
+  });
+
+  test('stores no refusal of a repetition, and makes no later transaction after it', async () => {
+    const { world, retry, books } = await restoredAfter((run, shop) =>
+      run.step('debit', async ({ key }) => {
+        await shop.transact((tx) => tx.add('wallet', -30, { min: 0 }), { once: `${key}/debit` });
+        await add(shop, 30, `${key}/credit`, 'savings');
+      }),
+    );
+    await world.call((shop) => add(shop, -90));
+    await retry();
+    await retry();
+    expect(await world.run()).toMatchObject(held('a lost transaction would change no key this time'));
+    expect(await world.read('savings')).toBe(0);
+    await world.call((shop) => add(shop, 90));
+    await retry();
+    expect([...(await books()), await world.read('savings')]).toEqual(['waiting', 70, 0, 30]);
+  });
+
+  test('does not take the record of a refusal for a write', async () => {
+    const { retry, books } = await restoredAfter((run, shop) =>
+      run.step('debit', async ({ key }) => {
+        const refuse = () => shop.transact((tx) => tx.add('wallet', -500, { min: 0 }), { once: 'large' });
+        await refuse();
+        await refuse();
+        await add(shop, -30, key);
+      }),
+    );
+    await retry();
+    expect(await books()).toEqual(['waiting', 70, 0]);
+  });
+
+  test('stays held if a snapshot has only the transaction of a retry with another result', async () => {
+    const { world, send, started, retry, books } = await open(async (run, { shop }) => {
+      await run.waitFor('approved');
+      await run.step('debit', ({ key }) => add(shop, -30, key).then((sum) => world.delay(5000).then(() => sum)));
+      await run.waitFor('end');
+    });
+    await send('approved');
+    await world.cluster.advance('5s');
+    await world.restore(started);
+    await world.call((shop) => add(shop, 1));
+    await retry();
+    const between = await world.snapshot();
+    await world.cluster.advance('5s');
+    expect(await world.run()).toMatchObject(held('another result: 71). Correct the keys by hand'));
+    await world.restore(between);
+    expect(await books()).toEqual(['held', 71, 0]);
+    expect(await world.run()).toMatchObject(held('the step "debit". Correct the keys by hand'));
+  });
+
+  test('takes no retry if a restore has taken back a settle, but not its correction', async () => {
+    const { world, send, started, retry, settle } = await open();
+    await send('approved');
+    await world.restore(started);
+    await world.call((shop) => add(shop, -30));
+    const corrected = await world.snapshot();
+    await settle();
+    await world.restore(corrected);
+    await expect(retry()).rejects.toThrow('Correct the keys by hand');
+  });
+
+  /** Restores the cluster while a step keeps failing after `debit`. The step then works again. */
+  async function restoredDuring(debit: (shop: Shop, key: string) => Promise<unknown>, crashes = false) {
+    let isDown = true;
+    const opened = await open(async (run, { shop }) => {
+      await run.waitFor('approved');
+      const work = async ({ key }: StepAttempt): Promise<void> => {
+        await debit(shop, key);
+        if (isDown) throw new Error('the mail server is down');
+      };
+      await run.step('debit', work, { attempts: Infinity });
+      await run.waitFor('end');
+    });
+    const { world, send, started } = opened;
+    await send('approved');
+    if (crashes) {
+      world.crash();
+      await world.start();
+    }
+    await world.cluster.advance('90s');
+    await world.restore(started);
+    isDown = false;
+    return opened;
+  }
+
+  test.for([
+    ['retry', false],
+    ['retry', true],
+    ['settle', false],
+  ] as const)('debits once in a step that is still open: %s, crash %s', async ([repair, crashes]) => {
+    const { world, books, ...repairs } = await restoredDuring((shop, key) => add(shop, -30, key), crashes);
+    expect(await world.run()).toMatchObject(held('(still open). Execute them again with kvorum kit retry, or settle'));
+    expect(await world.run()).toMatchObject(held('do not make its transactions by hand'));
+    await repairs[repair]();
+    await world.cluster.advance('90s');
+    expect(await books()).toEqual(['waiting', 70, 0]);
+  });
+
+  test('takes no retry for an open step that has sent a message before a crash', async () => {
+    const { world } = await restoredDuring(
+      (shop, key) => shop.transact((tx) => (tx.send(WITHDRAW, 'w2', 'pay'), tx.add('wallet', -30)), { once: key }),
+      true,
+    );
+    expect(await world.run()).toMatchObject(held('(still open). Settle each step'));
+    expect(await world.run()).toMatchObject(held('check first whether that would happen twice'));
   });
 
   test('continues if the repetition makes its transactions in another order', async () => {
@@ -258,14 +393,15 @@ describe('an open run', () => {
     expect(await books()).toEqual(['waiting', 70, 0]);
   });
 
-  test('takes no second retry if the repetition has written under another key', async () => {
+  test('lets no repetition write under another key', async () => {
     let attempts = 0;
-    const { retry, books } = await restoredAfter((run, shop) =>
+    const { world, retry, books } = await restoredAfter((run, shop) =>
       run.step('debit', () => add(shop, -30, `attempt ${++attempts}`)),
     );
     await retry();
-    await expect(retry()).rejects.toThrow('Correct the keys by hand');
-    expect(await books()).toEqual(['held', 70, 0]);
+    await retry();
+    expect(await world.run()).toMatchObject(held('a change that it did not make before the restore'));
+    expect(await books()).toEqual(['held', 100, 0]);
   });
 
   test('is held although the snapshot has an older record of its key', async () => {
@@ -389,6 +525,19 @@ describe('a cancelled run', () => {
     await retry();
     await settle();
     expect(await books()).toEqual(['cancelled', 101, 0]);
+  });
+
+  test('says that the keys must be as after an undo that has been made', async () => {
+    const { world, send, started, cancel } = await open(async (run, { shop }) => {
+      await run.step('reserve', () => null, { undo: () => Promise.reject(new Error('down')) });
+      await run.waitFor('approved');
+      await run.step('debit', () => add(shop, -30), { undo: () => add(shop, 30) });
+      await run.waitFor('end');
+    });
+    await send('approved');
+    await cancel();
+    await world.restore(started);
+    expect(await world.run()).toMatchObject(held('settle each step. If a step has been undone, the keys must be'));
   });
 
   test.for(['before', 'after'])('repeats a lost undo: snapshot %s the debit', async (moment) => {

@@ -6,6 +6,7 @@ const HOLD = 'src/kit/flow/run/lost-writes.ts';
 const CALLS = 'src/kit/flow/run/run-calls.ts';
 const END = 'src/kit/flow/run/end/run-end.ts';
 const REPAIRS = 'src/kit/flow/repair/run-repairs.ts';
+const SCOPE = 'src/kit/calls/step-scope.ts';
 const TRANSACT = 'src/kit/flow/service-transaction.ts';
 
 export const lostWrites = inArea('kit', [
@@ -95,10 +96,10 @@ export const lostWrites = inArea('kit', [
   },
   {
     name: 'lost-write-is-the-first-of-its-step',
-    file: 'src/kit/flow/repair/attempt-control.ts',
+    file: SCOPE,
     about: 'A step records its last transaction.',
-    find: 'const last = revision < (this.write?.revision ?? 0) ?',
-    replace: 'const last = this.write !== null ?',
+    find: 'write.revision < earlier.revision ?',
+    replace: 'true ?',
   },
   {
     name: 'lost-write-of-a-kept-outcome',
@@ -150,7 +151,7 @@ export const lostWrites = inArea('kit', [
     replace: 'false && { lastWrite:',
   },
   {
-    name: 'lost-write-outlasts-its-row',
+    name: 'lost-write-survives-its-row',
     file: 'src/kit/flow/run/live-run.ts',
     about: 'A held run that has ended never executes a step, even without its row.',
     find: 'if (journal.end === null) journal.put(',
@@ -193,9 +194,9 @@ export const lostWrites = inArea('kit', [
   },
   {
     name: 'lost-write-sends-again',
-    file: HOLD,
+    file: TRANSACT,
     about: 'A step that has sent a message or started a run is not repeated.',
-    find: ' || needsSettle === true',
+    find: "if (effect === 'items' || effect === 'keys and items') step?.forbidRetry();",
     replace: '',
   },
   {
@@ -208,9 +209,9 @@ export const lostWrites = inArea('kit', [
   {
     name: 'lost-write-counts-an-earlier-transaction',
     file: HOLD,
-    about: 'A repetition must make the last transaction of its step.',
-    find: 'onceKeys?.has(entry.write!.once) === true',
-    replace: 'Boolean(onceKeys)',
+    about: 'A repetition must make all transactions of its step.',
+    find: 'entry.write!.onceHashes!.every(',
+    replace: 'entry.write!.onceHashes!.some(',
   },
   {
     name: 'lost-write-trusts-an-older-record',
@@ -246,5 +247,75 @@ export const lostWrites = inArea('kit', [
     about: 'A retry opens a lost undo again.',
     find: "journal.set(write.step, { ...entry, undo: 'open' });",
     replace: '',
+  },
+  {
+    name: 'lost-write-without-once-is-retried',
+    file: SCOPE,
+    about: 'One transaction without `once` rules out a retry of its step.',
+    find: 'all !== undefined && all.length <= MAX_ONCE_HASHES ? all : undefined',
+    replace: 'all ?? write.onceHashes',
+  },
+  {
+    name: 'lost-write-is-replaced-by-a-refusal',
+    file: TRANSACT,
+    about: 'A repetition stores no refusal under the key of a lost transaction.',
+    find: "effect === (isLost ? 'keys' : 'none')",
+    replace: "effect === 'none' || isLost",
+  },
+  {
+    name: 'lost-write-is-repeated-under-another-key',
+    file: TRANSACT,
+    about: 'A repetition commits only the lost transactions.',
+    find: 'hash !== null && lostHashes.includes(hash)',
+    replace: 'true',
+  },
+  {
+    name: 'lost-write-forgets-the-effect-of-a-record',
+    file: 'src/client/transactions/once-record.ts',
+    about: 'A record tells what its transaction has done.',
+    find: 'effect && `"effect":"${effect}"`',
+    replace: 'null',
+  },
+  {
+    name: 'lost-write-trusts-a-record-of-0-8',
+    file: TRANSACT,
+    about: 'The transaction of a record without an effect may have sent a message.',
+    find: "effect = 'keys and items', writtenAt",
+    replace: "effect = 'keys', writtenAt",
+  },
+  {
+    name: 'lost-write-of-an-open-step-is-made-by-hand',
+    file: HOLD,
+    about: 'The reason says that an open step runs again.',
+    find: 'entry.order === undefined ? { ...write',
+    replace: 'false ? { ...write',
+  },
+  {
+    name: 'lost-write-hides-its-undo',
+    file: HOLD,
+    about: 'The reason says that a step has been undone.',
+    find: "if (entry.undo === 'done') return",
+    replace: 'if (false) return',
+  },
+  {
+    name: 'lost-write-is-retried-after-a-settle',
+    file: HOLD,
+    about: 'No retry repeats a write that an operator may have made by hand.',
+    find: 'revision), onceHashes: undefined }',
+    replace: 'revision) }',
+  },
+  {
+    name: 'lost-write-is-cleared-by-the-record-of-a-retry',
+    file: FIND,
+    about: 'Only a journal can show that a marked write exists.',
+    find: 'if (isMarked === true) return true;',
+    replace: '',
+  },
+  {
+    name: 'lost-write-keeps-the-problem-of-a-lost-retry',
+    file: FIND,
+    about: 'The reason does not tell of a retry that a restore has taken back.',
+    find: 'problem !== undefined && isRetryKept !== true',
+    replace: 'false',
   },
 ]);
