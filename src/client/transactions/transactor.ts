@@ -254,14 +254,14 @@ export class Transactor {
     return groups;
   }
 
-  /** A slow call may lose against other clients until its timeout. Its waiters must not fail too. */
+  /** A slow call may lose against other clients until it times out, but its waiters must not. */
   #mustPass({ deadline, timeoutMs, last }: Call, { isSlow, hasLost }: Group): boolean {
     if (!isSlow || !hasLost) return false;
     const reserveMs = Math.min(MAX_RESERVE_MS, RESERVE_SHARE * timeoutMs) + last!.stopwatch.ms;
     return this.#environment.now() >= deadline - reserveMs;
   }
 
-  /** Notes that a group has lost. If it is slow, its waiters leave it when their time gets short. */
+  /** Notes that a group has lost. If it is slow, its waiters leave when their time gets short. */
   #noteLoss(group: Group): void {
     if (group.hasLost) return;
     group.hasLost = true;
