@@ -66,11 +66,10 @@ class Shopping {
     for (let i = 0; i < RUNS; i++) {
       const pause = (): number => random.pick([1, 300, 3000, 20_000]);
       const kind = random.pick(['plain', 'plain', 'declined', 'rounds', 'child', 'debit last'] as const);
-      this.#plans.set(`w${i}`, {
-        kind,
-        debit: random.pick(DEBITS),
-        pausesMs: [pause(), pause(), random.pick([0, 50, 1500])],
-      });
+      const debit = random.pick(DEBITS);
+      // A late payday keeps the run open at the last restore, so that it can be retried.
+      const paydayMs = debit !== 'stays open' && random.chance(0.7) ? 150_000 : pause();
+      this.#plans.set(`w${i}`, { kind, debit, pausesMs: [pause(), paydayMs, random.pick([0, 50, 1500])] });
       this.#payouts.set(`w${i}`, new Set());
     }
   }
@@ -99,7 +98,7 @@ class Shopping {
       }
       // By now, the journals have the steps that stay open.
       await world.cluster.advance('40s');
-      if (mayRestore) await this.#restore();
+      if (mayRestore) await this.#restore(random.pick([6, Infinity]));
       for (let i = 0; i < 4; i++) {
         await world.cluster.advance('70s');
         await this.#check(i === 3);
@@ -110,8 +109,9 @@ class Shopping {
     }
   }
 
-  async #restore(): Promise<void> {
-    const snapshot = this.#random.pick(this.#snapshots.slice(-6));
+  /** Restores one of the `newest` snapshots. */
+  async #restore(newest = 6): Promise<void> {
+    const snapshot = this.#random.pick(this.#snapshots.slice(-newest));
     for (const later of this.#snapshots.slice(this.#snapshots.indexOf(snapshot) + 1)) this.#abandoned.add(later);
     this.#isRestored = true;
     await this.#world.restore(snapshot, this.#random.pick([10, 300, 5000]));
