@@ -73,7 +73,6 @@ export class AttemptControl implements StepScope {
   backOff: OpenBackOff | null = null;
   /** Of all these attempts. Null if they have written nothing. */
   write: StepWrite | null = null;
-  readonly onceKeys = null;
   #isRetryForbidden = false;
   readonly #environment: KitEnvironment;
   readonly #run: ControlledRun;

@@ -181,8 +181,6 @@ export type StepOutcome = ({ readonly value: StoredValue } | { readonly error: u
   readonly unstored?: { readonly result: unknown };
   /** Absent if the attempts have written nothing with `service.transact`. */
   readonly write?: StepWrite;
-  /** Keys of `once` of all these writes. */
-  readonly onceKeys?: ReadonlySet<string | undefined> | null;
   /** Called when the journal has the outcome, before its next commit. */
   readonly onRecorded?: () => void;
 };

@@ -220,8 +220,8 @@ export class RunAttempts {
     if (result === null && hasTimeLimit && last !== null && !run.hasLeft) store();
     let outcome = result === null ? null : outcomeOf(result, purpose === 'undo' ? null : name);
     if (outcome !== null && purpose === 'step' && overruns.has(key)) outcome = { ...outcome, isSettled: false };
-    const { write, onceKeys } = control;
-    if (outcome !== null && write !== null) outcome = { ...outcome, write, onceKeys };
+    const { write } = control;
+    if (outcome !== null && write !== null) outcome = { ...outcome, write };
     const stall = stallOf();
     if (stall !== null) {
       // The database knows the outcome of a transaction, also of one that another owner has made.
