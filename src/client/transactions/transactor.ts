@@ -352,7 +352,9 @@ export class Transactor {
     const endsAt = this.#environment.now() + SLOW_MS;
     for (let call = calls.shift(); call !== undefined; call = calls.shift()) {
       if (call.isAnswered) continue;
-      const attempt = new Attempt(this.#clock, call, () => snapshot, commit.writes);
+      // The shared clock misses a computation beside other functions, and a slow loser must show.
+      const clock = call.conflicts > 0 ? new FunctionClock(this.#environment) : this.#clock;
+      const attempt = new Attempt(clock, call, () => snapshot, commit.writes);
       if (!(await this.#runUnlessSlow(call, attempt))) break;
       if (call.isAnswered) continue;
       if (attempt.isObsolete || !commit.add(attempt)) {

@@ -365,6 +365,27 @@ describe('shared commits', () => {
     expect(version).toBeLessThanOrEqual(100);
   });
 
+  test('a function that computes is slow, also while other functions are open', async () => {
+    const { signal } = new AbortController();
+    const state = { isOver: false, attempts: 0 };
+    const repeat = async (work: (tx: KeyTransaction) => unknown): Promise<void> => {
+      for (; !state.isOver; await sleep(10 * cluster.random.float())) await client.transact(work, { signal });
+    };
+    const report = async (tx: KeyTransaction): Promise<void> => {
+      const values = await Promise.all(times(3, (at) => tx.get(`hot/${at}`)));
+      link.compute(250);
+      await sleep(1);
+      state.attempts++;
+      tx.put('report', values);
+    };
+    const writers = times(6, (at) => repeat((tx) => tx.put(`hot/${at % 3}`, cluster.now)));
+    const others = [...writers, ...times(2, () => repeat(() => sleep(5000)))];
+    for (let i = 0; i < 5; i++) expect(await all(client.transact(report, { timeout: '2s' }))).toEqual([undefined]);
+    state.isOver = true;
+    await all(...others);
+    expect(state.attempts).toBeLessThanOrEqual(5 * 4);
+  });
+
   test('functions that wait for 100 ms at the same time are slow, and run at most twice', async () => {
     let attempts = 0;
     const slow = async (tx: KeyTransaction): Promise<void> => {
