@@ -88,6 +88,10 @@ export class WaitRaces {
     return this.#waits.get(name)?.promise?.isGathered === true;
   }
 
+  isAwaited(name: string): boolean {
+    return this.#waits.get(name)?.promise?.lastUse === 'await';
+  }
+
   isAbandoned(name: string): boolean {
     return this.#waits.get(name)?.promise?.isAbandoned === true;
   }
