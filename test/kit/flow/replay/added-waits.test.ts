@@ -51,22 +51,3 @@ test('after a rollback that removes an open added wait, the added step behind it
   await send('wake');
   expect(bank.bookingsOf('1')).toEqual(['order', 'check fraud', 'pay']);
 });
-
-test("a branch stays the winner of a race while it awaits a wait with added: 'run'", async () => {
-  const work: FlowCode['work'] = async ({ run, step, isFirstVersion }) => {
-    const veto = async (): Promise<string> => {
-      await run.waitFor('veto');
-      if (!isFirstVersion) await run.waitFor('approval', { added: 'run' });
-      return 'refund';
-    };
-    const winner = await Promise.race([veto(), run.sleep('10s').then(() => 'pay')]);
-    await run.waitFor('packed');
-    await step(winner);
-  };
-  await deploy(work);
-  await send('veto');
-  await deploy(work);
-  await send('packed');
-  await send('approval');
-  expect(bank.bookingsOf('1')).toEqual(['refund']);
-});

@@ -88,10 +88,6 @@ export class WaitRaces {
     return this.#waits.get(name)?.promise?.isGathered === true;
   }
 
-  isAwaited(name: string): boolean {
-    return this.#waits.get(name)?.promise?.lastUse === 'await';
-  }
-
   isAbandoned(name: string): boolean {
     return this.#waits.get(name)?.promise?.isAbandoned === true;
   }
