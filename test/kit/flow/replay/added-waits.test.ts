@@ -49,5 +49,6 @@ test('after a rollback that removes an open added wait, the added step behind it
   await send('packed');
   await deploy(work);
   await send('wake');
+  await cluster.advance('12s');
   expect(bank.bookingsOf('1')).toEqual(['order', 'check fraud', 'pay']);
 });
