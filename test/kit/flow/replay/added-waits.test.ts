@@ -1,4 +1,4 @@
-/** Tests replays without `strict: 'exact'` that stand still because of a wait with `added`. */
+/** Tests replays that stand still because of a wait with `added`. */
 import { afterEach, beforeEach, expect, test } from 'vitest';
 
 import { simCluster } from '../../../../src/testing/index.ts';
@@ -51,4 +51,39 @@ test('after a rollback that removes an open added wait, the added step behind it
   await send('wake');
   await cluster.advance('12s');
   expect(bank.bookingsOf('1')).toEqual(['order', 'check fraud', 'pay']);
+});
+
+test("a branch stays the winner of a race while it awaits a wait with added: 'run'", async () => {
+  const work: FlowCode['work'] = async ({ run, step, isFirstVersion }) => {
+    const veto = async (): Promise<string> => {
+      await run.waitFor('veto');
+      if (!isFirstVersion) await run.waitFor('approval', { added: 'run' });
+      return 'refund';
+    };
+    const winner = await Promise.race([veto(), run.sleep('10s').then(() => 'pay')]);
+    await run.waitFor('packed');
+    await step(winner);
+  };
+  await deploy(work);
+  await send('veto');
+  await deploy(work);
+  await send('packed');
+  await send('approval');
+  expect(bank.bookingsOf('1')).toEqual(['refund']);
+});
+
+test('an added step gets its result while the result of an added wait is not due yet', async () => {
+  const work: FlowCode['work'] = async ({ run, step, isFirstVersion }) => {
+    const ship = async (): Promise<void> => {
+      if (!isFirstVersion) await step('check stock', { added: 'run' });
+      await run.waitFor('packed');
+      await step('ship');
+    };
+    await Promise.all([run.waitFor('approval', { added: 'run' }), ship()]);
+  };
+  await deploy(work);
+  await send('approval');
+  await deploy(work);
+  await send('packed');
+  expect(bank.bookingsOf('1')).toEqual(['check stock', 'ship']);
 });
