@@ -109,7 +109,7 @@ export interface ServiceOptions<Db = unknown> {
    *   longer `retryFor`. The run waits for an operator. With true, it does so only if the step has
    *   an undo or `irreversible`, and waits for no run or message.
    * - KVORUM_REUSED_KEY: a step gives its key to a second transaction. That call throws
-   *   ERR_IDEMPOTENCY_MISMATCH, and the run is held.
+   *   ERR_IDEMPOTENCY_MISMATCH, and the run waits for an operator.
    * - A step without a key has used up `attempts: 1`, and has a `maxPause`.
    */
   readonly strict?: boolean | 'exact' | undefined;

@@ -234,6 +234,11 @@ export class Attempt implements KitAttempt {
     this.#store(key, putOf(key, text, 'none', textCodec.contentType));
   }
 
+  hasRoom(keys: number, bytes: number): boolean {
+    const count = this.keys.size + this.#rangeNames.size;
+    return count + keys <= MAX_TXN_OPERATIONS && this.#writtenBytes + bytes <= MAX_WRITTEN_BYTES;
+  }
+
   onCommit(task: () => void): void {
     this.commitTasks.push(task);
   }

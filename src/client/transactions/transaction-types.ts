@@ -81,6 +81,8 @@ export interface KitAttempt {
   readonly hasOwnWrite: boolean;
   /** Stored in the record of `once`. When a repetition has ended, it has that of the first call. */
   effect: KitEffect | undefined;
+  /** Whether so many further keys and written bytes stay within the limits of a transaction. */
+  hasRoom(keys: number, bytes: number): boolean;
   /**
    * Resolves with the text of a key, or null. Only its creation or deletion is a conflict. If
    * `isUnlikely`, a key that was not read yet is taken as missing, which the commit then checks.

@@ -41,7 +41,7 @@ export class OpenRequests {
   noEffect: { readonly error: unknown } | null = null;
   /** A transaction of the step may have been committed. */
   hasTransacted = false;
-  /** The run is exact, so a second transaction with the key of the step throws. */
+  /** A second transaction with the key of the step throws. */
   refusesReusedKey = false;
   /** Error of such a transaction in the current attempt. */
   reusedKey: Error | null = null;
@@ -148,12 +148,8 @@ export function refuseReusedKey(step: string): void {
   const message =
     `the step ${step} has given its idempotency key to a second transaction, which has had no effect. ` +
     'The first transaction has taken effect, so keep its key, and give each further one a key of its own';
-  requests.reusedKey = new KvorumError('ERR_IDEMPOTENCY_MISMATCH', message, { details: { step } });
+  requests.reusedKey = new KvorumError('ERR_IDEMPOTENCY_MISMATCH', message);
   throw requests.reusedKey;
-}
-
-export function isReusedKey(error: unknown): boolean {
-  return KvorumError.is(error, 'ERR_IDEMPOTENCY_MISMATCH') && 'step' in error.details;
 }
 
 /** Returns null unless the function of a step or undo is the caller. */

@@ -99,13 +99,13 @@ export function oneAtATime<Input>(name: string, flow: Flow<Input, unknown>): One
       );
     }
     const data = { id: checkPart('id', id), input: asJson('input', input) };
-    // The marker comes before the message, so that a run in the queue always has one.
+    // The marker follows the message, so that only an accepted run has one.
     const marker: QueueMarker = { loop: { flow: name, id: key }, input: data.input };
     if ('startRun' in via) {
       return via
         .startRun(self, key, [])
-        .then(() => via.send(flow, id, QUEUED_MESSAGE, marker, { once: key }))
-        .then(() => via.send(self, key, NEXT_MESSAGE, data, { once: id }));
+        .then(() => via.send(self, key, NEXT_MESSAGE, data, { once: id }))
+        .then(() => via.send(flow, id, QUEUED_MESSAGE, marker, { once: key }));
     }
     via.start(self, key, []);
     via.send(flow, id, QUEUED_MESSAGE, marker);

@@ -15,7 +15,7 @@ import { marksOf, throwIfMoved } from '../cells/moved-mark.ts';
 import { noteOnceKey } from './doubts.ts';
 import { QUEUED_MESSAGE } from './loops/loop-messages.ts';
 import type { RunRecord, StoredMessage } from './records.ts';
-import { messageWrite, startWrite, warnOfOtherInput } from './requests.ts';
+import { messageWrite, sendMessage, startWrite, warnOfOtherInput } from './requests.ts';
 import type { RunMessage, RunStart } from './requests.ts';
 import { earlyPuts } from './run/waits/early-messages.ts';
 import { nameOfFlow, versionOfFlow } from '../flow-name.ts';
@@ -37,6 +37,10 @@ export interface ServiceTransaction extends KeyTransaction {
    */
   send(this: void, flow: StartableFlow<unknown>, id: string, message: string, data?: unknown): void;
 }
+
+/** Room that a queue marker needs, besides its value: two reads, two puts, and a record of `once`. */
+const MARKER_KEYS = 5;
+const MARKER_BYTES = 64 * 1024;
 
 export class ServiceTransactions {
   readonly #context: KitContext;
@@ -118,7 +122,8 @@ export class ServiceTransactions {
           const write = messageWrite(context, message, messageId);
           checkItemSize(`the data of ${name}`, write.then[0].value);
           items.exist = true;
-          attempt.beforeEnd(() => this.#send(attempt, message, messageId, write));
+          const send = name === QUEUED_MESSAGE ? this.#sendMarker : this.#send;
+          attempt.beforeEnd(() => send.call(this, attempt, message, messageId, write));
         }),
     };
   }
@@ -154,6 +159,17 @@ export class ServiceTransactions {
       puts = earlyPuts(this.#context, message, messageId, JSON.parse(write.then[0].value) as StoredMessage);
     }
     for (const { key, value } of puts) attempt.putText(key as string, value);
+  }
+
+  /** A marker must not take the room of other keys, so it comes last, or else after the commit. */
+  async #sendMarker(attempt: KitAttempt, message: RunMessage, messageId: string, write: FlowItemWrite): Promise<void> {
+    const context = this.#context;
+    const report = (error: unknown): void => context.report(error, { part: `flow ${message.flow}`, key: message.id });
+    attempt.beforeEnd(async () => {
+      if (attempt.hasRoom(MARKER_KEYS, 3 * write.then[0].value.length + MARKER_BYTES))
+        await this.#send(attempt, message, messageId, write);
+      else attempt.onCommit(() => void sendMessage(context, message, messageId).catch(report));
+    });
   }
 
   async #checkNotMoved(attempt: KitAttempt): Promise<void> {

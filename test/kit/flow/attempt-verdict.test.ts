@@ -15,7 +15,7 @@ const STEP = { openRequests: ['none', 'conflicts', 'unknown'], isKeyRead: BOTH, 
 const ERROR = { ...STEP, isCertain: BOTH, isDeclined: BOTH, isInconclusive: BOTH };
 const isKeyUsed = ({ isKeyRead, hasSent }: AttemptFacts): boolean => isKeyRead || hasSent;
 
-/** Returns the values that a field of the verdict has under a condition. None if no facts meet it. */
+/** Returns the values of a field of the verdict under a condition. None if no facts meet it. */
 function valuesOf<T extends AttemptFacts>(all: readonly T[]) {
   const cases = all.map((facts) => [facts, verdictOn(facts)] as const);
   return (field: keyof AttemptVerdict, condition: (facts: T, verdict: AttemptVerdict) => boolean): unknown[] =>

@@ -2,11 +2,15 @@
 import { describe, expect, test } from 'vitest';
 
 import { json } from '../../../src/client/index.ts';
+import type { JournalEntry } from '../../../src/kit/flow/records.ts';
 import { service } from '../../../src/kit/index.ts';
 import type { Run, Service, StepContext, StepOptions } from '../../../src/kit/index.ts';
-import { LedgerWorld, type Code } from './ledger-world.ts';
+import { ServiceKeys } from '../../../src/kit/keys.ts';
+import { ID, LedgerWorld, type Code } from './ledger-world.ts';
 
 const EXACT = { strict: 'exact' } as const;
+const DAY_MS = 86_400_000;
+const unanswered = ({ key }: StepContext): Promise<never> => Promise.reject(new Error(`no answer for ${key}`));
 const stateOf = async (world: LedgerWorld): Promise<string> => (await world.order()).state;
 
 describe('a step whose owner has crashed', () => {
@@ -48,6 +52,16 @@ describe('a step whose owner has crashed', () => {
     expect([await stateOf(world), keys.length]).toEqual([state, attempts]);
   });
 
+  test('needs one retry for itself, and one for its inner step', async () => {
+    const [world] = await crashFor('1d', {}, ({ delay }, run) => run.step('inner', () => delay(5000)));
+    for (const step of ['charge', 'inner']) {
+      expect((await world.order()).reason).toContain(`the step ${step} has`);
+      await world.repair({ action: 'retry' });
+      await world.cluster.advance('7s');
+    }
+    expect(await stateOf(world)).toBe('finished');
+  });
+
   test('waits for an operator also if it awaits a message', async () => {
     const [world, keys] = await crashFor('1d', {}, (_, run) => run.waitFor('paid'));
     await world.wake();
@@ -58,13 +72,10 @@ describe('a step whose owner has crashed', () => {
 
 test('a flow still gets the error of a step without an undo, and its first attempt may be late', async () => {
   const world = await LedgerWorld.create();
-  const mail = ({ key }: StepContext): never => {
-    throw new Error(`no answer for ${key}`);
-  };
   const code: Code = (orders) =>
     orders.flow('checkout', async (run) => {
       await run.sleep('1h');
-      await run.step('mail', mail, { attempts: 2 }).catch(() => run.step('note', world.effect('noted')));
+      await run.step('mail', unanswered, { attempts: 2 }).catch(() => run.step('note', world.effect('noted')));
     });
   await world.up(code, EXACT);
   await world.start();
@@ -97,29 +108,34 @@ describe('a step that gives its key to a second transaction', () => {
     return await cluster.run(Promise.all(ITEMS.map(async (item) => (await client.get(`stock/${item}`))?.value ?? 0)));
   };
 
-  test.each(['throws', 'catches'])('holds its run until a deploy, if the step %s the error', async (manner) => {
+  test.each(['throws', 'catches', 'nests'])('waits for a retry, if the step %s the error', async (manner) => {
     const world = await LedgerWorld.create();
+    let attempts = 0;
     const code =
       (isCorrected: boolean): Code =>
       (orders) =>
         orders.flow('checkout', async (run) => {
           const reserve = async ({ key }: StepContext): Promise<void> => {
+            attempts++;
             for (const [i, item] of ITEMS.entries()) {
               const taking = take(orders, item, isCorrected && i > 0 ? `${key}/${item}` : key);
-              await (manner === 'throws' ? taking : taking.catch(() => null));
+              await (manner === 'catches' ? taking.catch(() => null) : taking);
             }
           };
-          await run.step('reserve', reserve).catch(() => run.step('refuse', world.effect('refused')));
+          const step = (): Promise<void> => run.step('reserve', reserve);
+          await (manner === 'nests' ? run.step('outer', step) : step()).catch(() => null);
           await run.step('charge', world.effect('charged'));
         });
     await world.up(code(false), EXACT);
     await world.start();
-    await world.cluster.skip('6m');
-    expect(await world.order()).toMatchObject({ state: 'held', reason: expect.stringContaining('keep its key') });
-    expect([await stockOf(world), world.effects]).toEqual([[-1, 0, 0], []]);
-
-    await world.down();
+    await world.cluster.skip('2h');
+    world.crash();
     await world.up(code(true), EXACT);
+    await world.cluster.advance('15s');
+    expect(await world.order()).toMatchObject({ state: 'stuck', reason: expect.stringContaining('keep the key') });
+    expect([attempts, await stockOf(world), world.effects]).toEqual([1, [-1, 0, 0], []]);
+
+    await world.repair({ action: 'retry' });
     await world.cluster.advance('5s');
     expect([await stateOf(world), await stockOf(world), world.effects]).toEqual([
       'finished',
@@ -127,22 +143,43 @@ describe('a step that gives its key to a second transaction', () => {
       ['charged'],
     ]);
   });
+});
 
-  test('does not count as undone if it is an undo', async () => {
-    const world = await LedgerWorld.create();
-    const code: Code = (orders) =>
-      orders.flow('checkout', async (run) => {
-        const undo = async ({ key }: { key: string }): Promise<void> => {
-          for (const item of ITEMS) await take(orders, item, key).catch(() => null);
-        };
-        await run.step('return', () => null, { undo });
-        throw new Error('the parcel is lost');
+test('an operator can settle a step although its catch has made further steps', async () => {
+  const world = await LedgerWorld.create();
+  const code: Code = (orders) =>
+    orders.flow('checkout', async (run) => {
+      await run.step('charge', unanswered, { attempts: 1 }).catch(async (error: unknown) => {
+        for (const name of ['mark', 'notify']) await run.step(name, () => null);
+        throw error;
       });
-    await world.up(code, EXACT);
-    await world.start();
-    await world.cluster.advance('10s');
-    expect([await stateOf(world), world.reports]).toEqual(['undoing', [expect.stringContaining('second transaction')]]);
-  });
+      await run.step('ship', world.effect('shipped'));
+    });
+  await world.up(code, EXACT);
+  await world.start();
+  await world.repair({ action: 'settle', step: 'charge', note: 'the bank has it' });
+  await world.cluster.advance('15s');
+  expect([await stateOf(world), world.effects]).toEqual(['finished', ['shipped']]);
+});
+
+test('a flow gets the error of a step whose retryFor of a day is over', async () => {
+  const world = await LedgerWorld.create();
+  const options = { retryFor: '1d', maxPause: '1s' };
+  const code: Code = (orders) =>
+    orders.flow('checkout', (run) => run.step('notify', unanswered, options).catch(() => null));
+  await world.up(code, EXACT);
+  await world.start();
+  await world.cluster.advance('30s');
+  await world.down();
+  const client = world.cluster.client().with(json<JournalEntry>());
+  const key = `${new ServiceKeys('orders').run('checkout', ID)}s/notify`;
+  // Simulating a day of attempts would take minutes.
+  const { value } = (await world.cluster.run(client.get(key)))!;
+  const leftMs = 20_000;
+  await world.cluster.run(client.put(key, { ...value, at: world.now - DAY_MS + leftMs, triedMs: DAY_MS - leftMs }));
+  await world.up(code, EXACT);
+  await world.cluster.advance('30s');
+  expect(await stateOf(world)).toBe('finished');
 });
 
 test('other values of strict are refused', () => {

@@ -238,3 +238,25 @@ test('the runs that a cancelled loop has dropped are not found, and their marker
   await skipDays();
   expect(await openKeys()).toEqual([]);
 });
+
+test('a transaction of keys still has room for 60 runs, and each of them is found', async () => {
+  const { cluster, app, add, find } = await openShop();
+  const ids = Array.from({ length: 60 }, (_, i) => `order-${i}`);
+  await add('1', 'slow');
+  await app.run((shop) => shop.transact((tx) => ids.forEach((id) => checkouts.add(tx as never, 'ann', id, 'quick'))));
+  await cluster.advance('1s');
+  for (const id of ids) expect(await find(id)).toMatchObject({ state: 'waiting' });
+  expect(app.errors).toEqual([]);
+});
+
+test('a run that a cancel of its loop has dropped is not found after a restart of the loop', async () => {
+  const { cluster, app, add, find } = await openShop();
+  await add('1', 'slow');
+  await add('dropped');
+  await app.run((shop) => shop.cancel(checkouts, 'ann'));
+  await cluster.advance('5s');
+  await expect(add('refused')).rejects.toMatchObject({ code: 'ERR_RUN_FINISHED' });
+  await app.run((shop) => shop.restart(checkouts, 'ann'));
+  await add('2', 'slow');
+  expect([await find('dropped'), await find('refused')]).toEqual([null, null]);
+});

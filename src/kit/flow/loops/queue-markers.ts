@@ -36,6 +36,8 @@ export interface ServiceCell {
 /** Beginning of the stored text of a marker. Not every value among the messages is JSON. */
 const MARKER_TEXT = `{"message":"${QUEUED_MESSAGE}",`;
 const PAGE = 1000;
+/** Number of a loop's keys that a look-up reads. A longer queue is assumed to have the run. */
+const LOOP_KEYS = 100;
 
 /** Returns null for any other message. */
 export function markerOf({ message, data }: StoredMessage): QueueMarker | null {
@@ -69,8 +71,12 @@ export async function readMarkers(
  */
 export async function mayStart({ client, keys }: ServiceCell, loop: RunName, id: string): Promise<boolean> {
   const key = keys.run(loop.flow, loop.id);
-  const [first] = (await client.list({ prefix: key, limit: 1 })).entries;
+  const { entries, nextCursor } = await client.list({ prefix: key, limit: LOOP_KEYS });
+  const [first] = entries;
   if (first === undefined) return false;
+  // A cancel of the loop has dropped the run, unless a message or the current round names it.
+  const named = `"id":${JSON.stringify(id)}`;
+  if (nextCursor === null && !entries.some(({ value }) => value.includes(named))) return false;
   // A message may wait for a loop that has no record yet.
   const recent = first.key === key ? (JSON.parse(first.value) as RunRecord).input : null;
   if (Array.isArray(recent) && recent.includes(id)) return false;

@@ -105,8 +105,8 @@ export class AttemptControl implements StepScope {
     this.purpose = purpose;
     this.fields = fields;
     this.isTransaction = fields.type === 'tx';
-    const write = purpose === 'repetition' ? run.journal.entries.get(name)?.write : undefined;
-    this.lostHashes = write?.isLost === true ? write.onceHashes : undefined;
+    const { write, lostUndoHashes } = (purpose === 'step' ? null : run.journal.entries.get(name)) ?? {};
+    this.lostHashes = purpose === 'undo' ? lostUndoHashes : write?.isLost === true ? write.onceHashes : undefined;
   }
 
   get caller(): StepScope['caller'] {

@@ -56,7 +56,7 @@ export interface FailureFacts extends ErrorFacts {
   readonly hasOverrun: boolean;
   /** A strict run must know the outcome of this step: see step-doubt.ts. */
   readonly isWatched: boolean;
-  /** `cut short`: a repair has ended the attempts, and the error is that of a wait that it ended. */
+  /** `cut short`: a repair has ended the attempts, and the error is that of an ended wait. */
   readonly repair: 'none' | 'ended' | 'cut short';
 }
 

@@ -104,6 +104,9 @@ export interface OutcomeDoubt {
   /** An attempt without the key counts even if an outage has ended it. */
   readonly countsOutages: boolean;
   countAttempt(isKeyUsed: boolean): void;
+  noteFailure(hasReusedKey: boolean): void;
+  /** Whether a `retryFor` that also limits the age of the key ends within a pause. */
+  endsWithin(pauseMs: number): boolean;
   show(): void;
 }
 
@@ -133,8 +136,8 @@ export interface AttemptOptions {
   readonly doubt?: OutcomeDoubt | undefined;
   /** Stops the repetitions of a step without `doubt` once its key is too old. */
   readonly keyGuard?: OutcomeDoubt | undefined;
-  /** See `ServiceOptions.strict`. */
-  readonly isExact: boolean;
+  /** A second transaction with the key of the step throws, and `keyGuard` stops the step. */
+  readonly refusesReusedKey: boolean;
   /** Whether the step began so long ago that its provider may have forgotten the key. */
   readonly isKeyOld: () => boolean;
   /** Called after an attempt with such a key, if an earlier attempt may have taken effect. */
@@ -202,7 +205,7 @@ export async function attempt(
   const backoff = new Backoff(environment, { baseMs: BACKOFF.baseMs, maxMs: maxPauseMs });
   const wait = new Backoff(environment, { baseMs: WAIT.baseMs, maxMs: Math.min(WAIT.maxMs, maxPauseMs) });
   const requests = new OpenRequests(isRepetition, doubt !== undefined);
-  requests.refusesReusedKey = options.isExact;
+  requests.refusesReusedKey = options.refusesReusedKey;
   /** An attempt may take effect later in a way that `requests` does not show. */
   let isUncertain = isRepetition;
   const reads = { isKeyRead: false, isSignalRead: false };
@@ -329,9 +332,12 @@ export async function attempt(
       }
       const { reusedKey } = requests;
       requests.reusedKey = null;
-      // No further attempt can correct the code. An undo has no other way than to go on.
-      if (reusedKey !== null && !untilSuccess && !untilSettled)
-        return { error: reusedKey, isSettled: false, isAborted: isAborted(), mayHaveEffect: true };
+      guard?.noteFailure(reusedKey !== null);
+      if (reusedKey !== null) {
+        [lastError, isUncertain] = [reusedKey, true];
+        onFailure?.({ error: reusedKey, attempts: ++attempts, isAttempt: true, isLast: false });
+        continue;
+      }
       lastError = error;
       if (!requests.hasThrown(error)) isUncertain = true;
       const isRefused = (NonRetryableError.is(error) || (doubt !== undefined && isDeclined(error))) && !untilSuccess;
@@ -349,7 +355,9 @@ export async function attempt(
       const countedAttempts = earlier + attempts;
       // The attempts of a step without a key include those of earlier owners.
       const isSpent = countedAttempts >= options.attempts || (doubt?.isKeyless === true && doubt.isExpired);
-      const isLast = (isAttempt && isSpent) || refusals >= MAX_REFUSALS || leftMs <= 0;
+      // An attempt at the end of a long `retryFor` would need an operator.
+      const isCut = guard !== doubt && guard!.endsWithin(pauseMs);
+      const isLast = (isAttempt && isSpent) || refusals >= MAX_REFUSALS || leftMs <= 0 || isCut;
       // The requests that a timeout has aborted end within some turns of the event queue.
       if ((isRefused || isLast || error === timeoutError) && !(await requests.ended(environment))) isUncertain = true;
       const verdict = judgeFailure(error, { isLast, isRefused, wasCertain });

@@ -144,6 +144,7 @@ export class Journal {
    */
   #writes: Map<string, Pick<JournalEntry, 'write' | 'undoWrite'>> | null = null;
   #lastOrder = 0;
+  #awaited: Set<string> | null = null;
   #lastStarted = 0;
   /** The newest result, and its JSON text without `next`. */
   #newest: { readonly name: string; readonly text: string } | null = null;
@@ -452,6 +453,29 @@ export class Journal {
     return this.entries.size + this.#lastOrder;
   }
 
+  /**
+   * Forgets `isAwaited` if the run has moved since it was last written. An older release has done
+   * that, perhaps with code that lacks the wait.
+   */
+  checkAwaited(): void {
+    for (const name of this.#awaited ?? []) {
+      const { isAwaited: _, awaitedAt, ...entry } = this.entries.get(name)!;
+      if (awaitedAt === this.progress) continue;
+      this.entries.set(name, entry);
+      this.#awaited!.delete(name);
+    }
+  }
+
+  /** Names of the open waits with `isAwaited`. */
+  get awaited(): readonly string[] {
+    return this.#awaited === null ? [] : [...this.#awaited];
+  }
+
+  #noteAwaited(name: string, { isAwaited }: JournalEntry): void {
+    if (isAwaited === true) (this.#awaited ??= new Set()).add(name);
+    else this.#awaited?.delete(name);
+  }
+
   nextOrder(): number {
     return ++this.#lastOrder;
   }
@@ -481,6 +505,7 @@ export class Journal {
     }
     this.#resize(name, bytes);
     this.#notice(entry);
+    this.#noteAwaited(name, entry);
     if (before === undefined) this.#added.add(`s/${name}`);
     this.entries.set(name, entry);
     this.#unwritten.set(`${this.key}s/${name}`, value);
@@ -588,6 +613,10 @@ export class Journal {
    * has no copies.
    */
   write(now: number | null = null): JournalWrite {
+    for (const name of this.#awaited ?? []) {
+      const entry = this.entries.get(name)!;
+      if (entry.awaitedAt !== this.progress) this.set(name, { ...entry, awaitedAt: this.progress });
+    }
     const puts: [key: string, value: string][] = [];
     let length = 0;
     for (const each of this.#unwritten) {
@@ -672,6 +701,7 @@ export class Journal {
     const entry = parseEntry(value);
     this.entries.set(name, entry);
     this.#notice(entry);
+    this.#noteAwaited(name, entry);
     this.#resize(name, bytesOf(value) - uncountedBytes(entry));
     this.#lastOrder = Math.max(this.#lastOrder, entry.order ?? 0);
     this.#lastStarted = Math.max(this.#lastStarted, entry.started ?? 0);

@@ -104,7 +104,9 @@ export class LostWrites implements LossFacts {
     for (const write of this.#marked) {
       if (write.isUndo !== true || !this.#isRepeatable(write)) continue;
       const { undoEnd: _, ...entry } = journal.entries.get(write.step)!;
-      journal.set(write.step, { ...entry, undo: 'open' });
+      // An undo that had not ended may still have to make further transactions.
+      const lostUndoHashes = entry.undo === 'done' ? write.onceHashes : entry.lostUndoHashes;
+      journal.set(write.step, { ...entry, undo: 'open', lostUndoHashes });
       journal.forgetUndoWrite(write.step);
     }
   }

@@ -146,7 +146,7 @@ export class RunAttempts {
         ...(hasTimeLimit && { triedMs: Math.floor(triedMs() + (pause?.ms ?? 0)) }),
         ...(pause && { backOff: pause }),
         ...(doubt?.isOpen === true && { isInDoubt: true as const }),
-        ...doubt?.keyUse,
+        ...(given.keyGuard ?? doubt)?.keyUse,
       };
       storeFailure?.({ attempts: last!.attempts, error: { name: type, message }, progress });
     };
@@ -174,7 +174,7 @@ export class RunAttempts {
       untilSettled: given.untilSettled,
       doubt,
       keyGuard: given.keyGuard,
-      isExact: run.isExact,
+      refusesReusedKey: run.isExact && purpose === 'step' && given.keyGuard !== undefined,
       isKeyOld: () =>
         hasKeyAge &&
         environment.wallNow() - startOfStep(run.journal, name, ownStart) >= keyLifetimeMs(given.limits?.retryForMs),
@@ -202,6 +202,8 @@ export class RunAttempts {
         observed.failed(failure);
         failingSteps.reports.failed({ flow: run.flow.name, id: run.id, name, purpose, key }, failure, failures);
         onFailure?.(failure);
+        // Part of the commit that makes the run stuck.
+        if (given.keyGuard?.keyUse.hasReusedKey === true && !run.hasLeft) store();
         if (doubt === undefined || failure.isLast || control.isEnded || run.hasLeft) return;
         if (doubt.isKeyless && failure.isAttempt) {
           // The next owner continues the count.

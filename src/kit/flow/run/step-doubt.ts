@@ -14,7 +14,8 @@
  * describe repetitions, and programs of 0.6.0 ask for them in this way in steps with an undo.
  *
  * An exact run makes neither that exception, nor one for steps that wait. It also stops all other
- * steps after `KEY_MS`, although the flow still gets their errors.
+ * steps after `KEY_MS`, although the flow still gets their errors. And it stops a step that gives
+ * its key to a second transaction, since each further attempt would repeat its other effects.
  */
 import { KvorumError } from '../../../errors.ts';
 import { isDeclined } from '../../calls/non-retryable-error.ts';
@@ -26,12 +27,17 @@ import type { DeclaredStep, FailedRun } from './run-types.ts';
 
 /** Time for which a provider is trusted to know an idempotency key. Many keep it for a day. */
 const KEY_MS = 23 * 3_600_000;
+/** Time by which a pause may end late. */
+const TIMER_DELAY_MS = 1000;
 const UNKNOWN = 'nobody knows whether the step';
 const REPEATED = 'It is repeated until it succeeds or is refused';
 const REPEATED_KEYLESS = `${REPEATED}, although it has used no idempotency key. To prevent that, remove its maxPause`;
 /** Ends each reason that asks an operator, also `KEYLESS`. */
 const ASK = 'Settle the step if it has taken effect, or else retry it';
 const FORGOTTEN = `The provider may have forgotten its key, so ask there. ${ASK}`;
+const REUSED =
+  'It has given its key to a second transaction, which has had no effect. Deploy code that gives each further ' +
+  `transaction a key of its own, but keep the key of the first. ${ASK}`;
 
 type DoubtedRun = Pick<
   FailedRun,
@@ -83,11 +89,16 @@ export class StepDoubt implements OutcomeDoubt {
   readonly #retryForMs: number | undefined;
   readonly #createdAt: number;
   #keyUse: KeyUse;
+  #hasReusedKey: boolean;
+  readonly #outer: string | undefined;
 
-  constructor(run: DoubtedRun, name: string, { attempts, isIrreversible, limits }: DeclaredStep) {
+  /** `outer`: the step whose running attempt has called this step. */
+  constructor(run: DoubtedRun, name: string, { attempts, isIrreversible, limits }: DeclaredStep, outer?: string) {
     const entry = run.journal.entries.get(name);
     this.#run = run;
     this.#name = name;
+    this.#outer = outer;
+    this.#hasReusedKey = entry?.hasReusedKey === true;
     this.#asksForRepetitions =
       !run.isExact && attempts === 1 && limits?.maxPauseMs !== undefined && isIrreversible !== true;
     this.#attempts = this.#asksForRepetitions ? Infinity : attempts;
@@ -99,7 +110,11 @@ export class StepDoubt implements OutcomeDoubt {
   }
 
   get keyUse(): KeyUse {
-    return this.#keyUse;
+    return this.#hasReusedKey ? { ...this.#keyUse, hasReusedKey: true } : this.#keyUse;
+  }
+
+  noteFailure(hasReusedKey: boolean): void {
+    this.#hasReusedKey = hasReusedKey;
   }
 
   /** False until an attempt has ended. */
@@ -117,7 +132,15 @@ export class StepDoubt implements OutcomeDoubt {
     this.#keyUse = hasUsedKey ? { hasUsedKey } : { keylessAttempts: keylessAttempts + 1 };
   }
 
+  endsWithin(pauseMs: number): boolean {
+    const limitMs = this.#retryForMs ?? 0;
+    if (limitMs < KEY_MS) return false;
+    const endsAt = startOfStep(this.#run.journal, this.#name, this.#createdAt) + limitMs;
+    return this.#run.now() + pauseMs + TIMER_DELAY_MS >= endsAt;
+  }
+
   get isExpired(): boolean {
+    if (this.#hasReusedKey) return true;
     const { journal } = this.#run;
     const limitMs = this.isKeyless ? (this.#retryForMs ?? KEY_MS) : keyLifetimeMs(this.#retryForMs);
     const hasAttempts = (this.#keyUse.keylessAttempts ?? 0) < this.#attempts;
@@ -135,7 +158,8 @@ export class StepDoubt implements OutcomeDoubt {
 
   get #reason(): string {
     const repeated = this.isKeyless && this.#asksForRepetitions ? REPEATED_KEYLESS : REPEATED;
-    const sequel = this.isExpired ? (this.isKeyless ? KEYLESS : FORGOTTEN) : repeated;
+    const question = this.#hasReusedKey ? REUSED : this.isKeyless ? KEYLESS : FORGOTTEN;
+    const sequel = this.isExpired ? question : repeated;
     return `${UNKNOWN} ${decodeURIComponent(this.#name)} has taken effect. ${sequel}`;
   }
 
@@ -146,8 +170,11 @@ export class StepDoubt implements OutcomeDoubt {
     const { stuck = '' } = journal.record;
     const reason = this.#reason;
     this.isOpen = true;
+    // The outer step has had its retry, and now waits for this step.
+    const namesOuter =
+      this.#outer !== undefined && stuck.startsWith(`${UNKNOWN} ${decodeURIComponent(this.#outer)} has `);
     // Of several steps in doubt, each load names the same one that needs an operator.
-    const takesOver = reason.endsWith(ASK) && (!stuck.endsWith(ASK) || reason === run.earlierReason);
+    const takesOver = reason.endsWith(ASK) && (!stuck.endsWith(ASK) || reason === run.earlierReason || namesOuter);
     if (stuck === reason || (isStuckInDoubt(journal) && !takesOver)) return;
     journal.stick(reason);
     void run.save();

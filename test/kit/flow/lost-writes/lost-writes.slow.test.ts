@@ -661,3 +661,23 @@ test('a service without a database stores no writes in its journals', async () =
     expect.not.stringContaining('write'),
   ]);
 });
+
+test('the retry of a lost undo goes on until the undo changes its key again', async () => {
+  const bank = { isDown: true };
+  const { world, started, cancel, retry, books } = await open(async (run, { shop }) => {
+    await run.step('open', () => null, { undo: () => (bank.isDown ? Promise.reject(new Error('down')) : null) });
+    await run.step('credit', ({ key }) => add(shop, 30, key), {
+      undo: ({ key }) => shop.transact((tx) => tx.add('wallet', -30, { min: 0 }), { once: key }),
+    });
+    await run.waitFor('end');
+  });
+  await cancel();
+  await world.restore(started);
+  bank.isDown = false;
+  await world.call((shop) => add(shop, -120));
+  await retry();
+  expect(await books()).toEqual(['undoing', 10, 0]);
+  await world.call((shop) => add(shop, 50));
+  await world.cluster.advance('20s');
+  expect(await books()).toEqual(['cancelled', 30, 0]);
+});

@@ -186,6 +186,49 @@ describe('code that does not repeat the order', () => {
   });
 });
 
+describe('a strict run that leaves out an elapsed sleep', () => {
+  const ship: Code = async ({ delay, effect }, run, release) => {
+    await run.step('reserve', () => delay(200));
+    if (release === 1) await run.sleep(300, { name: 'due' });
+    await run.step('ship', effect('shipped'));
+    await run.waitFor('packed');
+  };
+
+  test.each<[string, Code, string[]]>([
+    [
+      'an added listener',
+      (world, run, release) => {
+        const listen = async (): Promise<unknown> => await run.waitFor('veto', { added: 'run' });
+        return Promise.race([ship(world, run, release), listen()]);
+      },
+      ['shipped'],
+    ],
+    [
+      'an added step that waits for the run',
+      (world, run, release) => {
+        const shipping = ship(world, run, release);
+        return run.step('track', () => shipping, { added: 'run' });
+      },
+      ['shipped'],
+    ],
+    [
+      'a branch that ends with a new step',
+      async (world, run, release) => {
+        const check = async (): Promise<void> => {
+          await run.step('quote', () => null);
+          if (release > 1) await run.step('check', world.effect('checked'), { added: 'skip' });
+        };
+        await Promise.all([ship(world, run, release), check()]);
+      },
+      ['shipped', 'checked'],
+    ],
+  ])('finishes as in 0.8.0 alongside %s', async (_, code, effects) => {
+    const world = await deploy(true, code);
+    await world.cluster.advance('15s');
+    expect(await finish(world)).toEqual(['finished', ...effects]);
+  });
+});
+
 test('an exact run is held if a later sleep could take the place of a removed sleep', async () => {
   const world = await deploy('exact', async ({ delay, effect }, run, release) => {
     if (release === 1) await run.sleep('500ms');

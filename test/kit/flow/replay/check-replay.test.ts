@@ -1,9 +1,10 @@
 /** Tests `checkReplay` with files as shells and older versions produce them. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, test } from 'vitest';
+import { describe, expect, test } from 'vitest';
 
 import type { JournalEntry } from '../../../../src/kit/flow/records.ts';
+import { Journal } from '../../../../src/kit/flow/run/journal.ts';
 import { checkReplay } from '../../../../src/testing/index.ts';
 import { testDirectory } from '../../../support/temporary-directory.ts';
 import { startOrders } from './flow-versions.ts';
@@ -51,4 +52,27 @@ test.each([
   ['a run without a journal', '{"format":1,"service":"orders","runs":[{"flow":"checkout","id":"1"}]}'],
 ])('the export of %s is refused', async (_, content) => {
   await expect(reasonsOf(content, PAY)).rejects.toMatchObject({ code: 'ERR_INVALID_ARGUMENT' });
+});
+
+describe('an open added wait', () => {
+  const work: FlowCode['work'] = async ({ run, step }) => {
+    await run.waitFor('approval', { added: 'skip' });
+    await step('charge');
+  };
+  const approval = { type: 'message', isOptional: true, after: 0, isAwaited: true, awaitedAt: 3 } as const;
+
+  test('does not keep the check from the calls behind it', async () => {
+    expect(await reasonsOf(exportOf({ ...CHARGED, 'wait/approval/1': approval }), { work })).toEqual([]);
+  });
+
+  test('is no longer certain if an older release has moved the run', () => {
+    const awaitedWith = (entries: Record<string, JournalEntry>): readonly string[] => {
+      const run = { flow: 'checkout', id: '1', record: { run: 'r' }, decisions: {} };
+      const journal = Journal.of('run/', { ...run, entries: { ...entries, 'wait/approval/1': approval } });
+      journal.checkAwaited();
+      return [...journal.entries].flatMap(([name, { isAwaited }]) => (isAwaited === true ? name : []));
+    };
+    expect(awaitedWith(CHARGED)).toEqual(['wait/approval/1']);
+    expect(awaitedWith({ ...CHARGED, 'wait/packed/1': { type: 'message', after: 1 } })).toEqual([]);
+  });
 });

@@ -107,10 +107,10 @@ export const flows = inArea('flows', [
   },
   {
     name: 'added-undo-is-not-called',
-    file: CALLS,
+    file: 'src/kit/flow/run/end/undo.ts',
     about: 'The code at the time of the failure decides which steps have an undo.',
-    find: 'for (const [name, { undo }] of this.steps) {',
-    replace: 'for (const [name, { undo }] of [...this.steps].slice(0, 0)) {',
+    find: 'for (const [name, { undo }] of steps) {',
+    replace: 'for (const [name, { undo }] of [...steps].slice(0, 0)) {',
   },
   {
     name: 'cancel-stops-at-added-step',

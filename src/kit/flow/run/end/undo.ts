@@ -15,6 +15,7 @@ import type { JournalEntry, StoredValue } from '../../records.ts';
 import { storedMessage } from '../../stored-error.ts';
 import type { StepAttempt, UndoAttempt } from '../../types.ts';
 import { valueOf } from '../call-results.ts';
+import type { Journal } from '../journal.ts';
 import type { DeclaredStep, FailedRun, StepFailure } from '../run-types.ts';
 import { StepDoubt } from '../step-doubt.ts';
 
@@ -27,6 +28,28 @@ const CANCEL_ATTEMPTS = 10;
 
 /** Begins the reason of a run that is stuck because of `missingUndo`. */
 export const NO_UNDO = 'the run has failed, and the code has no undo for its step';
+
+/** The run has failed. The code may have undos that it lacked when the steps ended. */
+export function adoptUndos(journal: Journal, steps: ReadonlyMap<string, DeclaredStep>): void {
+  for (const [name, { undo }] of steps) {
+    const entry = journal.entries.get(name);
+    if (entry?.isUndoAssumed === true) {
+      const { isUndoAssumed: _, undo: assumed, ...known } = entry;
+      const isKept = undo !== undefined || assumed === 'done';
+      journal.set(name, { ...known, ...(isKept && assumed !== undefined && { undo: assumed }) });
+    }
+    // A skipped step has not started.
+    if (undo === undefined || entry?.started === undefined || entry.undo !== undefined) continue;
+    if (entry.children !== undefined) {
+      if (entry.children.succeeded !== 0) journal.set(name, { ...entry, undo: 'open' });
+      continue;
+    }
+    const hasSucceeded = entry.order !== undefined && entry.error === undefined;
+    // A transaction that has failed was rolled back.
+    if (entry.type === 'tx' && entry.error !== undefined && entry.error.fields?.['outcome'] !== 'unknown') continue;
+    journal.set(name, { ...entry, undo: hasSucceeded || entry.type === 'tx' ? 'open' : 'unknown' });
+  }
+}
 
 /** Returns the field `undo` for the entry of a step that has ended. */
 export function undoField(type: 'step' | 'tx', step: DeclaredStep, outcome: StepOutcome): Pick<JournalEntry, 'undo'> {
