@@ -42,6 +42,13 @@ export interface ServiceTransaction extends KeyTransaction {
 const MARKER_KEYS = 5;
 const MARKER_BYTES = 64 * 1024;
 
+interface TransactionItems {
+  /** The attempt has made a start or a message. */
+  exist: boolean;
+  /** Queue markers for which the commit has no room. */
+  readonly lateMarkers: RunMessage[];
+}
+
 export class ServiceTransactions {
   readonly #context: KitContext;
   readonly #capacity: StartCapacity;
@@ -64,11 +71,13 @@ export class ServiceTransactions {
     }
     let thrown: { readonly error: unknown } | undefined;
     let last = null as KitAttempt | null;
+    let lateMarkers: readonly RunMessage[] = [];
     const step = currentStep();
     const call = async (tx: KeyTransaction, attempt: KitAttempt): Promise<T> => {
       last = attempt;
       try {
-        const items = { exist: false };
+        const items: TransactionItems = { exist: false, lateMarkers: [] };
+        ({ lateMarkers } = items);
         const result = await work(this.#extend(tx, attempt, items));
         attempt.effect = effectOf(attempt.hasOwnWrite, items.exist);
         if (step?.lostHashes !== undefined) checkRepeated(step.lostHashes, hashOf(service, options), attempt.effect);
@@ -88,6 +97,7 @@ export class ServiceTransactions {
         const hash = hashOf(service, options);
         step.wrote({ revision, once, ...(hash !== null && { onceHashes: [hash] }) }, service);
       }
+      if (lateMarkers.length > 0) await Promise.all(lateMarkers.map((marker) => this.#sendLate(marker)));
       if (once !== undefined) {
         noteTransaction();
         noteOnceKey(this.#context, 'transact', once);
@@ -100,8 +110,7 @@ export class ServiceTransactions {
     }
   }
 
-  /** Sets `items.exist` at a start or a message. */
-  #extend(tx: KeyTransaction, attempt: KitAttempt, items: { exist: boolean }): ServiceTransaction {
+  #extend(tx: KeyTransaction, attempt: KitAttempt, items: TransactionItems): ServiceTransaction {
     const context = this.#context;
     return {
       ...tx,
@@ -122,8 +131,14 @@ export class ServiceTransactions {
           const write = messageWrite(context, message, messageId);
           checkItemSize(`the data of ${name}`, write.then[0].value);
           items.exist = true;
-          const send = name === QUEUED_MESSAGE ? this.#sendMarker : this.#send;
-          attempt.beforeEnd(() => send.call(this, attempt, message, messageId, write));
+          const send = (): Promise<void> => this.#send(attempt, message, messageId, write);
+          if (name !== QUEUED_MESSAGE) return attempt.beforeEnd(send);
+          // A marker must not take the room of other keys, so it comes last, or after the commit.
+          const sendIfRoom = async (): Promise<void> => {
+            if (attempt.hasRoom(MARKER_KEYS, 3 * write.then[0].value.length + MARKER_BYTES)) await send();
+            else items.lateMarkers.push(message);
+          };
+          attempt.beforeEnd(() => Promise.resolve(attempt.beforeEnd(sendIfRoom)));
         }),
     };
   }
@@ -161,15 +176,12 @@ export class ServiceTransactions {
     for (const { key, value } of puts) attempt.putText(key as string, value);
   }
 
-  /** A marker must not take the room of other keys, so it comes last, or else after the commit. */
-  async #sendMarker(attempt: KitAttempt, message: RunMessage, messageId: string, write: FlowItemWrite): Promise<void> {
+  /** Never rejects, because the transaction has taken effect. */
+  #sendLate(marker: RunMessage): Promise<void> {
     const context = this.#context;
-    const report = (error: unknown): void => context.report(error, { part: `flow ${message.flow}`, key: message.id });
-    attempt.beforeEnd(async () => {
-      if (attempt.hasRoom(MARKER_KEYS, 3 * write.then[0].value.length + MARKER_BYTES))
-        await this.#send(attempt, message, messageId, write);
-      else attempt.onCommit(() => void sendMessage(context, message, messageId).catch(report));
-    });
+    return sendMessage(context, marker).catch((error: unknown) =>
+      context.report(error, { part: `flow ${marker.flow}`, key: marker.id }),
+    );
   }
 
   async #checkNotMoved(attempt: KitAttempt): Promise<void> {

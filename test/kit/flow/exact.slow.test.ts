@@ -143,6 +143,24 @@ describe('a step that gives its key to a second transaction', () => {
       ['charged'],
     ]);
   });
+
+  test('is not undone after a cancel, because its repetition has made only the first transaction', async () => {
+    const world = await LedgerWorld.create();
+    const code: Code = (orders) =>
+      orders.flow('checkout', (run) => {
+        const reserve = async ({ key }: StepContext): Promise<void> => {
+          for (const item of ITEMS) await take(orders, item, key);
+        };
+        return run.step('reserve', reserve, { undo: world.effect('released all') });
+      });
+    await world.up(code, EXACT);
+    await world.start();
+    for (const action of ['cancel', 'retry'] as const) {
+      await world.repair({ action });
+      await world.cluster.advance('5s');
+    }
+    expect([await stateOf(world), world.effects]).toEqual(['stuck', []]);
+  });
 });
 
 test('an operator can settle a step although its catch has made further steps', async () => {

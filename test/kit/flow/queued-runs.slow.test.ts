@@ -240,12 +240,11 @@ test('the runs that a cancelled loop has dropped are not found, and their marker
 });
 
 test('a transaction of keys still has room for 60 runs, and each of them is found', async () => {
-  const { cluster, app, add, find } = await openShop();
+  const { app, add, find } = await openShop();
   const ids = Array.from({ length: 60 }, (_, i) => `order-${i}`);
   await add('1', 'slow');
   await app.run((shop) => shop.transact((tx) => ids.forEach((id) => checkouts.add(tx as never, 'ann', id, 'quick'))));
-  await cluster.advance('1s');
-  for (const id of ids) expect(await find(id)).toMatchObject({ state: 'waiting' });
+  for (const id of ids.toReversed()) expect(await find(id)).toMatchObject({ state: 'waiting' });
   expect(app.errors).toEqual([]);
 });
 

@@ -460,7 +460,8 @@ export class Journal {
   checkAwaited(): void {
     for (const name of this.#awaited ?? []) {
       const { isAwaited: _, awaitedAt, ...entry } = this.entries.get(name)!;
-      if (awaitedAt === this.progress) continue;
+      // The progress is lower after a crash between the commits of one write.
+      if (awaitedAt !== undefined && awaitedAt >= this.progress) continue;
       this.entries.set(name, entry);
       this.#awaited!.delete(name);
     }
@@ -469,6 +470,18 @@ export class Journal {
   /** Names of the open waits with `isAwaited`. */
   get awaited(): readonly string[] {
     return this.#awaited === null ? [] : [...this.#awaited];
+  }
+
+  /** Updates `awaitedAt`, and returns the pending writes. A crash may follow the first commit. */
+  #withAwaitedFirst(): readonly [key: string, value: string][] {
+    const first = new Set<string>();
+    for (const name of this.awaited) {
+      const entry = this.entries.get(name)!;
+      if (entry.awaitedAt !== this.progress) this.set(name, { ...entry, awaitedAt: this.progress });
+      // A new entry must not come before the result that it follows.
+      if (!this.#added.has(`s/${name}`)) first.add(`${this.key}s/${name}`);
+    }
+    return [...this.#unwritten].toSorted(([a], [b]) => Number(first.has(b)) - Number(first.has(a)));
   }
 
   #noteAwaited(name: string, { isAwaited }: JournalEntry): void {
@@ -613,13 +626,9 @@ export class Journal {
    * has no copies.
    */
   write(now: number | null = null): JournalWrite {
-    for (const name of this.#awaited ?? []) {
-      const entry = this.entries.get(name)!;
-      if (entry.awaitedAt !== this.progress) this.set(name, { ...entry, awaitedAt: this.progress });
-    }
     const puts: [key: string, value: string][] = [];
     let length = 0;
-    for (const each of this.#unwritten) {
+    for (const each of this.#awaited === null ? this.#unwritten : this.#withAwaitedFirst()) {
       length += each[1].length;
       if (puts.length === MAX_ENTRIES || (puts.length > 0 && length > MAX_BATCH)) break;
       puts.push(each);

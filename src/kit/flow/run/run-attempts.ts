@@ -174,7 +174,7 @@ export class RunAttempts {
       untilSettled: given.untilSettled,
       doubt,
       keyGuard: given.keyGuard,
-      refusesReusedKey: run.isExact && purpose === 'step' && given.keyGuard !== undefined,
+      refusesReusedKey: run.isExact && purpose !== 'undo' && (given.keyGuard ?? doubt) !== undefined,
       isKeyOld: () =>
         hasKeyAge &&
         environment.wallNow() - startOfStep(run.journal, name, ownStart) >= keyLifetimeMs(given.limits?.retryForMs),
@@ -203,7 +203,7 @@ export class RunAttempts {
         failingSteps.reports.failed({ flow: run.flow.name, id: run.id, name, purpose, key }, failure, failures);
         onFailure?.(failure);
         // Part of the commit that makes the run stuck.
-        if (given.keyGuard?.keyUse.hasReusedKey === true && !run.hasLeft) store();
+        if ((given.keyGuard ?? doubt)?.keyUse.hasReusedKey === true && !run.hasLeft) store();
         if (doubt === undefined || failure.isLast || control.isEnded || run.hasLeft) return;
         if (doubt.isKeyless && failure.isAttempt) {
           // The next owner continues the count.

@@ -37,7 +37,8 @@ const ASK = 'Settle the step if it has taken effect, or else retry it';
 const FORGOTTEN = `The provider may have forgotten its key, so ask there. ${ASK}`;
 const REUSED =
   'It has given its key to a second transaction, which has had no effect. Deploy code that gives each further ' +
-  `transaction a key of its own, but keep the key of the first. ${ASK}`;
+  'transaction a key of its own, but keep the key of the first. A retry repeats the first transaction once its ' +
+  `record has expired, by default after 24 hours, and a provider may have forgotten the key too. ${ASK}`;
 
 type DoubtedRun = Pick<
   FailedRun,

@@ -186,6 +186,24 @@ describe('code that does not repeat the order', () => {
   });
 });
 
+test('an approval that began alongside a step stays open after a crash during that step', async () => {
+  const world = await LedgerWorld.create();
+  const { delay, effect } = world;
+  const up = (promiseMs: number): Promise<void> =>
+    world.up((orders) =>
+      orders.flow('checkout', async (run) => {
+        const approve = run.waitFor('approval', { added: 'skip' }).then(() => run.step('pay', effect('paid')));
+        await Promise.all([approve, delay(promiseMs).then(() => run.step('quote', () => delay(8000)))]);
+      }),
+    );
+  await up(1);
+  await world.start();
+  world.crash();
+  await up(15_000);
+  await world.cluster.advance('40s');
+  expect([(await world.order()).state, world.effects]).toEqual(['waiting', []]);
+});
+
 describe('a strict run that leaves out an elapsed sleep', () => {
   const ship: Code = async ({ delay, effect }, run, release) => {
     await run.step('reserve', () => delay(200));

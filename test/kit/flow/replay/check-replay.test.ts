@@ -65,6 +65,15 @@ describe('an open added wait', () => {
     expect(await reasonsOf(exportOf({ ...CHARGED, 'wait/approval/1': approval }), { work })).toEqual([]);
   });
 
+  test('is part of the first commit of a large write', () => {
+    const entries = { ...CHARGED, 'wait/approval/1': approval };
+    const journal = Journal.of('run/', { flow: 'checkout', id: '1', record: { run: 'r' }, decisions: {}, entries });
+    for (let i = 0; i < 80; i++) journal.set(`sleep/${i}`, { type: 'sleep', after: 1 });
+    const { operations, isComplete } = journal.write();
+    const first = { key: 'run/s/wait/approval/1', value: expect.stringContaining('"awaitedAt":83') };
+    expect([operations[0], isComplete]).toMatchObject([first, false]);
+  });
+
   test('is no longer certain if an older release has moved the run', () => {
     const awaitedWith = (entries: Record<string, JournalEntry>): readonly string[] => {
       const run = { flow: 'checkout', id: '1', record: { run: 'r' }, decisions: {} };

@@ -52,7 +52,7 @@ export const flows = inArea('flows', [
     name: 'deadline-waits-for-open-step',
     file: 'src/kit/flow/run/waits/run-waits.ts',
     about: 'A deadline beside an open step outlasts a crash.',
-    find: 'if (due !== null || stored !== undefined) this.#store(name, wait);',
+    find: 'if (due !== null || stored !== undefined || fields.isAwaited === true) this.#store(name, wait);',
     replace: '',
   },
   {
