@@ -327,7 +327,9 @@ export class Transactor {
     const { calls, waiting } = group;
     // A slow call that keeps losing lets its waiters go first, whose signals may soon abort.
     const yields = group.isSlow && calls.some(({ conflicts }) => conflicts >= CONFLICTS_IN_A_ROW);
-    this.#dispatch(yields ? [...waiting, ...calls] : [...calls, ...waiting]);
+    // A slow waiter stays behind, since it would block the writers of its keys.
+    const goesFirst = (call: Call): boolean => yields && !isSlow(call);
+    this.#dispatch([...waiting.filter(goesFirst), ...calls, ...waiting.filter((call) => !goesFirst(call))]);
     for (const task of group.onEnd) task();
   }
 

@@ -1,4 +1,5 @@
 /** Flows of a service: declares them, starts their runs, and runs them on the owned shards. */
+import { within } from '../../base/environment.ts';
 import type { Shard } from '../../client/index.ts';
 import { invalidOption, KvorumError } from '../../errors.ts';
 import { Bulkhead } from '../../base/bulkhead.ts';
@@ -18,6 +19,7 @@ import { runSchedule } from './flow-schedule.ts';
 import type { ScheduledFlow } from './flow-schedule.ts';
 import type { DeclaredFlow } from './run/run-types.ts';
 import { JournalMemory, MAX_JOURNAL_BYTES } from './journal-memory.ts';
+import { QUEUED_MESSAGE } from './loops/loop-messages.ts';
 import { clientsOf, readQueuedRun } from './loops/queued-runs.ts';
 import { readRun } from './record/read-run.ts';
 import type { RunDescription } from './record/run-description.ts';
@@ -45,6 +47,9 @@ import { WriteBatcher } from './write-batcher.ts';
 import { asJson } from './records.ts';
 import type { FinishedRun } from './records.ts';
 import type { ExecuteOptions, Flow, FlowFunction, FlowOptions } from './types.ts';
+
+/** Longest time for which `add` of `oneAtATime` waits for the cell of its queue marker. */
+const MARKER_WAIT_MS = 1000;
 
 /**
  * Number of runs that an instance reads at the same time. After an outage, many are due at once,
@@ -227,7 +232,12 @@ export class Flows implements ServicePart {
   }
 
   async send(flow: string, id: string, message: string, data: unknown, once?: string): Promise<void> {
-    await sendMessage(this.#context, { flow, id, message, data }, idOfMessage(message, once));
+    const context = this.#context;
+    const sending = sendMessage(context, { flow, id, message, data }, idOfMessage(message, once));
+    if (message !== QUEUED_MESSAGE) return await sending;
+    // The loop has accepted the run already, and the cell of its marker may be down.
+    const ended = sending.catch((error: unknown) => context.report(error, { part: `flow ${flow}`, key: id }));
+    await (context.cell === undefined ? ended : within(context.environment, MARKER_WAIT_MS, ended));
   }
 
   /** Resolves with null if neither the cluster nor the database has the run. */

@@ -259,3 +259,13 @@ test('a run that a cancel of its loop has dropped is not found after a restart o
   await add('2', 'slow');
   expect([await find('dropped'), await find('refused')]).toEqual([null, null]);
 });
+
+test('add succeeds while the cell of the run is down, if the cell of its queue works', async () => {
+  const { cluster, add } = await openShop({ cells: 2 });
+  const down = 1 - cellOfKey('ann', 2);
+  const id = ['1', '2', '3', '4', '5', '6'].find((each) => cellOfKey(each, 2) === down)!;
+  cluster.cells[down]!.nodes[0]!.crash();
+  const began = cluster.now;
+  await add(id);
+  expect(cluster.now - began).toBeLessThan(1500);
+});

@@ -53,23 +53,19 @@ test('after a rollback that removes an open added wait, the added step behind it
   expect(bank.bookingsOf('1')).toEqual(['order', 'check fraud', 'pay']);
 });
 
-test("a branch stays the winner of a race while it awaits a wait with added: 'run'", async () => {
+test('a replay that leaves out an elapsed sleep finishes, although an added listener follows that sleep', async () => {
   const work: FlowCode['work'] = async ({ run, step, isFirstVersion }) => {
-    const veto = async (): Promise<string> => {
-      await run.waitFor('veto');
-      if (!isFirstVersion) await run.waitFor('approval', { added: 'run' });
-      return 'refund';
-    };
-    const winner = await Promise.race([veto(), run.sleep('10s').then(() => 'pay')]);
-    await run.waitFor('packed');
-    await step(winner);
+    const pack = step('pack', { ms: 900 }).then(() => run.waitFor('packed'));
+    await step('notify');
+    if (isFirstVersion) await run.sleep(200, { name: 'due' });
+    await Promise.race([run.waitFor('veto', { added: 'run' }), pack]);
+    await step('ship');
   };
   await deploy(work);
-  await send('veto');
   await deploy(work);
   await send('packed');
-  await send('approval');
-  expect(bank.bookingsOf('1')).toEqual(['refund']);
+  await cluster.advance('25s');
+  expect(bank.bookingsOf('1').toSorted()).toEqual(['notify', 'pack', 'ship']);
 });
 
 test('an added step gets its result while the result of an added wait is not due yet', async () => {
