@@ -77,6 +77,8 @@ export interface WorldPlan {
   readonly seed: number;
   /** The instances of this kit have the option `strict`. */
   readonly isStrict: boolean;
+  /** That option is `'exact'`. */
+  readonly isExact: boolean;
   /** Number of cells at the start, and after each move. */
   readonly cells: readonly number[];
   /** Cell that the outages and the restore concern. Null for all cells. */
@@ -105,7 +107,8 @@ const CELLS = [[2], [1, 2], [2, 1]] as const;
 /**
  * `isPlain`: unchanged flows that released versions can run. A deploy then changes only the kit.
  */
-export function planWorld(seed: number, count: number, isPlain: boolean, isStrict = false): WorldPlan {
+export function planWorld(seed: number, count: number, isPlain: boolean, strict: boolean | 'exact' = false): WorldPlan {
+  const [isStrict, isExact] = [strict !== false, strict === 'exact'];
   const random = new Random(seed);
   const cells = seed % 3 === 0 && !isPlain ? CELLS[(seed / 3) % CELLS.length]! : [1];
   const events = planEvents(random, seed, { isPlain, moves: cells.length > 1 });
@@ -116,11 +119,21 @@ export function planWorld(seed: number, count: number, isPlain: boolean, isStric
   const limits = {
     isPlain,
     isStrict,
+    isExact,
     hasDeadlines,
     keepsIds: database !== null && keepsIds({ ...database, isStrict }),
   };
   const cases = Array.from({ length: count }, (_, i) => planCase(random.fork(), `case ${i}`, events, limits));
-  return { seed, isStrict, cells, failingCell, events, cases, ...(database ?? planDatabase(random, events, false)) };
+  return {
+    seed,
+    isStrict,
+    isExact,
+    cells,
+    failingCell,
+    events,
+    cases,
+    ...(database ?? planDatabase(random, events, false)),
+  };
 }
 
 /** Whether a finished id stays taken for as long as the world lasts. */
@@ -131,9 +144,9 @@ export function keepsIds({ isStrict, keepRuns = '' }: Pick<WorldPlan, 'isStrict'
 /** Returns a world of one cluster with the given events. */
 export function planHours(seed: number, count: number, events: readonly WorldEvent[], isStrict = false): WorldPlan {
   const random = new Random(seed);
-  const limits = { isPlain: false, isStrict, hasDeadlines: true, keepsIds: isStrict };
+  const limits = { isPlain: false, isStrict, isExact: false, hasDeadlines: true, keepsIds: isStrict };
   const cases = Array.from({ length: count }, (_, i) => planCase(random.fork(), `case ${i}`, events, limits));
-  return { seed, isStrict, cells: [1], failingCell: null, events, cases, ...SOUND_DATABASE };
+  return { seed, isStrict, isExact: false, cells: [1], failingCell: null, events, cases, ...SOUND_DATABASE };
 }
 
 function planDatabase(
@@ -198,7 +211,8 @@ function planCase(
   const program = randomProgram(random, limits);
   const nodes = nodesOf(program);
   const hasCacheFault = nodes.some((node) => node.type === 'cache' && node.failsOnce);
-  const isEdited = !isPlain && !hasCacheFault && random.chance(0.65);
+  // The worlds of races have the edits for an exact service, which may hold a declared change.
+  const isEdited = !isPlain && !limits.isExact && !hasCacheFault && random.chance(0.65);
   let edit = isEdited ? randomEdit(random, program, events.includes('rollback')) : unchanged(program);
   if (isEdited && limits.isStrict && program[0]!.type === 'step' && random.chance(0.1)) edit = namedSleeps(program);
   const lastStart = events.length - 3;

@@ -12,7 +12,9 @@ export const EXCUSES = [
   'A promise takes more than 10 s',
   'A cancel meets a call inside a step',
   'Code changes without a version',
+  'The winner of a race is not stored',
   'The cell of a child is down',
+  'A step without a key has `maxPause`',
 ] as const;
 
 /** Returns `value`, by which the model or the generator makes use of an excuse. */

@@ -31,6 +31,8 @@ export interface Surroundings extends Host {
   readonly during: (id: string, call: Promise<void>) => Promise<void>;
   /** An attempt of a step or undo of this run is under way. */
   readonly works: (id: string) => void;
+  /** The service is judged as one with `strict: 'exact'`. */
+  readonly isExact: boolean;
   /** False for the kit of a release, whose sleeps may refuse a `Date`. */
   readonly takesDates: boolean;
   /** Returns the idempotency key of the running step. Each kit has its own async context. */
@@ -214,7 +216,10 @@ class Execution {
     }
     if (form === 'run.child' || form === 'run.children') return this.#children(node, changes);
     let calls = 0;
-    const attempts = /unanswered|lost answers|bad card/u.test(trouble ?? '') ? FEW_ATTEMPTS : 1000;
+    // With `attempts: 1` and `maxPause`, a strict service repeats a step that has an undo.
+    const isSingle = !excused('A step without a key has `maxPause`', !this.#surroundings.isExact);
+    const few = node.isKeyless === true && hasUndo && isSingle ? 1 : FEW_ATTEMPTS;
+    const attempts = /unanswered|lost answers|bad card/u.test(trouble ?? '') ? few : 1000;
     const undo = (attempt: UndoAttempt): void => this.#undo(node, attempt);
     return this.#run.step(name, (attempt) => this.#call(node, attempt, ++calls), {
       ...changes,
@@ -256,7 +261,8 @@ class Execution {
     this.#surroundings.works(this.#run.id);
     const book = (): string => {
       const isOld = this.#now() > (this.#books.bookings.get(key)?.at ?? Infinity) + 24 * HOUR_MS;
-      const isForgotten = isOld && !isKeyless && !excused('A provider forgets a key', trouble !== 'lost answers');
+      const isGuarded = trouble === 'lost answers' && (node.payment !== 'undeclared' || this.#surroundings.isExact);
+      const isForgotten = isOld && !isKeyless && !excused('A provider forgets a key', !isGuarded);
       return this.#books.book(isForgotten ? `${key} again` : key, { effect, at: this.#now() });
     };
     if (form === 'child') {

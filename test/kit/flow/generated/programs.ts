@@ -106,6 +106,8 @@ export interface ProgramLimits {
   readonly isPlain: boolean;
   /** Flows of a strict service, with the troubles that only such a service survives. */
   readonly isStrict: boolean;
+  /** Each replay makes the same calls, because an exact service would hold the run otherwise. */
+  readonly isExact: boolean;
   /** False if one cell fails alone: a deadline that is on time does not wait for that cell. */
   readonly hasDeadlines: boolean;
 }
@@ -221,6 +223,7 @@ class ProgramWriter {
     if (kind === 'caught' || kind === 'uncaught')
       return [{ ...this.#wait(this.#hours(), true, 'timeout'), isSent: true, invalid: kind }];
     this.#hoursLeft -= kind === 'sleeps' || kind === 'promise' ? 3 : 1;
+    if (kind === 'sleeps' && this.#limits.isExact) return this.#sleep(2);
     if (kind === 'sleeps') return [...adjacentSleeps(this.#id(), true), this.#step()];
     if (kind === 'two') return [{ type: 'parallel', branches: [[charge('lost answers')], [charge('lost answers')]] }];
     if (kind !== 'promise') return [charge(kind)];
@@ -270,9 +273,10 @@ class ProgramWriter {
 
   /** A step follows each sleep, and shows when it has ended. */
   #sleep(hours: number): ProgramNode[] {
-    const { isPlain, isStrict } = this.#limits;
+    const { isPlain, isStrict, isExact } = this.#limits;
     const computed = isPlain ? [] : (['until', 'if', 'date', 'jitter', 'jitter', 'setting'] as const);
-    const form = this.#random.pick(['text', 'text', isPlain && isStrict ? 'text' : 'number', ...computed] as const);
+    const picked = this.#random.pick(['text', 'text', isPlain && isStrict ? 'text' : 'number', ...computed] as const);
+    const form = isExact && (picked === 'if' || picked === 'setting') ? 'until' : picked;
     const needsName = isStrict && form !== 'text' && form !== 'setting';
     return [
       { type: 'sleep', id: this.#id(), hours, form, isNamed: needsName || (!isPlain && this.#random.chance(0.25)) },

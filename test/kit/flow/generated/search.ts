@@ -3,9 +3,12 @@
  *
  *     npm run flows -- --cases 20000          # --world 500: in smaller worlds
  *     npm run flows -- --strict               # a strict service, with harder cases
+ *     npm run flows -- --exact                # the same with `strict: 'exact'`
  *     npm run flows -- --seed 7 --case 41     # one world again, with the reports of one case
  *     npm run flows -- --release 4ff985d      # unchanged flows, from that release to this code
  *     npm run flows -- --strict --kit 7570615 # the harder cases find the faults of that release
+ *     npm run flows -- --races --exact        # only the worlds of races; takes all other options
+ *     npm run flows -- --races --case 41      # the calls of one case; --alone: without the others
  *
  * Exits with 1 if a case is wrong.
  */
@@ -14,6 +17,7 @@ import { parseArgs } from 'node:util';
 import { releasedVersion } from '../../../support/processes/released-version.ts';
 import { planWorld } from './cases.ts';
 import { playLoops } from './loop-world.ts';
+import { RaceSearch } from './races/race-search.ts';
 import { releasedKit } from './released-kit.ts';
 import { playWorld } from './world.ts';
 
@@ -22,6 +26,8 @@ const WORLD_CASES = 2500;
 /** A search with fewer cases also plays fewer rounds of payouts. */
 const FEW_CASES = 60;
 const SHOWN_FAULTS = 8;
+/** Without `--races`, a world of races has this share of the cases of the other world. */
+const RACE_SHARE = 0.25;
 
 const { values } = parseArgs({
   options: {
@@ -32,6 +38,9 @@ const { values } = parseArgs({
     release: { type: 'string' },
     kit: { type: 'string' },
     strict: { type: 'boolean', default: false },
+    exact: { type: 'boolean', default: false },
+    races: { type: 'boolean', default: false },
+    alone: { type: 'boolean', default: false },
     bail: { type: 'boolean', default: false },
   },
 });
@@ -40,6 +49,8 @@ if (![total, size, first].every((each) => Number.isSafeInteger(each) && each > 0
   throw new Error('--cases, --world and --seed must be whole numbers from 1 on');
 }
 if (values.release !== undefined && values.kit !== undefined) throw new Error('give --release or --kit, not both');
+if (values.alone && !(values.races && values.case !== undefined)) throw new Error('--alone needs --races and --case');
+const strict = values.exact ? 'exact' : values.strict;
 const commit = values.release ?? values.kit;
 const released = commit === undefined ? undefined : releasedVersion(commit);
 try {
@@ -49,8 +60,24 @@ try {
   const log = (line: string): void =>
     void ((line.startsWith('hour') || new RegExp(`^${shown}\\b`, 'u').test(line)) && console.log(line));
   const sums = { cases: 0, wrong: 0, held: 0, reads: 0, writes: 0 };
-  for (let seed = first; sums.cases < total && !(values.bail && sums.wrong > 0); seed++) {
-    const plan = planWorld(seed, Math.min(size, total - sums.cases), oldKit !== undefined, values.strict);
+  const races = new RaceSearch({
+    strict,
+    judgedKit,
+    releasedKit: oldKit,
+    shownCase: values.case,
+    isAlone: values.alone,
+  });
+  // Only a release with `oneAtATime` has all the calls that the flows with races make.
+  const hasRaces = values.races || (shown === null && (loaded === undefined || 'oneAtATime' in loaded));
+  for (
+    let seed = first, left = total;
+    left > 0 && !(values.bail && sums.wrong + races.wrong > 0);
+    seed++, left -= size
+  ) {
+    const count = Math.min(size, left);
+    if (hasRaces) await races.play(seed, values.races ? count : Math.ceil(count * RACE_SHARE));
+    if (values.races) continue;
+    const plan = planWorld(seed, count, oldKit !== undefined, strict);
     const { faults, held, costs } = await playWorld(plan, { oldKit, judgedKit, log: shown === null ? undefined : log });
     // An unchanged flow of a release must not even be held for a while.
     const wrong = plan.cases.filter(({ id }) => faults.has(id) || (oldKit !== undefined && held.has(id)));
@@ -67,7 +94,11 @@ try {
     }
     if (shown !== null) console.log(JSON.stringify(plan.cases.find(({ flow }) => flow === shown)));
     if (shown === null && judgedKit === undefined && (oldKit === undefined || 'oneAtATime' in oldKit)) {
-      const loops = await playLoops(seed, { oldKit, isStrict: values.strict, ...(total < FEW_CASES && { rounds: 8 }) });
+      const loops = await playLoops(seed, {
+        oldKit,
+        isStrict: strict !== false,
+        ...(total < FEW_CASES && { rounds: 8 }),
+      });
       for (const fault of loops.faults.slice(0, SHOWN_FAULTS)) console.log(`  oneAtATime: ${fault}`);
       sums.wrong += loops.faults.length;
     }
@@ -79,11 +110,13 @@ try {
   }
   const { user, system } = process.cpuUsage();
   const each = (sum: number): number => Math.round(sum / sums.cases);
-  console.log(
-    `${sums.cases} cases: ${sums.wrong} wrong, ${sums.held} held for a while; ` +
-      `a case takes ${each(sums.reads)} reads, ${each(sums.writes)} commits and ${each((user + system) / 1000)} ms of CPU time`,
-  );
-  process.exitCode = sums.wrong === 0 ? 0 : 1;
+  if (hasRaces) console.log(races.summary);
+  if (!values.races)
+    console.log(
+      `${sums.cases} cases: ${sums.wrong} wrong, ${sums.held} held for a while; ` +
+        `a case takes ${each(sums.reads)} reads, ${each(sums.writes)} commits and ${each((user + system) / 1000)} ms of CPU time`,
+    );
+  process.exitCode = sums.wrong + races.wrong === 0 ? 0 : 1;
 } finally {
   released?.remove();
 }

@@ -222,7 +222,7 @@ class World {
           environment,
           db: this.#database.linked(options.db!, link, own),
           ...(keepRuns !== undefined && { keepRuns }),
-          ...(this.#plan.isStrict && service === kit.service && { strict: true }),
+          ...(this.#plan.isStrict && service === kit.service && { strict: this.#plan.isExact ? 'exact' : true }),
           publishes: [events],
           onError: (error, { key = '' }) => this.#report(key, error),
         });
@@ -232,6 +232,7 @@ class World {
           executeChild: (id, order) => orders.execute(child, id, order),
           during: this.#watchSlots(),
           works: (id) => void this.#checkDueTimer(id),
+          isExact: this.#plan.isExact,
           takesDates: judgedKit === kit,
           currentKey: () => judgedKit.currentTrace().key,
           got: (data, life) => this.#accounts.got(data, life),

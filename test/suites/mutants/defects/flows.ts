@@ -6,6 +6,7 @@ import { inArea } from '../types.ts';
 
 const REPLAY = 'src/kit/flow/run/replay/replay.ts';
 const CALLS = 'src/kit/flow/run/run-calls.ts';
+const ORDER = 'src/kit/flow/run/replay/result-order.ts';
 const FORGET_POSITIONS = 'for (const names of [this.#unasked, this.#owed]) names.clear();';
 
 export const flows = inArea('flows', [
@@ -199,5 +200,48 @@ export const flows = inArea('flows', [
     about: 'A strict service repeats a step beyond its attempts only if the step has used its key.',
     find: 'const hasAttempts = (this.#keyUse.keylessAttempts ?? 0) < this.#attempts;',
     replace: 'const hasAttempts = true;',
+  },
+  {
+    name: 'result-precedes-unmade-call',
+    file: ORDER,
+    about: 'A stored result is due only after the calls that began before it.',
+    find: '(this.isChanged || stored.place < lastAllowed + 1)',
+    replace: 'true',
+  },
+  {
+    name: 'follows-is-not-stored',
+    file: CALLS,
+    about: 'The entry of a step says after which result the step began.',
+    find: 'return follows === undefined ? null : { follows };',
+    replace: 'return null;',
+    also: [{ file: CALLS, find: 'follows: this.#journal.lastOrder,', replace: '' }],
+  },
+  {
+    name: 'open-added-wait-is-skipped',
+    file: REPLAY,
+    about: 'An open wait with `added` stays open, unless code without it has continued the run.',
+    find: '!(this.#entries.get(name)?.isAwaited ?? !isGuess)',
+    replace: 'true',
+  },
+  {
+    name: 'guess-precedes-added-call',
+    file: REPLAY,
+    about: 'A blocked replay settles its added calls before any result leaves its order.',
+    find: 'if (isBlocked && hasOpenStep) {',
+    replace: 'if (!this.isExact && this.#guess(now, false)) return true; if (isBlocked && hasOpenStep) {',
+  },
+  {
+    name: 'exact-replay-guesses',
+    file: REPLAY,
+    about: 'An exact run is held if its replay cannot keep the order of the journal.',
+    find: 'if (!this.isExact && this.#guess(now, isBlocked',
+    replace: 'if (this.#guess(now, isBlocked',
+  },
+  {
+    name: 'unproven-skip-counts',
+    file: REPLAY,
+    about: 'An exact replay skips an added call only if a call of the journal follows at once.',
+    find: 'this.#unproven = call.isDecided ? this.#unproven : call.name;',
+    replace: 'this.#unproven = null;',
   },
 ]);
