@@ -38,7 +38,7 @@ export interface ServiceTransaction extends KeyTransaction {
   send(this: void, flow: StartableFlow<unknown>, id: string, message: string, data?: unknown): void;
 }
 
-/** Room that a queue marker needs, besides its value: two reads, two puts, and a record of `once`. */
+/** Room for a queue marker, besides its value: two reads, two puts, and a record of `once`. */
 const MARKER_KEYS = 5;
 const MARKER_BYTES = 64 * 1024;
 

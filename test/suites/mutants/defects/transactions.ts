@@ -445,8 +445,8 @@ export const transactions = inArea('transactions', [
     name: 'slow-loser-never-yields',
     file: TRANSACTOR,
     about: 'A slow call that keeps losing lets its waiters go first.',
-    find: 'yields ? [...waiting',
-    replace: 'false ? [...waiting',
+    find: 'yields && !isSlow(call)',
+    replace: 'false',
   },
   {
     name: 'slow-loser-holds-writers-until-they-fail',

@@ -29,7 +29,7 @@ export class RaceBooks {
   readonly faults = new Set<string>();
   /** Added calls whose place the run has passed with code that lacks them. */
   readonly passed = new Set<string>();
-  /** A released kit has skipped an added call that the run was not past, which is a known defect. */
+  /** A released kit has skipped an added call that the run was not past: a known defect. */
   isSkippedByRelease = false;
   /** Calls whose result a function has got. */
   readonly #results = new Set<string>();
