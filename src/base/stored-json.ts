@@ -13,12 +13,12 @@ export interface LostPart {
 const LOSSY = [Map, Set, WeakMap, WeakSet, Promise, Error, RegExp, ArrayBuffer];
 /** Objects that JSON writes as their primitive value. */
 const BOXES = [String, Number, Boolean];
-const INVALID_DATE = 'an invalid Date';
+export const INVALID_DATE = 'an invalid Date';
 /** Kinds of the parts that JSON writes as null. */
-const NULL_KINDS: ReadonlySet<string> = new Set(['NaN', 'Infinity', '-Infinity', INVALID_DATE]);
+export const NULL_KINDS: ReadonlySet<string> = new Set(['NaN', 'Infinity', '-Infinity', INVALID_DATE]);
 
 /** Placeholder → kind of the object that it stands for. */
-const placeholders = new WeakMap<object, string>();
+export const placeholders = new WeakMap<object, string>();
 /** `stringify` runs. A lost number then has its value, so that it is recognized as lost again. */
 let isWriting = false;
 
@@ -63,43 +63,9 @@ export function lossText({ path, kind }: LostPart): string {
   return path.length === 0 ? kind : `${JSON.stringify(path.join('.'))} is ${kind}`;
 }
 
-/**
- * Changes parsed JSON so that each use of a lost part throws ERR_INVALID_ARGUMENT. A program that
- * ignores the part continues: many steps return a `Response` that nothing reads.
- */
-export function withPlaceholders(what: string, parsed: unknown, lost: readonly LostPart[]): unknown {
-  const root = { value: parsed };
-  for (const part of lost) {
-    const names = ['value', ...part.path];
-    const name = names.pop()!;
-    const holder = names.reduce<object>((outer, each) => Reflect.get(outer, each) as object, root);
-    const refuse = (): never => {
-      throw lossError(what, part);
-    };
-    const get = (): unknown => {
-      if (!isWriting) refuse();
-      return part.kind === INVALID_DATE ? new Date(Number.NaN) : Number(part.kind);
-    };
-    // An object in place of a number would pass a test such as `if (total)`.
-    const property = NULL_KINDS.has(part.kind)
-      ? { get, set: (value: unknown) => void Object.defineProperty(holder, name, { value, writable: true }) }
-      : { value: placeholder(part.kind, refuse) };
-    Object.defineProperty(holder, name, property);
-  }
-  return root.value;
-}
-
-function placeholder(kind: string, refuse: () => never): object {
-  // Promises read `then`. JSON reads `toJSON` before `stringify` can recognize the placeholder.
-  const get = (_: object, name: string | symbol): undefined =>
-    name === 'then' || name === 'toJSON' ? undefined : refuse();
-  const proxy = new Proxy({}, { get, has: refuse, ownKeys: refuse, getPrototypeOf: refuse });
-  placeholders.set(proxy, kind);
-  return proxy;
-}
-
-export function isPlaceholder(value: object): boolean {
-  return placeholders.has(value);
+/** Whether a value is being written, so that a lost number must not throw. */
+export function isWritingJson(): boolean {
+  return isWriting;
 }
 
 /** `convert` returns the value that is written in place of a part. */

@@ -2,7 +2,8 @@
  * The kit shares no stored value with the code of the user, which may change what it gets. Each
  * input, result, message, error field, setting and cached value leaves the kit through `ownCopy`.
  */
-import { isPlaceholder, isPlainObject } from '../base/stored-json.ts';
+import { isPlainObject } from '../base/stored-json.ts';
+import { isPlaceholder } from './placeholders.ts';
 
 /**
  * Returns a deep copy of plain objects, arrays, maps, sets and dates. Other objects are shared: the

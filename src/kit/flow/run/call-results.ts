@@ -1,7 +1,7 @@
 /** Answers that the function of a flow gets for its steps and waits. */
-import { withPlaceholders } from '../../../base/stored-json.ts';
 import { KvorumError } from '../../../errors.ts';
 import { ownCopy } from '../../own-copy.ts';
+import { withPlaceholders } from '../../placeholders.ts';
 import { resultName } from '../records.ts';
 import type { JournalEntry } from '../records.ts';
 import { restoredError } from '../stored-error.ts';

@@ -1,0 +1,42 @@
+/** Placeholders stand for the parts of a stored result that JSON has dropped. */
+import { INVALID_DATE, isWritingJson, lossError, NULL_KINDS, placeholders } from '../base/stored-json.ts';
+import type { LostPart } from '../base/stored-json.ts';
+
+/**
+ * Changes parsed JSON so that each use of a lost part throws ERR_INVALID_ARGUMENT. A program that
+ * ignores the part continues: many steps return a `Response` that nothing reads.
+ */
+export function withPlaceholders(what: string, parsed: unknown, lost: readonly LostPart[]): unknown {
+  const root = { value: parsed };
+  for (const part of lost) {
+    const names = ['value', ...part.path];
+    const name = names.pop()!;
+    const holder = names.reduce<object>((outer, each) => Reflect.get(outer, each) as object, root);
+    const refuse = (): never => {
+      throw lossError(what, part);
+    };
+    const get = (): unknown => {
+      if (!isWritingJson()) refuse();
+      return part.kind === INVALID_DATE ? new Date(Number.NaN) : Number(part.kind);
+    };
+    // An object in place of a number would pass a test such as `if (total)`.
+    const property = NULL_KINDS.has(part.kind)
+      ? { get, set: (value: unknown) => void Object.defineProperty(holder, name, { value, writable: true }) }
+      : { value: placeholder(part.kind, refuse) };
+    Object.defineProperty(holder, name, property);
+  }
+  return root.value;
+}
+
+function placeholder(kind: string, refuse: () => never): object {
+  // Promises read `then`. JSON reads `toJSON` before `stringify` can recognize the placeholder.
+  const get = (_: object, name: string | symbol): undefined =>
+    name === 'then' || name === 'toJSON' ? undefined : refuse();
+  const proxy = new Proxy({}, { get, has: refuse, ownKeys: refuse, getPrototypeOf: refuse });
+  placeholders.set(proxy, kind);
+  return proxy;
+}
+
+export function isPlaceholder(value: object): boolean {
+  return placeholders.has(value);
+}
