@@ -127,23 +127,28 @@ function seeds(name: 'core' | 'cluster' | 'shards', count: number): Catcher {
   };
 }
 
-/** Four seeds in a row have all kinds of worlds. */
-const generatedFlows: Catcher = {
-  name: 'generated flows',
+const flowSearch = (name: string, options: string): Catcher => ({
+  name,
   simulator: true,
   async run(tree, limitSeconds) {
-    const options = ['--cases', '4000', '--world', '1000', '--seed', '4', '--bail'];
-    const args = [join(tree, 'test/kit/flow/generated/search.ts'), ...options];
+    const args = [join(tree, 'test/kit/flow/generated/search.ts'), ...options.split(' '), '--bail'];
     const finished = await run(node, args, tree, limitSeconds);
     if (finished.timedOut) return timedOut(finished, 'npm run flows');
     const { code, seconds, output } = finished;
     const worlds = output.match(/^seed /gmu)?.length ?? 0;
-    const [, wrong] = /^ {2}(case .*)/mu.exec(output) ?? [];
+    const [, wrong] = /^ {2}((?:race )?case .*)/mu.exec(output) ?? [];
     if (code === 0) return { verdict: 'passed', seconds, detail: '', seeds: worlds };
     if (wrong === undefined) return { verdict: 'broken', seconds, detail: shortened(lastLine(output)), seeds: null };
     return { verdict: 'caught', seconds, detail: shortened(wrong), seeds: worlds };
   },
-};
+});
+
+const generatedFlows = [
+  flowSearch('generated races', '--races --cases 1000 --seed 5'),
+  flowSearch('generated exact races', '--races --exact --cases 2000 --world 1000 --seed 5'),
+  // Four seeds in a row have all kinds of worlds.
+  flowSearch('generated flows', '--cases 4000 --world 1000 --seed 4'),
+];
 
 const raftTests = vitest('raft tests', ['test/raft/', 'test/support/invariants/']);
 const machineTests = vitest('machine tests', ['test/machine/', 'test/kv/', 'test/lock/']);
@@ -207,7 +212,7 @@ export const TESTS: Readonly<Record<Area, readonly Catcher[]>> = {
 export function simulators(area: Area, { core, cluster }: Seeds): readonly Catcher[] {
   // The tests of gossip, transactions and the kit contain simulations of their own.
   if (area === 'gossip' || area === 'transactions' || area === 'kit') return [];
-  if (area === 'flows') return [generatedFlows];
+  if (area === 'flows') return generatedFlows;
   // Small clusters with nothing but shards. Four of their seeds take as long as one of a whole
   // cluster.
   if (area === 'shards') return cluster > 0 ? [seeds('shards', 4 * cluster)] : [];

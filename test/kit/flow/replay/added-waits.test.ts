@@ -1,6 +1,7 @@
 /** Tests replays that stand still because of a wait with `added`. */
 import { afterEach, beforeEach, expect, test } from 'vitest';
 
+import type { ServiceOptions } from '../../../../src/kit/index.ts';
 import { simCluster } from '../../../../src/testing/index.ts';
 import type { SimCluster, SimProcess } from '../../../../src/testing/index.ts';
 import { Bank, startOrders } from './flow-versions.ts';
@@ -21,10 +22,10 @@ afterEach(() => {
 });
 
 /** The first deploy also starts the run. */
-async function deploy(work: FlowCode['work']): Promise<void> {
+async function deploy(work: FlowCode['work'], more: Pick<ServiceOptions, 'strict'> = {}): Promise<void> {
   const isFirst = app === null;
-  await app?.run(({ orders }) => orders.close());
-  app = await cluster.startProcess((options) => startOrders(options, { checkout: { work } }, isFirst));
+  if (app?.state === 'running') await app.run(({ orders }) => orders.close());
+  app = await cluster.startProcess((options) => startOrders({ ...options, ...more }, { checkout: { work } }, isFirst));
   if (isFirst) await app.run(({ orders, flows }) => orders.startRun(flows['checkout']!, '1'));
   await cluster.advance('4s');
 }
@@ -82,4 +83,28 @@ test('an added step gets its result while the result of an added wait is not due
   await deploy(work);
   await send('packed');
   expect(bank.bookingsOf('1')).toEqual(['check stock', 'ship']);
+});
+
+test('in an exact replay, a skip in one branch does not prove a skip in another branch', async () => {
+  let release = 1;
+  const work: FlowCode['work'] = async ({ run, step }) => {
+    const pay = async (): Promise<void> => {
+      await step('order', { added: 'skip', ms: release === 1 ? 20_000 : 2 });
+      if (release > 1) await run.waitFor('approval', { added: 'skip' });
+      await step('pay');
+    };
+    const pack = async (): Promise<void> => {
+      if (release > 1) await run.sleep(100, { name: 'pause', added: 'run' });
+      if (release > 1) await step('label', { added: 'skip' });
+      await step('pack');
+    };
+    await Promise.all([pay(), pack()]);
+  };
+  const options = { strict: 'exact' } as const;
+  await deploy(work, options);
+  app!.crash();
+  release++;
+  await deploy(work, options);
+  await cluster.advance('40s');
+  expect(bank.bookingsOf('1')).toEqual(['order', 'pack']);
 });

@@ -3,7 +3,8 @@ import type { Random } from '../../../../../src/testing/index.ts';
 import { isCall } from './race-programs.ts';
 import type { RaceProgramNode, RaceProgramWriter, Row } from './race-programs.ts';
 
-const CHANGES = ['skip', 'skip', 'run', 'run', 'approval', 'approval', 'review', 'rename', 'remove'] as const;
+/** `review`: an approval that all runs must await, and a step behind it. */
+const CHANGES = ['skip', 'skip', 'run', 'run', 'approval', 'approval', 'review', 'review', 'rename', 'remove'] as const;
 
 export function addPromise(random: Random, rows: readonly Row[], isSlow: boolean): void {
   insert(random, rows, { type: 'promise', isSlow });

@@ -65,7 +65,7 @@ const HISTORIES = [
   [1, 1, 2, 2, 2, 2, 3, 3],
 ] as const;
 const MINUTES_BETWEEN_RESTARTS = 3;
-const LAST_START_MINUTE = 14;
+const LAST_START_MINUTE = 17;
 
 export function planRaces(seed: number, count: number, options: RacePlanOptions = {}): RacePlan {
   const { strict = false, kitChange, shareOfShortFlows = 0.5 } = options;
