@@ -40,22 +40,8 @@ export function refuseLostData(what: string, value: unknown): void {
   if (lost !== undefined) throw lossError(what, lost);
 }
 
-/**
- * Returns the data of a value as JSON, and the parts that JSON drops. Unlike `jsonText`, it accepts
- * what the objects of libraries contain: methods are left out, and an error becomes its name,
- * message and fields.
- */
-export function dataText(what: string, value: unknown): { readonly text: string; readonly lost: readonly LostPart[] } {
-  if (typeof value === 'function' || typeof value === 'symbol') throw invalid(what, `a ${typeof value}`);
-  return stringify(what, value, (part) => {
-    if (typeof part === 'function' || typeof part === 'symbol') return undefined;
-    if (typeof part !== 'object' || part === null || placeholders.has(part) || !(part instanceof Error)) return part;
-    return Object.assign({ name: part.name, message: part.message }, part);
-  });
-}
-
 export function lossError(what: string, part: LostPart): KvorumError {
-  return invalid(what, lossText(part));
+  return notJson(what, lossText(part));
 }
 
 /** Returns the place and the kind of a part, for example `"order.items" is a Set`. */
@@ -69,7 +55,7 @@ export function isWritingJson(): boolean {
 }
 
 /** `convert` returns the value that is written in place of a part. */
-function stringify(
+export function stringify(
   what: string,
   value: unknown,
   convert: (part: unknown) => unknown,
@@ -96,11 +82,11 @@ function stringify(
   try {
     text = JSON.stringify(value, replace) as string | undefined;
   } catch (error) {
-    throw invalid(what, messageOf(error), error);
+    throw notJson(what, messageOf(error), error);
   } finally {
     isWriting = wasWriting;
   }
-  if (text === undefined) throw invalid(what, 'undefined is not JSON');
+  if (text === undefined) throw notJson(what, 'undefined is not JSON');
   return { text, lost };
 }
 
@@ -148,7 +134,7 @@ export function isPlainObject(value: object): boolean {
   return Object.getPrototypeOf(prototype) === null;
 }
 
-function invalid(what: string, reason: string, cause?: unknown): KvorumError {
+export function notJson(what: string, reason: string, cause?: unknown): KvorumError {
   const message = `${what} cannot be stored as JSON: ${reason}`;
   return new KvorumError('ERR_INVALID_ARGUMENT', message, { cause, details: { option: what } });
 }

@@ -1,6 +1,28 @@
-/** Placeholders stand for the parts of a stored result that JSON has dropped. */
-import { INVALID_DATE, isWritingJson, lossError, NULL_KINDS, placeholders } from '../base/stored-json.ts';
+/** Stores results of which JSON drops parts, and reads them with placeholders for these parts. */
+import {
+  INVALID_DATE,
+  isWritingJson,
+  lossError,
+  notJson,
+  NULL_KINDS,
+  placeholders,
+  stringify,
+} from '../base/stored-json.ts';
 import type { LostPart } from '../base/stored-json.ts';
+
+/**
+ * Returns the data of a value as JSON, and the parts that JSON drops. Unlike `jsonText`, it accepts
+ * what the objects of libraries contain: methods are left out, and an error becomes its name,
+ * message and fields.
+ */
+export function dataText(what: string, value: unknown): { readonly text: string; readonly lost: readonly LostPart[] } {
+  if (typeof value === 'function' || typeof value === 'symbol') throw notJson(what, `a ${typeof value}`);
+  return stringify(what, value, (part) => {
+    if (typeof part === 'function' || typeof part === 'symbol') return undefined;
+    if (typeof part !== 'object' || part === null || placeholders.has(part) || !(part instanceof Error)) return part;
+    return Object.assign({ name: part.name, message: part.message }, part);
+  });
+}
 
 /**
  * Changes parsed JSON so that each use of a lost part throws ERR_INVALID_ARGUMENT. A program that

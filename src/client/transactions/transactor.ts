@@ -97,6 +97,8 @@ interface Group {
   hasLost: boolean;
   /** The writers of the client wait before they change what that call has read. */
   isProtected: boolean;
+  /** Shortest wait that helps a call which is protected again. */
+  minWaitMs: number;
   /** Such a writer has not waited, since the last commit of the group. */
   isOvertaken: boolean;
   /** Called when the group has ended. */
@@ -228,7 +230,11 @@ export class Transactor {
   #loserBefore(call: Call): Group | undefined {
     if (!call.mayWaitForLoser || call.conflicts > 0) return undefined;
     const losers = this.#claims.losersOf(call.footprint);
-    const loser = losers.find((group) => group.isProtected && !this.#blockersOf(call).includes(group));
+    // A wait that is shorter than an attempt only moves the write into the next attempt.
+    const spareMs = this.#spareMs(call);
+    const loser = losers.find(
+      (group) => group.isProtected && group.minWaitMs <= spareMs && !this.#blockersOf(call).includes(group),
+    );
     for (const group of losers) group.isOvertaken ||= !group.isProtected;
     return loser;
   }
@@ -236,12 +242,16 @@ export class Transactor {
   /** A writer waits only once, keeps its attempt, and leaves itself time for further attempts. */
   #waitForLoser(call: Call, loser: Group): Promise<void> {
     call.mayWaitForLoser = false;
-    const spareMs = (call.deadline - this.#environment.now()) / 2 - call.last!.stopwatch.ms;
-    const ms = Math.max(0, Math.min(MAX_WAIT_FOR_LOSER_MS, spareMs));
+    const ms = this.#spareMs(call);
     return new Promise((resolve) => {
       const cancel = this.#environment.after(ms, resolve);
       loser.onEnd.push(cancel, resolve);
     });
+  }
+
+  #spareMs({ deadline, last }: Call): number {
+    const spareMs = (deadline - this.#environment.now()) / 2 - last!.stopwatch.ms;
+    return Math.max(0, Math.min(MAX_WAIT_FOR_LOSER_MS, spareMs));
   }
 
   #blockersOf(call: Call): Group[] {
@@ -255,8 +265,10 @@ export class Transactor {
   }
 
   /** A slow call may lose against other clients until it times out, but its waiters must not. */
-  #mustPass({ deadline, timeoutMs, last }: Call, { isSlow, hasLost }: Group): boolean {
-    if (!isSlow || !hasLost) return false;
+  #mustPass(call: Call, group: Group): boolean {
+    // A slow waiter would write during an attempt of the loser, and spoil it.
+    if (!group.isSlow || !group.hasLost || isSlow(call)) return false;
+    const { deadline, timeoutMs, last } = call;
     const reserveMs = Math.min(MAX_RESERVE_MS, RESERVE_SHARE * timeoutMs) + last!.stopwatch.ms;
     return this.#environment.now() >= deadline - reserveMs;
   }
@@ -291,6 +303,7 @@ export class Transactor {
       waiting: [],
       hasLost: false,
       isProtected: false,
+      minWaitMs: 0,
       isOvertaken: false,
       onEnd: [],
     };
@@ -311,6 +324,7 @@ export class Transactor {
     if (call.conflicts === 0) return;
     this.#noteLoss(group);
     group.isProtected ||= call.conflicts < call.protectedUntil;
+    if (call.conflicts >= CONFLICTS_IN_A_ROW) group.minWaitMs = call.last!.stopwatch.ms;
     this.#claims.claimLostReads(group, call.footprint, group.isProtected);
   }
 

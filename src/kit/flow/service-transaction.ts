@@ -2,6 +2,7 @@
  * `service.transact`: a transaction of the cluster's keys that also starts runs and sends messages.
  * A run and a message are keys too, so they are part of the same commit.
  */
+import { within } from '../../base/environment.ts';
 import { randomId } from '../../base/random-id.ts';
 import { utf8 } from '../../base/utf8.ts';
 import { hashOfBytes } from '../../base/xxh32.ts';
@@ -41,6 +42,8 @@ export interface ServiceTransaction extends KeyTransaction {
 /** Room for a queue marker, besides its value: two reads, two puts, and a record of `once`. */
 const MARKER_KEYS = 5;
 const MARKER_BYTES = 64 * 1024;
+/** Longest wait for late markers. The caller must learn that its transaction has taken effect. */
+const MARKER_WAIT_MS = 100;
 
 interface TransactionItems {
   /** The attempt has made a start or a message. */
@@ -97,7 +100,10 @@ export class ServiceTransactions {
         const hash = hashOf(service, options);
         step.wrote({ revision, once, ...(hash !== null && { onceHashes: [hash] }) }, service);
       }
-      if (lateMarkers.length > 0) await Promise.all(lateMarkers.map((marker) => this.#sendLate(marker)));
+      if (lateMarkers.length > 0) {
+        const sent = Promise.all(lateMarkers.map((marker) => this.#sendLate(marker)));
+        await within(this.#context.environment, MARKER_WAIT_MS, sent);
+      }
       if (once !== undefined) {
         noteTransaction();
         noteOnceKey(this.#context, 'transact', once);

@@ -365,6 +365,27 @@ describe('shared commits', () => {
     expect(version).toBeLessThanOrEqual(100);
   });
 
+  test.each([
+    { functionMs: 1200, writerTimeout: 10_000, burstMs: 8000, timeout: 10_000, targets: ['report'] },
+    { functionMs: 300, writerTimeout: 500, burstMs: 4000, timeout: 5000, targets: ['report', 'y0'] },
+  ])('slow lists win right after a burst of their own client: %j', async (shape) => {
+    const { functionMs, writerTimeout, burstMs, timeout, targets } = shape;
+    const report = (key: string): Promise<void> =>
+      client.transact(
+        async (tx) => {
+          await tx.list({ prefix: 'y' });
+          await sleep(functionMs);
+          tx.put(key, 1);
+        },
+        { timeout },
+      );
+    const write = (key: string): Promise<void> =>
+      client.transact(async (tx) => tx.put(key, Number(await tx.get(key)) + 1), { timeout: writerTimeout });
+    const writes = times(burstMs / 80, (at) => sleep(80 * at).then(() => write(`y${at % 3}`)));
+    const results = await all(...targets.map(report), ...writes);
+    expect(results.slice(0, targets.length)).toEqual(targets.map(() => undefined));
+  });
+
   test('a function that computes is slow, also while other functions are open', async () => {
     const { signal } = new AbortController();
     const state = { isOver: false, attempts: 0 };
