@@ -93,11 +93,11 @@ interface Group {
   /** Keys and ranges of these calls. Null when no further call can join. */
   names: Set<string> | null;
   waiting: Call[];
-  /** The group has a call that has lost. */
-  hasLost: boolean;
-  /** The writers of the client wait before they change what that call has read. */
+  /** Highest number of conflicts among its calls. */
+  conflicts: number;
+  /** The writers of the client wait before they change what a call that has lost has read. */
   isProtected: boolean;
-  /** Shortest wait that helps a call which is protected again. */
+  /** Shortest wait that helps that call: the time of its last attempt. */
   minWaitMs: number;
   /** Such a writer has not waited, since the last commit of the group. */
   isOvertaken: boolean;
@@ -266,18 +266,18 @@ export class Transactor {
 
   /** A slow call may lose against other clients until it times out, but its waiters must not. */
   #mustPass(call: Call, group: Group): boolean {
-    // A slow waiter would write during an attempt of the loser, and spoil it.
-    if (!group.isSlow || !group.hasLost || isSlow(call)) return false;
+    // A passing call spoils the attempt of the loser, so one conflict is not enough.
+    if (!group.isSlow || isSlow(call) || group.conflicts < 2) return false;
     const { deadline, timeoutMs, last } = call;
     const reserveMs = Math.min(MAX_RESERVE_MS, RESERVE_SHARE * timeoutMs) + last!.stopwatch.ms;
     return this.#environment.now() >= deadline - reserveMs;
   }
 
   /** Notes that a group has lost. If it is slow, its waiters leave when their time gets short. */
-  #noteLoss(group: Group): void {
-    if (group.hasLost) return;
-    group.hasLost = true;
-    if (!group.isSlow) return;
+  #noteLoss(group: Group, conflicts: number): void {
+    const isFirst = group.conflicts === 0;
+    group.conflicts = Math.max(group.conflicts, conflicts);
+    if (!isFirst || !group.isSlow) return;
     const look = (): void => {
       cancel = this.#environment.after(RESERVE_CHECK_MS, look);
       const passing = new Set(group.waiting.filter((call) => this.#mustPass(call, group)));
@@ -301,7 +301,7 @@ export class Transactor {
       calls: [],
       names: isSlow(call) ? null : new Set(),
       waiting: [],
-      hasLost: false,
+      conflicts: 0,
       isProtected: false,
       minWaitMs: 0,
       isOvertaken: false,
@@ -322,9 +322,9 @@ export class Transactor {
     this.#claims.claimWrites(group, call.footprint, this.#readsNumbers(call));
     if (isSlow(call)) this.#claims.claimSlowReads(group, call.footprint);
     if (call.conflicts === 0) return;
-    this.#noteLoss(group);
+    this.#noteLoss(group, call.conflicts);
     group.isProtected ||= call.conflicts < call.protectedUntil;
-    if (call.conflicts >= CONFLICTS_IN_A_ROW) group.minWaitMs = call.last!.stopwatch.ms;
+    group.minWaitMs = call.last!.stopwatch.ms;
     this.#claims.claimLostReads(group, call.footprint, group.isProtected);
   }
 

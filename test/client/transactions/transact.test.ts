@@ -368,6 +368,7 @@ describe('shared commits', () => {
   test.each([
     { functionMs: 1200, writerTimeout: 10_000, burstMs: 8000, timeout: 10_000, targets: ['report'] },
     { functionMs: 300, writerTimeout: 500, burstMs: 4000, timeout: 5000, targets: ['report', 'y0'] },
+    { functionMs: 3000, writerTimeout: 10_000, burstMs: 5520, timeout: 10_000, targets: ['report'] },
   ])('slow lists win right after a burst of their own client: %j', async (shape) => {
     const { functionMs, writerTimeout, burstMs, timeout, targets } = shape;
     const report = (key: string): Promise<void> =>
@@ -384,6 +385,21 @@ describe('shared commits', () => {
     const writes = times(burstMs / 80, (at) => sleep(80 * at).then(() => write(`y${at % 3}`)));
     const results = await all(...targets.map(report), ...writes);
     expect(results.slice(0, targets.length)).toEqual(targets.map(() => undefined));
+  });
+
+  test('writers near their timeout do not starve a slow function that has lost once', async () => {
+    const job = client.transact(async (tx) => {
+      await tx.get('n');
+      await sleep(950);
+      tx.put('report', 1);
+    });
+    const writes = times(60, (at) => sleep(5 + 50 * at).then(() => client.transact(add, { timeout: 1000 })));
+    const began = cluster.now;
+    const [endedAt] = await all(
+      job.then(() => cluster.now),
+      ...writes,
+    );
+    expect(Number(endedAt) - began).toBeLessThan(2000);
   });
 
   test('a function that computes is slow, also while other functions are open', async () => {
@@ -454,14 +470,13 @@ describe('shared commits', () => {
   });
 
   test('a slow writer waits for a list that has lost for at most a second, and runs once', async () => {
-    const job = client.transact(total(3000), { timeout: '20s' });
-    await all(sleep(100).then(() => other.put('inbox/other', 1)));
-    await cluster.advance(3000);
+    const job = client.transact(total(900), { timeout: '20s' });
+    await all(...[100, 1000].map((ms) => sleep(ms).then(() => other.put('inbox/other', 1))));
     const [began, attempts] = [cluster.now, [] as number[]];
     await cluster.run(
-      client.transact(async (tx) => (attempts.push(cluster.now), await sleep(1000), tx.put('inbox/late', 1))),
+      client.transact(async (tx) => (attempts.push(cluster.now), await sleep(200), tx.put('inbox/late', 1))),
     );
-    expect([attempts.length, Math.round((cluster.now - began) / 100)]).toEqual([1, 20]);
+    expect([attempts.length, Math.round((cluster.now - began) / 100)]).toEqual([1, 12]);
     await all(job);
   });
 
@@ -510,15 +525,18 @@ describe('shared commits', () => {
     expect(await all(job, writer, changeFor(2000, 'n'))).toEqual(['ERR_TIMEOUT', undefined, undefined]);
   });
 
-  test.each(['reads', 'changes'])('a writer passes a slow loser that %s its key before it times out', async (use) => {
-    const work = async (tx: KeyTransaction): Promise<void> => {
-      if (use === 'changes') await add(tx);
-      await report(2000)(tx);
-    };
-    const job = client.transact(work, { timeout: '5s' });
-    const writer = sleep(2100).then(() => client.transact((tx) => add(tx), { timeout: '1s' }));
-    expect((await all(writer, job, changeFor(2000, 'n', 500)))[0]).toBe(2);
-  });
+  test.each(['reads', 'changes'])(
+    'near its timeout, a writer passes a slow function that %s its key and has lost twice',
+    async (use) => {
+      const work = async (tx: KeyTransaction): Promise<void> => {
+        if (use === 'changes') await add(tx);
+        await report(2000)(tx);
+      };
+      const job = client.transact(work, { timeout: '7s' });
+      const writer = sleep(4100).then(() => client.transact((tx) => add(tx), { timeout: '1s' }));
+      expect((await all(writer, job, changeFor(4000, 'n', 500)))[0]).toBe(2);
+    },
+  );
 
   test('a list wins against its own client after another client has stopped', async () => {
     const job = client.transact(total(20), { timeout: '1s' });
