@@ -47,11 +47,6 @@ const CONTENDED_MS = 2000;
 const MAX_CONTENDED = 1000;
 /** Longest wait for a call that has lost, which may go on losing against other clients. */
 const MAX_WAIT_FOR_LOSER_MS = 1000;
-/** Last part of its timeout, in which a call no longer waits for a slow call that has lost. */
-const RESERVE_SHARE = 1 / 4;
-const MAX_RESERVE_MS = 1000;
-/** Interval at which a slow call that has lost looks for such calls. */
-const RESERVE_CHECK_MS = 10;
 /** Share of its commits after which a busy key without known contention is left to others. */
 const YIELD_SHARE = 1 / 32;
 
@@ -92,9 +87,7 @@ interface Group {
   calls: Call[];
   /** Keys and ranges of these calls. Null when no further call can join. */
   names: Set<string> | null;
-  waiting: Call[];
-  /** Highest number of conflicts among its calls. */
-  conflicts: number;
+  readonly waiting: Call[];
   /** The writers of the client wait before they change what a call that has lost has read. */
   isProtected: boolean;
   /** Shortest wait that helps that call: the time of its last attempt. */
@@ -257,36 +250,10 @@ export class Transactor {
   #blockersOf(call: Call): Group[] {
     const groups: Group[] = [];
     this.#claims.findBlockers(call.footprint, this.#readsNumbers(call), (group, name) => {
-      if (this.#mustPass(call, group)) return;
       call.awaited.add(name);
       if (!groups.includes(group) && groups.push(group) === 1) call.contended = name;
     });
     return groups;
-  }
-
-  /** A slow call may lose against other clients until it times out, but its waiters must not. */
-  #mustPass(call: Call, group: Group): boolean {
-    // A passing call spoils the attempt of the loser, so one conflict is not enough.
-    if (!group.isSlow || isSlow(call) || group.conflicts < 2) return false;
-    const { deadline, timeoutMs, last } = call;
-    const reserveMs = Math.min(MAX_RESERVE_MS, RESERVE_SHARE * timeoutMs) + last!.stopwatch.ms;
-    return this.#environment.now() >= deadline - reserveMs;
-  }
-
-  /** Notes that a group has lost. If it is slow, its waiters leave when their time gets short. */
-  #noteLoss(group: Group, conflicts: number): void {
-    const isFirst = group.conflicts === 0;
-    group.conflicts = Math.max(group.conflicts, conflicts);
-    if (!isFirst || !group.isSlow) return;
-    const look = (): void => {
-      cancel = this.#environment.after(RESERVE_CHECK_MS, look);
-      const passing = new Set(group.waiting.filter((call) => this.#mustPass(call, group)));
-      if (passing.size === 0) return;
-      group.waiting = group.waiting.filter((call) => !passing.has(call));
-      this.#dispatch([...passing]);
-    };
-    let cancel = this.#environment.after(RESERVE_CHECK_MS, look);
-    group.onEnd.push(() => cancel());
   }
 
   /** Whether the additions of a call conflict like reads. Near a bound they do, and so it loses. */
@@ -301,7 +268,6 @@ export class Transactor {
       calls: [],
       names: isSlow(call) ? null : new Set(),
       waiting: [],
-      conflicts: 0,
       isProtected: false,
       minWaitMs: 0,
       isOvertaken: false,
@@ -322,7 +288,6 @@ export class Transactor {
     this.#claims.claimWrites(group, call.footprint, this.#readsNumbers(call));
     if (isSlow(call)) this.#claims.claimSlowReads(group, call.footprint);
     if (call.conflicts === 0) return;
-    this.#noteLoss(group, call.conflicts);
     group.isProtected ||= call.conflicts < call.protectedUntil;
     group.minWaitMs = call.last!.stopwatch.ms;
     this.#claims.claimLostReads(group, call.footprint, group.isProtected);

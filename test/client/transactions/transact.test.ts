@@ -387,7 +387,7 @@ describe('shared commits', () => {
     expect(results.slice(0, targets.length)).toEqual(targets.map(() => undefined));
   });
 
-  test('writers near their timeout do not starve a slow function that has lost once', async () => {
+  test('writers near their timeout do not starve a slow function', async () => {
     const job = client.transact(async (tx) => {
       await tx.get('n');
       await sleep(950);
@@ -524,19 +524,6 @@ describe('shared commits', () => {
     const writer = sleep(500).then(() => client.transact((tx) => tx.put('n', 2), { signal: controller.signal }));
     expect(await all(job, writer, changeFor(2000, 'n'))).toEqual(['ERR_TIMEOUT', undefined, undefined]);
   });
-
-  test.each(['reads', 'changes'])(
-    'near its timeout, a writer passes a slow function that %s its key and has lost twice',
-    async (use) => {
-      const work = async (tx: KeyTransaction): Promise<void> => {
-        if (use === 'changes') await add(tx);
-        await report(2000)(tx);
-      };
-      const job = client.transact(work, { timeout: '7s' });
-      const writer = sleep(4100).then(() => client.transact((tx) => add(tx), { timeout: '1s' }));
-      expect((await all(writer, job, changeFor(4000, 'n', 500)))[0]).toBe(2);
-    },
-  );
 
   test('a list wins against its own client after another client has stopped', async () => {
     const job = client.transact(total(20), { timeout: '1s' });

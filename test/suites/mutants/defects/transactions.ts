@@ -449,13 +449,6 @@ export const transactions = inArea('transactions', [
     replace: 'false',
   },
   {
-    name: 'slow-loser-holds-writers-until-they-fail',
-    file: TRANSACTOR,
-    about: 'A call stops waiting for a slow call that has lost before it times out.',
-    find: 'if (passing.size === 0) return;',
-    replace: 'return;',
-  },
-  {
     name: 'loser-is-protected-only-once',
     file: TRANSACTOR,
     about: 'A call that its own client keeps overtaking is protected again.',
