@@ -219,6 +219,11 @@ export const OF_KIT: readonly Race[] = [
     expected: { effects: ['released', 'reserved', 'the card was declined', 'the card was declined'] },
   },
   {
+    sample: ['docs/workflows/tutorial.md', "setState('failed')"],
+    state: "column('select state from orders')",
+    expected: { state: ['failed'] },
+  },
+  {
     sample: ['docs/workflows/tutorial.md', "place('order-3'"],
     state: "column('select state from orders')",
     expected: { state: ['paid'] },
