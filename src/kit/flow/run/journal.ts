@@ -459,7 +459,7 @@ export class Journal {
    */
   checkAwaited(): void {
     for (const name of this.#awaited ?? []) {
-      const { isAwaited: _, awaitedAt, ...entry } = this.entries.get(name)!;
+      const { isAwaited: _, waitsForReplay: _waits, awaitedAt, ...entry } = this.entries.get(name)!;
       // The progress is lower after a crash between the commits of one write.
       if (awaitedAt !== undefined && awaitedAt >= this.progress) continue;
       this.entries.set(name, entry);
@@ -500,12 +500,14 @@ export class Journal {
   /** Throws ERR_TOO_LARGE if a new result would exceed the limit of the run. */
   set(name: string, given: JournalEntry): void {
     const writes = this.#writes?.get(name);
-    const entry = writes === undefined ? given : { ...given, ...writes };
+    const before = this.entries.get(name);
+    let entry = writes === undefined ? given : { ...given, ...writes };
+    if (before?.waitsForReplay === true)
+      entry = { ...entry, waitsForReplay: entry.order === undefined ? (entry.waitsForReplay ?? true) : undefined };
     const value = JSON.stringify(entry);
     const bytes = bytesOf(value) - uncountedBytes(entry) - (this.#sizes.get(name) ?? 0);
     // Entries without a result are small, and an error must always have room. An undo stores its
     // step again, with the same result.
-    const before = this.entries.get(name);
     const isNewResult =
       (entry.result !== undefined && before?.result === undefined) ||
       (entry.late !== undefined && before?.late === undefined);
@@ -797,7 +799,7 @@ async function readAroundMessages(client: Client, key: string): ReturnType<typeo
 }
 
 /** These fields do not count towards the limit of a run, since a run of 0.8.0 may just fit it. */
-function uncountedBytes({ write, undoWrite, follows, givenAfter }: JournalEntry): number {
-  if ((write ?? undoWrite ?? follows ?? givenAfter) === undefined) return 0;
-  return bytesOf(JSON.stringify({ write, undoWrite, follows, givenAfter })) - 1;
+function uncountedBytes({ write, undoWrite, follows, givenAfter, waitsForReplay }: JournalEntry): number {
+  if ((write ?? undoWrite ?? follows ?? givenAfter ?? waitsForReplay) === undefined) return 0;
+  return bytesOf(JSON.stringify({ write, undoWrite, follows, givenAfter, waitsForReplay })) - 1;
 }

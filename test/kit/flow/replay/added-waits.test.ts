@@ -4,7 +4,7 @@ import { afterEach, beforeEach, expect, test } from 'vitest';
 import type { ServiceOptions } from '../../../../src/kit/index.ts';
 import { simCluster } from '../../../../src/testing/index.ts';
 import type { SimCluster, SimProcess } from '../../../../src/testing/index.ts';
-import { Bank, startOrders } from './flow-versions.ts';
+import { Bank, openRuns, startOrders } from './flow-versions.ts';
 import type { FlowCode, OrdersApp } from './flow-versions.ts';
 
 let cluster: SimCluster;
@@ -22,10 +22,16 @@ afterEach(() => {
 });
 
 /** The first deploy also starts the run. */
-async function deploy(work: FlowCode['work'], more: Pick<ServiceOptions, 'strict'> = {}): Promise<void> {
+async function deploy(
+  work: FlowCode['work'],
+  more: Pick<ServiceOptions, 'strict'> = {},
+  removed?: string[],
+): Promise<void> {
   const isFirst = app === null;
   if (app?.state === 'running') await app.run(({ orders }) => orders.close());
-  app = await cluster.startProcess((options) => startOrders({ ...options, ...more }, { checkout: { work } }, isFirst));
+  app = await cluster.startProcess((options) =>
+    startOrders({ ...options, ...more }, { checkout: { work, removed } }, isFirst),
+  );
   if (isFirst) await app.run(({ orders, flows }) => orders.startRun(flows['checkout']!, '1'));
   await cluster.advance('4s');
 }
@@ -107,4 +113,74 @@ test('in an exact replay, a skip in one branch does not prove a skip in another 
   await deploy(work, options);
   await cluster.advance('40s');
   expect(bank.bookingsOf('1')).toEqual(['order', 'pack']);
+});
+
+test.each([false, 'exact'] as const)(
+  'a late message for an added wait that has lost a race does not win its replay (strict: %s)',
+  async (strict) => {
+    const work: FlowCode['work'] = async ({ run, step, own }) => {
+      const veto = own(300).then(() => step('veto'));
+      const winner = await Promise.race([veto, run.waitFor('approval', { added: 'run' })]);
+      await run.waitFor('packed');
+      await step(winner === 'veto' ? 'refuse' : 'pay');
+    };
+    await deploy(work, { strict });
+    await deploy(work, { strict });
+    await send('approval');
+    await send('packed');
+    expect(bank.bookingsOf('1')).toEqual(['veto', 'refuse']);
+  },
+);
+
+test.each(['run', 'skip'] as const)(
+  "an interrupted step with added: '%s' that has lost a race does not win its replay",
+  async (added) => {
+    const work: FlowCode['work'] = async ({ run, step, own, isFirstVersion }) => {
+      const veto = own(300).then(() => step('veto'));
+      const winner = await Promise.race([veto, step('quote', { added, ms: isFirstVersion ? 20_000 : 2 })]);
+      await run.sleep('10s', { name: 'pause' });
+      await step(winner === 'veto' ? 'refuse' : 'pay');
+    };
+    await deploy(work);
+    app!.crash();
+    await deploy(work);
+    await cluster.advance('20s');
+    expect(bank.bookingsOf('1')).toEqual(['quote', 'veto', 'refuse']);
+  },
+);
+
+test('code that now awaits an open added wait before a finished step continues with its message', async () => {
+  const work: FlowCode['work'] = async ({ run, step, isFirstVersion }) => {
+    const approval = run.waitFor('approval', { added: 'run' });
+    if (!isFirstVersion) await approval;
+    await Promise.all([approval, step('pack')]);
+    await step('ship');
+  };
+  await deploy(work);
+  await deploy(work);
+  await send('approval');
+  expect(bank.bookingsOf('1')).toEqual(['pack', 'ship']);
+});
+
+test('an exact run is held if an added step behind a promise may or may not replace a removed step', async () => {
+  const work: FlowCode['work'] = async ({ run, step, own, isFirstVersion }) => {
+    const pay = async (): Promise<void> => {
+      await own(isFirstVersion ? 60_000 : 10);
+      await step('check fraud', { added: 'skip' });
+      await step('pay');
+    };
+    const pack = async (): Promise<void> => {
+      await (isFirstVersion ? step('label') : own(100));
+      await step('pack');
+      await run.waitFor('packed');
+    };
+    await Promise.all([pay(), pack()]);
+  };
+  await deploy(work, { strict: 'exact' });
+  await deploy(work, { strict: 'exact' }, ['label']);
+  await send('packed');
+  expect(bank.bookingsOf('1')).toEqual(['label', 'pack']);
+  expect(await openRuns(cluster)).toMatchObject([
+    { state: 'held', reason: expect.stringContaining('nothing shows that the run is past check fraud') },
+  ]);
 });

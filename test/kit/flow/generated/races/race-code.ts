@@ -115,8 +115,11 @@ class Execution {
     const branch = typeof got === 'number' ? got : Number(got === null);
     this.#host.onWinner();
     const winner = isStored ? await this.#run.step(`winner of ${id}`, () => branch) : branch;
-    const { worker, evictsRuns, isSlow } = this.#host;
-    const isTentative = !isStored && (evictsRuns || isSlow) && branches[winner]!.at(-1)!.type === 'promise';
+    const { worker, evictsRuns, isSlow, version } = this.#host;
+    const last = branches[winner]!.findLast(
+      (node) => !isCall(node) || (version >= (node.since ?? 0) && version < (node.until ?? Infinity)),
+    );
+    const isTentative = !isStored && (evictsRuns || isSlow) && last?.type === 'promise';
     const decision = { winner, at: this.#now, worker, isTentative, hasEffect: false };
     this.#decisions.set(id, decision);
     this.#books.decide(id, decision);
