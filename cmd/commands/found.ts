@@ -5,6 +5,7 @@ import { printAnswer } from '../output/output.ts';
 import { option, type Options } from '../parsing/options.ts';
 import { addresses, duration, filePath, flag } from '../parsing/parse.ts';
 import { BACKUP_TIME_OPTION, FILE, OUTPUT_OPTION, endedLeasesText, tokensText } from '../snapshot/snapshot-input.ts';
+import { warnOfOtherSecret } from '../snapshot/secret-warning.ts';
 import { readSecret } from './secret.ts';
 import { NEW_CLUSTER_OPTIONS } from './snapshot-restore.ts';
 
@@ -92,6 +93,7 @@ export const found: CommandDeclaration<typeof OPTIONS> = {
           `${endedLeasesText(restored.endedLeases)}\n${tokensText(restored.tokens)}`;
     const text = `${origin}founded cluster ${clusterId}; voters: ${voters.join(', ')}\n`;
     await printAnswer(values, { ...restored, file: result.file, clusterId, voters, founded: true }, text);
+    if (restored !== null && !endTokens) await warnOfOtherSecret(restored, () => secret);
     return EXIT.ok;
   },
 };

@@ -25,6 +25,8 @@ import {
   fromFile,
   tokensText,
 } from '../snapshot/snapshot-input.ts';
+import { COMPARED_SECRET_OPTION, warnOfOtherSecret } from '../snapshot/secret-warning.ts';
+import { readSecret } from './secret.ts';
 
 /** 2^52, which leaves as many numbers for the new cluster. */
 const MAX_ABOVE = 2 ** 52;
@@ -83,6 +85,7 @@ const OPTIONS = {
     fallback: undefined,
     shown: '--listen',
   }),
+  ...COMPARED_SECRET_OPTION,
   ...BACKUP_TIME_OPTION,
   ...NEW_CLUSTER_OPTIONS,
   ...OUTPUT_OPTION,
@@ -131,6 +134,7 @@ export const restore: CommandDeclaration<typeof OPTIONS> = {
       input.read((bytes) => restoreSnapshot(bytes, options, realPlatform)),
     );
     await printAnswer(values, { dataDir, file, ...cluster }, shown(cluster, name));
+    if (!endTokens) await warnOfOtherSecret(cluster, () => readSecret(values.secretFile, process.env));
     return EXIT.ok;
   },
 };

@@ -12,6 +12,8 @@ import { printable, printAnswer } from '../output/output.ts';
 import { flag, showMeasuredBytes } from '../parsing/parse.ts';
 import type { SnapshotOutput } from '../snapshot/snapshot-address.ts';
 import { BACKUP_TIME_OPTION, FILE, OUTPUT_OPTION, fromFile } from '../snapshot/snapshot-input.ts';
+import { COMPARED_SECRET_OPTION, warnOfOtherSecret } from '../snapshot/secret-warning.ts';
+import { readSecret } from './secret.ts';
 import { get, ls } from './snapshot-keys.ts';
 import { list } from './snapshot-list.ts';
 import { restore } from './snapshot-restore.ts';
@@ -180,7 +182,7 @@ function shown({ revision, clusterId, time, leadMs = 0, bytes }: Checked): strin
   return `revision ${revision} of cluster ${clusterId}${written}, ${showMeasuredBytes(bytes)}`;
 }
 
-const VERIFY_OPTIONS = { ...BACKUP_TIME_OPTION, ...OUTPUT_OPTION } satisfies Options;
+const VERIFY_OPTIONS = { ...COMPARED_SECRET_OPTION, ...BACKUP_TIME_OPTION, ...OUTPUT_OPTION } satisfies Options;
 
 const verify: CommandDeclaration<typeof VERIFY_OPTIONS> = {
   name: 'verify',
@@ -207,6 +209,7 @@ const verify: CommandDeclaration<typeof VERIFY_OPTIONS> = {
     }
     const checked = await input.read(check);
     await printAnswer(values, { file: path, ...checked }, `${path} is complete: ${shown(checked)}\n`);
+    await warnOfOtherSecret(checked, () => readSecret(values.secretFile, process.env));
     return EXIT.ok;
   },
 };

@@ -21,6 +21,7 @@ import { listBackups } from './backup/repository/catalog.ts';
 import { dropOlder } from './backup/store-backup.ts';
 import { LastBackup } from './backup/last-backup.ts';
 import { openRepository } from './backup/repository/open-repository.ts';
+import { backupSecretOf } from './backup/backup-secret.ts';
 import { SnapshotExporter } from './backup/snapshot-exporter.ts';
 import { PeerDiscovery } from './dht/peer-discovery.ts';
 import { unhealthyMembers } from './cluster-info.ts';
@@ -33,6 +34,7 @@ import { EndWatch } from './membership/founding/end-watch.ts';
 import { MemberManager } from './membership/member-manager.ts';
 import { VoterLinks } from './membership/voter-links.ts';
 import { voteFields, voteOptionsOf } from './membership/votes/vote-frames.ts';
+import { MIN_VOTERS } from './membership/votes/vote-plan.ts';
 import { zoneIn } from './options/metadata.ts';
 import type { CopyReports } from './peers/copy-reports.ts';
 import { Messenger } from './peers/messenger.ts';
@@ -226,6 +228,10 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
     own: {
       ...voteOptionsOf(runtime.hello(null, voteFields(runtime.options, runtime.platform.isFounder === true))),
       hasResumed: options.hasResumed,
+      expectsVoters:
+        map.lineage !== undefined &&
+        !runtime.options.ephemeral &&
+        Object.keys(runtime.options.initialCluster).length >= MIN_VOTERS,
     },
     zoneOf: (id) => zoneIn(joined.discovery.gossip.member(id)?.metadata),
     removed: options.removed,
@@ -268,7 +274,12 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
     }),
     exporter: new SnapshotExporter({
       env,
-      cluster: () => ({ clusterId: map.clusterId, lineage: map.lineage, leadMs: stateLead.leadMs || undefined }),
+      cluster: () => ({
+        clusterId: map.clusterId,
+        lineage: map.lineage,
+        leadMs: stateLead.leadMs || undefined,
+        ...backupSecretOf(runtime.credentials.secrets),
+      }),
       replica,
       state: runtime.store.group(group).state,
       confirm: (call) => services.confirm(call),

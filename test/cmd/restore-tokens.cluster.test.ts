@@ -1,4 +1,5 @@
 /** Access tokens after `kvorum snapshot restore` and `kvorum recover`. */
+import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
@@ -76,4 +77,29 @@ test('tokens outlast any number of restores on all members, until one ends them'
   tokens.push((await accessOf(third).createToken('root')).token);
   await restore(third, 'fourth');
   expect(await statuses(await start('fourth'))).toEqual([401, 401, 401, 200]);
+});
+
+test('a restore and a verification warn if the backup was made under another secret', async () => {
+  const directory = testDirectory();
+  const [backup, file] = [path.join(directory, 'backup.kvorum'), path.join(directory, 'secret')];
+  await using node = await startNode({ dataDir: path.join(directory, 'old'), secret, http: { port: 0 } });
+  expect((await inProcess(['snapshot', 'save', backup, '--endpoints', node.url!])).code).toBe(0);
+  let count = 0;
+  const warnings = async (command: string, ...flags: string[]): Promise<string> => {
+    if (command === 'restore') flags.push('--data-dir', path.join(directory, `${count++}`));
+    const { code, stderr } = await inProcess(['snapshot', command, backup, ...flags], { KVORUM_SECRET_FILE: file });
+    expect(code, stderr).toBe(0);
+    return stderr;
+  };
+  const other = 'the secret of a new installation';
+
+  expect(await warnings('restore')).toContain('cannot compare the secret');
+  writeFileSync(file, other, { mode: 0o600 });
+  expect(await warnings('restore')).toContain('the backup was made under another secret');
+  expect(await warnings('verify')).toContain('the backup was made under another secret');
+  expect(await warnings('restore', '--end-tokens')).toBe('');
+  for (const text of [`\uFEFF${secret}\r\n`, `# kvorum secrets\n${other}\n${secret}\n`]) {
+    writeFileSync(file, text);
+    expect(await warnings('restore')).toBe('');
+  }
 });

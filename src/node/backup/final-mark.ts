@@ -41,15 +41,17 @@ export async function findFinalBackup(repository: Repository): Promise<string> {
     );
   const { name } = await newestBackup(repository, backups);
   const { final } = backups.at(-1)!;
-  const refusal = (why: string): KvorumError =>
+  const refusal = (why: string, details = {}): KvorumError =>
     conflict(
       `writes may be missing in the newest backup, ${repository.addressOf(name)}: ${why}. If no instance or disk has ` +
         `newer data, accept the loss with \`kvorum found ${place}\``,
+      details,
     );
   if (final?.isMarked !== true)
     throw refusal('it is not final, so its cluster runs, was killed, or could not store a final backup');
   const [other] = final.continuedBy;
-  if (other !== undefined) throw refusal(`cluster ${other} has gone on after it, and has stored no backup since`);
+  if (other !== undefined)
+    throw refusal(`cluster ${other} has gone on after it, and has stored no backup since`, { claimedBy: other });
   let mark = '';
   for await (const bytes of repository.read(name + FINAL)) mark += Buffer.from(bytes).toString();
   // A former leader may have chosen the same name in the same second.
@@ -132,6 +134,6 @@ export async function endMark(
   await storeClaim(repository, newest.name, clusterId, progress);
 }
 
-function conflict(message: string): KvorumError {
-  return new KvorumError('ERR_BOOTSTRAP_CONFLICT', message);
+function conflict(message: string, details = {}): KvorumError {
+  return new KvorumError('ERR_BOOTSTRAP_CONFLICT', message, { details });
 }

@@ -23,6 +23,7 @@ import { makeClusterMap, stageClusterMap, withFeatureLevel, type ClusterMap } fr
 import { commit, openIdentity } from '../identity/identity.ts';
 import { lineageAfter, stageFirstStart, tokenIssuersOf, type FirstStart } from '../records/lineage.ts';
 import { loadMachine } from '../replica/load-machine.ts';
+import type { BackupSecret } from './backup-secret.ts';
 
 /** The state to begin with. */
 export interface Origin {
@@ -36,7 +37,7 @@ export interface Origin {
   /** True for the state of an etcd, whose history and leases stay. */
   readonly isImport?: boolean;
   /** The cluster of the state. A file in etcd's format does not name it. */
-  readonly cluster?: Pick<SnapshotHeader, 'clusterId' | 'leadMs' | 'lineage'>;
+  readonly cluster?: Pick<SnapshotHeader, 'clusterId' | 'leadMs' | 'lineage' | 'secretFingerprint'>;
 }
 
 export interface NewClusterOptions {
@@ -58,7 +59,7 @@ export interface NewClusterOptions {
   readonly createKey: () => Promise<PrivateKey>;
 }
 
-export interface NewCluster {
+export interface NewCluster extends BackupSecret {
   readonly clusterId: string;
   /** Revision of the last write in the old state, and its time in milliseconds since the epoch. */
   readonly revision: number;
@@ -83,7 +84,7 @@ export async function createClusterFrom(store: Store, origin: Origin, options: N
   const { group, featureLevel = FEATURE_LEVEL } = options;
   const isResumed = options.madeBy === 'resumption';
   const { isImport = false, cluster } = origin;
-  const { leadMs = 0 } = cluster ?? {};
+  const { leadMs = 0, secretFingerprint } = cluster ?? {};
   const target = store.group(group);
   if (origin.position.index > 0) await copyState(store, target, origin);
   const machine = await loadMachine(target);
@@ -125,7 +126,15 @@ export async function createClusterFrom(store: Store, origin: Origin, options: N
   target.log.setConfigurations([{ index, configuration }]);
   await commitAll(store);
   const tokens = machine.access === null ? null : keepsTokens ? 'kept' : 'ended';
-  return { clusterId: map.clusterId, revision, time, nextRevision: machine.revision + 1, endedLeases, tokens };
+  return {
+    clusterId: map.clusterId,
+    revision,
+    time,
+    nextRevision: machine.revision + 1,
+    endedLeases,
+    tokens,
+    ...(secretFingerprint !== undefined && { secretFingerprint }),
+  };
 }
 
 async function copyState(store: Store, { log, state }: GroupStore, { position, records }: Origin): Promise<void> {

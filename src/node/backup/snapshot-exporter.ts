@@ -24,7 +24,7 @@ const LOOK_MS = 10;
 export interface SnapshotExporterOptions {
   readonly env: Environment;
   /** Returns the fields of the header that are not in the state. */
-  readonly cluster: () => Pick<SnapshotHeader, 'clusterId' | 'leadMs' | 'lineage'>;
+  readonly cluster: () => Pick<SnapshotHeader, 'clusterId' | 'leadMs' | 'lineage' | 'secretFingerprint'>;
   readonly replica: Pick<Replica, 'machine' | 'loading' | 'trust'> & {
     readonly damage: Pick<Replica['damage'], 'snapshotDamaged'>;
   };

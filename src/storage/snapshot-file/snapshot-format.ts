@@ -83,6 +83,8 @@ export interface SnapshotHeader {
   readonly leadMs?: number | undefined;
   /** Absent for a cluster that began empty. */
   readonly lineage?: Lineage | undefined;
+  /** 16 bits of a hash of the secret that signs tokens. Absent in the files of 0.8.0 and before. */
+  readonly secretFingerprint?: number | undefined;
 }
 
 const BEGINNING = Buffer.from('{"kvorum":"snapshot","format":');
@@ -120,12 +122,13 @@ export function parseHeader(line: Uint8Array): SnapshotHeader {
   }
   const isValid = typeof clusterId === 'string' && NUMBERS.every((name) => Number.isSafeInteger(fields[name]));
   if (!isValid) throw damagedAt(0, 'its first line is incomplete');
-  const { index, term, revision, time, featureLevel, clusterLevel, sum, leadMs, lineage } =
+  const { index, term, revision, time, featureLevel, clusterLevel, sum, leadMs, lineage, secretFingerprint } =
     fields as unknown as SnapshotHeader;
   const optional = {
     ...(Number.isSafeInteger(clusterLevel) && { clusterLevel }),
     ...(Number.isSafeInteger(sum) && { sum }),
     ...(Number.isSafeInteger(leadMs) && { leadMs }),
+    ...(Number.isSafeInteger(secretFingerprint) && { secretFingerprint }),
   };
   return { clusterId, index, term, revision, time, featureLevel, ...optional, ...lineageIn(lineage) };
 }

@@ -44,6 +44,22 @@ test.each(NAMES)('after a restore on %s, the others join it with unchanged optio
   await expectOneCluster(cluster);
 });
 
+test.each([0, 5000, 40_000])(
+  'with `voters`, members that join %i ms after a restore vote when they are ready',
+  async (ms) => {
+    const cluster = await afterDisaster(1, ['n1']);
+    for (const node of cluster.nodes) node.options = { ...node.options, voters: 5 };
+    start(cluster, 'n1');
+    await cluster.advance(ms);
+    start(cluster, 'n2', 'n3');
+    await cluster.until(
+      () => running(cluster).filter(({ node }) => node.readiness().ready).length === 3,
+      'all are ready',
+    );
+    expect(cluster.leader!.node.cluster().members.map(({ role }) => role)).toEqual(['voter', 'voter', 'voter']);
+  },
+);
+
 test.each([1, 2, 3, 4, 5, 6, 7, 8])('of several restored members, only one ever serves (seed %i)', async (seed) => {
   const restored = NAMES.filter((_, at) => at !== seed % 4);
   const cluster = await afterDisaster(seed, restored);

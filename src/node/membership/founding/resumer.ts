@@ -13,6 +13,7 @@ import type { NodeId } from '../../../raft/types.ts';
 import { SnapshotReader } from '../../../storage/snapshot-file/snapshot-reader.ts';
 import type { Store } from '../../../storage/types.ts';
 import { originOfFile } from '../../backup/backup-check.ts';
+import { otherSecretWarning } from '../../backup/backup-secret.ts';
 import { findFinalBackup } from '../../backup/final-mark.ts';
 import { saveOpenMark } from '../../backup/mark-guard.ts';
 import { createClusterFrom } from '../../backup/new-cluster.ts';
@@ -33,6 +34,8 @@ const MAX_PAUSE_MS = 8000;
 const MAX_RESTORE_PAUSE_MS = 300_000;
 /** Time for which an order counts. The command repeats it several times a second. */
 const ORDER_MS = 1000;
+/** Time in which a claimant should appear. It covers a slow bucket, and a DNS cache of 30 s. */
+const CLAIMANT_MS = 60_000;
 
 /** The instance as it waits. */
 export interface Waiting {
@@ -59,15 +62,23 @@ export class Resumer {
   #nextMs = -Infinity;
   /** The final backup for which this instance awaits its turn. */
   #found: { readonly name: string; readonly sinceMs: number } | null = null;
+  /** The last step of a wake that this instance has seen: a final backup, or its claimant. */
+  #progress: { readonly name: string; readonly sinceMs: number } | null = null;
 
   constructor(runtime: PeerRuntime, plan: BackupPlan) {
     this.#runtime = runtime;
     this.#plan = plan;
   }
 
-  /** Why this instance does not resume automatically, or null. */
+  /**
+   * Why this instance does not resume automatically, or null. While another instance resumes, the
+   * backups look as after a crash, and an operator must not be told to accept a loss.
+   */
   get obstacle(): string | null {
-    return this.#failure === null ? null : messageOf(this.#failure.error);
+    if (this.#failure === null) return null;
+    const { error } = this.#failure;
+    const isWaking = this.#progress !== null && this.#runtime.env.now() - this.#progress.sinceMs < CLAIMANT_MS;
+    return isWaking && KvorumError.is(error, 'ERR_BOOTSTRAP_CONFLICT') ? null : messageOf(error);
   }
 
   /** Takes the order of a command. Returns the error of an attempt since then, or null. */
@@ -104,6 +115,7 @@ export class Resumer {
     const { signal } = this.#abort;
     const repository = await (platform.openRepository ?? openRepository)(this.#plan.to, signal);
     const name = await findFinalBackup(repository);
+    this.#progress = { name, sinceMs: env.now() };
     if (this.#found?.name !== name) this.#found = { name, sinceMs: env.now() };
     [this.#failure, this.#nextMs] = [null, env.now() + TURN_MS / 10];
     const rank = waiting.others().filter((id) => id < identity.id).length;
@@ -129,7 +141,7 @@ export class Resumer {
   }
 
   async #restore(store: Store, repository: Repository, name: string, check: () => void): Promise<void> {
-    const { addresses, options, platform, store: former, supportedLevel } = this.#runtime;
+    const { addresses, credentials, options, platform, store: former, supportedLevel } = this.#runtime;
     async function* checked(): AsyncGenerator<Uint8Array, void, undefined> {
       for await (const bytes of repository.read(name)) {
         check();
@@ -143,6 +155,8 @@ export class Resumer {
       const featureLevel = Math.min(supportedLevel, reader.header.clusterLevel ?? LONG_LIFE_FEATURE_LEVEL);
       return await createClusterFrom(store, originOfFile(reader), { ...optionsOf(platform), ...member, featureLevel });
     });
+    const warning = otherSecretWarning(cluster, credentials.secrets);
+    if (warning !== null) options.logger.warn({ node: options.name }, warning);
     copySettings(former, store);
     const resumed = { ...cluster, file: repository.addressOf(name) };
     await saveOpenMark(store, { place: formatPlace(this.#plan.to), name, resumed });
@@ -155,6 +169,8 @@ export class Resumer {
       FIRST_PAUSE_MS * 2 ** this.#failures++,
     );
     this.#failure = { error, atMs };
+    const name = KvorumError.is(error) ? error.details['claimedBy'] : undefined;
+    if (typeof name === 'string' && name !== this.#progress?.name) this.#progress = { name, sinceMs: env.now() };
     // An order that has come meanwhile needs an attempt of its own.
     const isAwaited = [...this.#orders.values()].some(({ sinceMs }) => sinceMs > atMs);
     this.#nextMs = env.now() + (isAwaited ? 0 : (pauseMs * (1 + env.random())) / 2);

@@ -123,6 +123,30 @@ test.for([
   expect(world.lines.some((line) => /cannot resume automatically: .*it is not final/u.test(line))).toBe(resume);
 });
 
+test('during a slow claim, no instance advises the operator to accept a loss', async () => {
+  const world = await stopAll(await running());
+  const before = world.lines.length;
+  const instances = world.start(2);
+  await world.until(() => count(world, RESTORING) > 0, 'an instance restores');
+  for (const instance of instances) world.hide(instance, 40_000);
+  await world.cluster.advance('40s');
+  await world.ready(instances);
+  expect(world.lines.slice(before).filter((line) => line.includes('kvorum found'))).toEqual([]);
+});
+
+test('a claim without a cluster leads to that advice after a minute', async () => {
+  const world = await stopAll(await running());
+  world.bucket.files.set(
+    `${backupsOf(world).at(-1)}.continued-by-1`,
+    world.bucket.files.get(filesOf(world, '.final').at(-1)!)!,
+  );
+  world.start();
+  await world.cluster.advance('55s');
+  expect(count(world, 'cannot resume automatically')).toBe(0);
+  await world.cluster.advance('15s');
+  expect(count(world, 'cannot resume automatically')).toBe(1);
+});
+
 test('claimants that collide withdraw, and then one of them goes on', async () => {
   const world = await stopAll(await running());
   world.bucket.delayMs = (name) => (name.includes('continued') ? 3000 : 20);

@@ -1,0 +1,28 @@
+/** Warns the operator who is about to start a restored cluster with another secret. */
+import { messageOf } from '../../src/errors.ts';
+import type { BackupSecret } from '../../src/node/backup/backup-secret.ts';
+import { option, type Options } from '../parsing/options.ts';
+import { filePath } from '../parsing/parse.ts';
+
+export const COMPARED_SECRET_OPTION = {
+  secretFile: option({
+    flags: '--secret-file <file>',
+    description: 'warn if the backup was made under another secret than this one, or than KVORUM_SECRET',
+    parse: filePath,
+    fallback: undefined,
+  }),
+} satisfies Options;
+
+/** Never rejects, because a restore needs no secret, and its file may be installed later. */
+export async function warnOfOtherSecret(backup: BackupSecret, secret: () => string | undefined): Promise<void> {
+  if (backup.secretFingerprint === undefined) return;
+  const { otherSecretWarning } = await import('../../src/node/backup/backup-secret.ts');
+  const { secretsIn } = await import('../../src/node/options/secrets.ts');
+  try {
+    const text = secret();
+    const warning = text === undefined ? null : otherSecretWarning(backup, secretsIn(text));
+    if (warning !== null) console.error(`kvorum: warning: ${warning}`);
+  } catch (error) {
+    console.error(`kvorum: warning: cannot compare the secret with that of the backup: ${messageOf(error)}`);
+  }
+}
