@@ -244,4 +244,11 @@ export const flows = inArea('flows', [
     find: 'this.#unproven = call.isDecided ? this.#unproven : call.name;',
     replace: 'this.#unproven = null;',
   },
+  {
+    name: 'open-added-call-ends-early',
+    file: REPLAY,
+    about: 'An added call that was open at the end of the journal gets its result after all stored results.',
+    find: 'return this.#entries.get(name)?.waitsForReplay === true;',
+    replace: 'return false;',
+  },
 ]);
