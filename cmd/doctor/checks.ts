@@ -20,6 +20,7 @@ import {
   warn,
   type Verdict,
 } from '../../src/node/health/problems.ts';
+import { mismatchesOf } from '../../src/node/health/secret-check.ts';
 import { newestOf, type Cluster, type Member, type MemberViews } from '../output/cluster-view.ts';
 import { isRefusal } from '../requests/unreachable.ts';
 import { manual } from './manual.ts';
@@ -86,6 +87,8 @@ function checkAnswers(nodes: readonly NodeReport[], members: readonly Member[], 
   const unmeasured = nodes.flatMap(({ cluster, metrics }) => (metrics === null ? [cluster] : []));
   if (missing.length + unmeasured.length === 0) return `${nodes.length} nodes`;
   const problems = missing.map((member) => {
+    if (nodes.some((node) => mismatchesOf(node).includes(member.name)))
+      return warn(`${member.name}: not checked, it has another secret`, 'name the HTTP address in --endpoints');
     const [reason, help] = gapOf(member, members, gaps);
     return warn(`${member.name}: not checked, ${reason}`, help);
   });

@@ -19,7 +19,7 @@ export function registerMemberMetrics(
   const { backup, registry } = runtime.options;
   const secrets = (): readonly string[] => runtime.credentials.secrets;
   registerSecretUsers(registry, { secrets, transport, tokenUses: () => joined.services.access.tokenUses() });
-  registerMetrics(registry, { ...joined, store, transport, remote, secrets, backup });
+  registerMetrics(registry, { ...joined, store, transport, remote, credentials: runtime.credentials, backup });
   registerGossipMetrics(registry, joined.discovery.gossip, { links, agents });
   joined.discovery.dht.register(registry);
   joined.health.register();

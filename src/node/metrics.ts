@@ -16,14 +16,16 @@ import type { Replica } from './replica/replica.ts';
 import type { ReplicaComparison } from './replica/replica-comparison.ts';
 import type { GroupApi } from './api/group-api.ts';
 import type { ResolvedOptions } from './options/options.ts';
+import type { Credentials } from './identity/credentials.ts';
+import type { MemberConnections } from './membership/member-connections.ts';
 import { secretFingerprint } from './options/secrets.ts';
 import type { HeapKeeper } from './api/heap-keeper.ts';
 import { registerShardMetrics } from './api/shards/metrics.ts';
 
 export interface MetricsSources {
   readonly remote: RemoteServer;
-  /** Secrets that this node accepts. The first one signs tokens. */
-  readonly secrets: () => readonly string[];
+  readonly credentials: Pick<Credentials, 'secrets' | 'isReplacementRefused'>;
+  readonly members: { readonly connections: Pick<MemberConnections, 'withOtherSecret'> };
   readonly diskChecker: Pick<DiskChecker, 'hasLogDamage'>;
   readonly comparison: ReplicaComparison;
   readonly stalls: StallMonitor;
@@ -158,16 +160,29 @@ export function registerMetrics(registry: Registry, sources: MetricsSources): vo
   gauge(
     'kvorum_secrets',
     'Secrets that this node accepts: 2 or more while the secret is changed.',
-    () => sources.secrets().length,
+    () => sources.credentials.secrets.length,
   );
   metrics.gauges(
     'kvorum_secret_fingerprint',
     'Short number made from each secret, to compare the nodes. The secret at position 1 signs new tokens.',
     ['position'],
     (report) => {
-      for (const [at, secret] of sources.secrets().entries()) {
+      for (const [at, secret] of sources.credentials.secrets.entries()) {
         report({ position: at + 1 }, secretFingerprint(secret));
       }
+    },
+  );
+  gauge(
+    'kvorum_secret_replacement_refused',
+    '1 while the node ignores its secret file, which is unreadable or has none of its present secrets.',
+    () => Number(sources.credentials.isReplacementRefused),
+  );
+  metrics.gauges(
+    'kvorum_secret_mismatch',
+    '1 for each member to which this node cannot connect, because the two share no secret.',
+    ['member'],
+    (report) => {
+      for (const member of sources.members.connections.withOtherSecret) report({ member }, 1);
     },
   );
   gauge('kvorum_client_streams', 'Watches and observations of the clients on the peer port.', () => remote.streams);

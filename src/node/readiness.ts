@@ -44,6 +44,8 @@ export function readinessOf(state: NodeState): Readiness {
     const named = members.find(({ id }) => id === leader)?.name ?? leader;
     check('joined', true, `cluster ${clusterId}`);
     check('leader', leader !== null, leader === null ? 'no leader is known' : `${named} leads`);
+    const refusing = leader === null ? joined.members.connections.withOtherSecret : [];
+    if (refusing.length > 0) check('secret', false, `this node shares no secret with ${refusing.join(', ')}`);
     check('caught-up', replica.caughtUp, `applied ${appliedIndex} of ${committed} known to be committed`);
     const { mark, level } = replica.trust;
     // The next check reports a withdrawn member.

@@ -14,19 +14,26 @@ import {
   type MemberView,
   type Problem,
 } from './problems.ts';
+import { mismatchesOf } from './secret-check.ts';
 import type { MemberVitals } from './vitals.ts';
 
 const MAX_LAG = 10_000;
+const SHARE_SECRET = 'members refuse each other because their secrets differ: give them a common secret';
 
 export const checkLeader: Check = ({ cluster: { leader, term }, nodes }) => {
   if (leader === null) {
-    const help = 'start the voters that are down, and check their network';
+    const isRefused = nodes.some((node) => mismatchesOf(node).length > 0);
+    const help = isRefused ? SHARE_SECRET : 'start the voters that are down, and check their network';
     return [fail('no leader is known: writes wait', help, 'KvorumNoLeader')];
   }
   const ok = `${leader} leads, term ${term}`;
   const verdict = each(nodes, ok, (node) =>
     node.metrics?.max('kvorum_raft_has_leader') === 0 && stallOf(node) === null
-      ? warn('knows no leader', 'check its network, and its log', 'KvorumNodeWithoutLeader')
+      ? warn(
+          'knows no leader',
+          mismatchesOf(node).length > 0 ? SHARE_SECRET : 'check its network, and its log',
+          'KvorumNodeWithoutLeader',
+        )
       : null,
   );
   return verdict ?? ok;
@@ -43,7 +50,10 @@ export const checkVoters: Check = ({ cluster, nodes, manual }) => {
   const problem = left < 0 ? fail : warn;
   const effect = left < 0 ? 'there is no majority' : `${left} more may fail`;
   if (down.length > 0) {
-    const help = left < 0 ? adviceWithoutMajority(cluster, manual) : adviceForLostVoter(down[0]!.name, cluster, manual);
+    const isRefused = down.every(({ name }) => nodes.some((node) => mismatchesOf(node).includes(name)));
+    const forLoss =
+      left < 0 ? adviceWithoutMajority(cluster, manual) : adviceForLostVoter(down[0]!.name, cluster, manual);
+    const help = isRefused ? SHARE_SECRET : forLoss;
     const subjects = down.map(({ name }) => name);
     problems.push({ ...problem(`${names(down)}: unreachable; ${effect}`, help, 'KvorumVoterUnreachable'), subjects });
   }

@@ -34,8 +34,9 @@ export const checkSecret: Check = ({ cluster, nodes, manual }) => {
   if (holders.length === 0) return null;
   const steps = manual('Changing the secret', 'operate/credentials.md');
   const unknown = membersOf(cluster).filter(({ name }) => holders.every((holder) => holder.name !== name));
-  const apart = findApart(holders, steps) ?? findUnequal(holders, steps);
-  if (apart !== null) return [apart];
+  const apart = findApart(holders, steps) ?? findMismatch(nodes, steps) ?? findUnequal(holders, steps);
+  const problems = [apart, findIgnoredFiles(nodes, steps)].filter((problem) => problem !== null);
+  if (problems.length > 0) return problems;
   const count = holders[0]!.secrets.length;
   if (count === 1) return unknown.length === 0 ? 'one' : `one on ${names(holders)}; other nodes were not checked`;
   if (unknown.length > 0) {
@@ -70,6 +71,28 @@ function findApart(holders: readonly Holder[], steps: string): Problem | null {
   if (others.length === 0) return null;
   const message = `${worst!.name} shares no secret with ${names(others)}, and cannot connect again`;
   return fail(message, `give all members a list with both secrets: ${steps}`, 'KvorumSecretsDiffer');
+}
+
+/** Returns the names of the members that refuse a node for its secret. */
+export function mismatchesOf({ metrics }: Pick<MemberVitals, 'metrics'>): string[] {
+  return (metrics?.labels('kvorum_secret_mismatch') ?? []).map((labels) => labels['member'] ?? '');
+}
+
+/** Like `findApart`, for members whose metrics are out of reach. */
+function findMismatch(nodes: readonly MemberVitals[], steps: string): Problem | null {
+  const node = nodes.find((one) => mismatchesOf(one).length > 0);
+  if (node === undefined) return null;
+  const message = `${node.name} shares no secret with ${mismatchesOf(node).join(', ')}, so they cannot connect`;
+  return warn(message, `give all members a list with both secrets: ${steps}`);
+}
+
+function findIgnoredFiles(nodes: readonly MemberVitals[], steps: string): Problem | null {
+  const ignoring = nodes.filter(({ metrics }) => metrics?.max('kvorum_secret_replacement_refused') === 1);
+  if (ignoring.length === 0) return null;
+  return warn(
+    `the secret file is not accepted by ${names(ignoring)}: a member that restarts with it may be locked out`,
+    `put the former secret back, alone or in a list with the new one; the log of the node has the reason. ${steps}`,
+  );
 }
 
 /**

@@ -33,6 +33,8 @@ const VITALS = [
   'kvorum_replica_untrusted',
   'kvorum_secret_fingerprint',
   'kvorum_secret_idle_seconds',
+  'kvorum_secret_mismatch',
+  'kvorum_secret_replacement_refused',
   'kvorum_state_heap_bytes',
   'kvorum_state_heap_limit_bytes',
   'kvorum_store_last_sync_seconds',

@@ -83,6 +83,12 @@ export class Credentials {
     return [...new Set((this.#given ?? (stored === null ? [] : [stored])).flatMap(secretsIn))];
   }
 
+  /** True if the node ignores what its option gives now. A restart would not. */
+  get isReplacementRefused(): boolean {
+    this.#current();
+    return this.#problem !== null;
+  }
+
   /**
    * True if the node keeps the secret or the agent key that it has received. Members tell it of a
    * new one.
@@ -119,7 +125,7 @@ export class Credentials {
       const given = option();
       checkSecrets(given);
       const texts = textsOf(given);
-      if (isSame(texts, this.#given)) return;
+      if (isSame(texts, this.#given)) return void (this.#problem = null);
       const before = this.#given?.flatMap(secretsIn) ?? [];
       const secrets = texts.flatMap(secretsIn);
       if (before.length > 0 && !before.some((secret) => secrets.includes(secret))) {

@@ -99,6 +99,16 @@ export class MemberConnections {
     return this.#members.has(id);
   }
 
+  /** Names of the members without a link, at whose address the handshake fails for its secret. */
+  get withOtherSecret(): readonly string[] {
+    const refused = this.table.rows.filter(
+      ({ result, refusal }) => result === 'refused' && refusal?.code === 'ERR_WRONG_SECRET',
+    );
+    return [...this.#members.values()]
+      .filter(({ id, address }) => refused.some((row) => row.address === address) && !this.#options.transport.peer(id))
+      .map(({ name }) => name);
+  }
+
   stop(): void {
     this.#lastHosts.stop();
   }
