@@ -28,4 +28,5 @@ with-lock   with-lock --seconds 2 --warmup 2 --vs etcd,redlock
 orders      orders --vs etcd,postgres
 flows       flows --via stream --db new --seconds 5 --vs dbos
 rest        rest --seconds 3 --vs etcd
+scale       scale --vs etcd
 END

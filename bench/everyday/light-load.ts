@@ -1,5 +1,5 @@
 /**
- * The case `light` measures members that get few puts, and that no heavy load has warmed up. Each
+ * The case `light` measures members that get few puts, before and after a load has warmed them. Each
  * round has new clusters, because members get cheaper while V8 compiles their code.
  */
 import { join } from 'node:path';
@@ -20,6 +20,9 @@ const LOW_RATE = 10;
 const HIGH_RATE = 200;
 /** The high rate runs for this share of the time: it has enough calls by then. */
 const HIGH_RATE_SHARE = 1 / 3;
+/** The load that warms a cluster has as many puts as half an hour at the low rate. */
+const WARMING_RATE = 1000;
+const WARMING_SECONDS = 18;
 /** Time after the start of the members, in which they end their first work. */
 const START_MS = 2000;
 
@@ -30,6 +33,8 @@ Shapes:
   rate-10   10 puts a second, at random times. All clusters get them at once, and so share the
             noise of the machine. The warm-up has this rate too
   rate-200  200 puts a second, for a third of the time. The clusters take turns
+  warm-10, warm-200
+            the same again, after each cluster has served 18,000 further puts
 
 The load program needs Go and etcd's Go client: see npm run bench -- --help.`,
   otherSystems: ['etcd'],
@@ -68,17 +73,20 @@ async function* measure(run: EverydayRun): AsyncGenerator<Sample> {
   for (let round = 1; round <= run.rounds; round++) {
     const clusters = [...(await startClusters(run, programs))];
     await sleep(START_MS);
-    const putToAll = (forSeconds: number): Promise<Sample[]> =>
+    const putToAll = (phase: string, forSeconds: number): Promise<Sample[]> =>
       Promise.all(
         clusters.map(async ([system, cluster]) => {
-          return { shape: `rate-${LOW_RATE}`, round, system, figures: await put(cluster, LOW_RATE, forSeconds) };
+          return { shape: `${phase}-${LOW_RATE}`, round, system, figures: await put(cluster, LOW_RATE, forSeconds) };
         }),
       );
-    if (warmupSeconds > 0) await putToAll(warmupSeconds);
-    yield* await putToAll(seconds);
-    for (const [system, cluster] of clusters) {
-      const figures = await put(cluster, HIGH_RATE, seconds * HIGH_RATE_SHARE);
-      yield { shape: `rate-${HIGH_RATE}`, round, system, figures };
+    for (const phase of ['rate', 'warm']) {
+      if (phase === 'warm') for (const [, cluster] of clusters) await put(cluster, WARMING_RATE, WARMING_SECONDS);
+      if (warmupSeconds > 0) await putToAll(phase, warmupSeconds);
+      yield* await putToAll(phase, seconds);
+      for (const [system, cluster] of clusters) {
+        const figures = await put(cluster, HIGH_RATE, seconds * HIGH_RATE_SHARE);
+        yield { shape: `${phase}-${HIGH_RATE}`, round, system, figures };
+      }
     }
     for (const [, cluster] of clusters) await cluster.remove();
   }
