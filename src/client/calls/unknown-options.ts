@@ -59,7 +59,7 @@ export function checkNames<O>(call: string, options: O, names: OptionNames<NoInf
     if (known === 1) continue;
     // Runs no getter of the caller, and skips inherited fields.
     const value: unknown = Object.getOwnPropertyDescriptor(options, name)?.value;
-    const what = `${call}() ignores the unknown option ${path}${name}`;
+    const what = `${call}() ${call === 'transact' ? 'refuses' : 'ignores'} the unknown option ${path}${name}`;
     if (Object.hasOwn(names, name)) checkNames(call, value, known as Names, `${name}.`);
     else if (value !== undefined && warned.size < MAX_WARNINGS && !warned.has(what)) {
       warned.add(what);
