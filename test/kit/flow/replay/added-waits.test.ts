@@ -184,3 +184,40 @@ test('an exact run is held if an added step behind a promise may or may not repl
     { state: 'held', reason: expect.stringContaining('nothing shows that the run is past check fraud') },
   ]);
 });
+
+test.each(['run', 'skip'] as const)(
+  "in an exact replay, a loser with a promise and a step with added: '%s' does not pass the winner",
+  async (added) => {
+    const work: FlowCode['work'] = async ({ run, step, own, isFirstVersion }) => {
+      const veto = async (): Promise<string> => {
+        await step('veto');
+        if (!isFirstVersion) await run.waitFor('review', { added: 'run' });
+        if (!isFirstVersion) await step('audit', { added: 'skip' });
+        return 'refuse';
+      };
+      const quote = own(isFirstVersion ? 60_000 : 10).then(() => step('quote', { added }));
+      const next = await Promise.race([veto(), quote.then(() => 'pay')]);
+      await run.waitFor('packed');
+      await step(next);
+    };
+    await deploy(work, { strict: 'exact' });
+    await deploy(work, { strict: 'exact' });
+    await send('packed');
+    await send('review');
+    expect(bank.bookingsOf('1').toSorted()).toEqual(['quote', 'refuse', 'veto']);
+  },
+);
+
+test('an exact replay executes added steps behind a promise if nothing else can continue it', async () => {
+  const work: FlowCode['work'] = async ({ run, step, own, isFirstVersion }) => {
+    await own(10);
+    if (!isFirstVersion) await Promise.all(['check', 'audit'].map((name) => step(name, { added: 'run' })));
+    await run.waitFor('packed');
+    await step('ship');
+  };
+  await deploy(work, { strict: 'exact' });
+  await deploy(work, { strict: 'exact' });
+  await send('packed');
+  await cluster.advance('12s');
+  expect(bank.bookingsOf('1')).toEqual(['check', 'audit', 'ship']);
+});
