@@ -47,13 +47,11 @@ export class Claims<G extends object> {
     for (const name of [...reads, ...prefixes]) this.#claim(this.#readers, name, group);
   }
 
-  /** `isUrgent`: the group replaces another group that has claimed the same name. */
-  claimLostReads(group: G, { reads, prefixes, numbers }: Footprint, isUrgent: boolean): void {
-    const claim = (claims: Map<string, G>, name: string): void =>
-      isUrgent ? this.#take(claims, name, group) : this.#claim(claims, name, group);
-    for (const key of [...reads, ...numbers]) claim(this.#losers, key);
+  /** The group replaces another group that has claimed the same name. */
+  claimLostReads(group: G, { reads, prefixes, numbers }: Footprint): void {
+    for (const key of [...reads, ...numbers]) this.#take(this.#losers, key, group);
     for (const prefix of prefixes) {
-      claim(this.#listers, prefix);
+      this.#take(this.#listers, prefix, group);
       this.#prefixLengths.add(prefix.length);
     }
   }

@@ -47,6 +47,11 @@ const CONTENDED_MS = 2000;
 const MAX_CONTENDED = 1000;
 /** Longest wait for a call that has lost, which may go on losing against other clients. */
 const MAX_WAIT_FOR_LOSER_MS = 1000;
+/** Time after a failed protection in which a name gets no early protection: the default timeout. */
+const FUTILE_MS = 10_000;
+/** The last protection of a call covers this many attempts, and at least this share of its time. */
+const LAST_ATTEMPTS = 4;
+const LAST_SHARE = 0.1;
 /** Share of its commits after which a busy key without known contention is left to others. */
 const YIELD_SHARE = 1 / 32;
 
@@ -66,10 +71,9 @@ interface Call extends TransactionCall {
   isTaken: boolean;
   isAnswered: boolean;
   conflicts: number;
-  /** Number of conflicts at which the writers of its client no longer wait for the call. */
-  protectedUntil: number;
-  /** Conflicts in a row before which such a writer has changed what the call had read. */
-  overtakings: number;
+  /** Time of the last attempt that has lost, with its requests. */
+  attemptMs: number;
+  readonly result: Promise<unknown>;
   /** False if the call has waited for a call that has lost, or must not do so. */
   mayWaitForLoser: boolean;
   /** Key or prefix for which the call has waited, or had a conflict. */
@@ -88,12 +92,8 @@ interface Group {
   /** Keys and ranges of these calls. Null when no further call can join. */
   names: Set<string> | null;
   readonly waiting: Call[];
-  /** The writers of the client wait before they change what a call that has lost has read. */
-  isProtected: boolean;
-  /** Shortest wait that helps that call: the time of its last attempt. */
-  minWaitMs: number;
-  /** Such a writer has not waited, since the last commit of the group. */
-  isOvertaken: boolean;
+  /** Call that has lost, and for which the writers of the client wait: see `#isProtected`. */
+  loser: Call | null;
   /** Called when the group has ended. */
   readonly onEnd: (() => void)[];
 }
@@ -106,6 +106,8 @@ export class Transactor {
   readonly #claims = new Claims<Group>();
   /** Keys and ranges of the last conflicts, the oldest first, with the end of their contention. */
   readonly #contended = new Map<string, number>();
+  /** Likewise, those for which a call has lost although the writers of this client waited. */
+  readonly #futile = new Map<string, number>();
   /** Snapshot of the first attempts that begin now. */
   #snapshot: Snapshot | null = null;
   #count = 0;
@@ -138,8 +140,8 @@ export class Transactor {
       isTaken: false,
       isAnswered: false,
       conflicts: 0,
-      protectedUntil: CONFLICTS_IN_A_ROW,
-      overtakings: 0,
+      attemptMs: 0,
+      result: promise,
       // A signal may have a short deadline, which the call cannot see.
       mayWaitForLoser: signal === undefined,
       contended: undefined,
@@ -222,24 +224,43 @@ export class Transactor {
   /** Returns a group that has lost, and for which a writer has to wait. */
   #loserBefore(call: Call): Group | undefined {
     if (!call.mayWaitForLoser || call.conflicts > 0) return undefined;
-    const losers = this.#claims.losersOf(call.footprint);
-    // A wait that is shorter than an attempt only moves the write into the next attempt.
-    const spareMs = this.#spareMs(call);
-    const loser = losers.find(
-      (group) => group.isProtected && group.minWaitMs <= spareMs && !this.#blockersOf(call).includes(group),
-    );
-    for (const group of losers) group.isOvertaken ||= !group.isProtected;
-    return loser;
+    // A shorter wait only moves the write into a later attempt, which the loser may need.
+    const neededMs = (loser: Call): number =>
+      this.#isEnding(loser) ? loser.deadline - this.#environment.now() : loser.attemptMs;
+    return this.#claims
+      .losersOf(call.footprint)
+      .find(
+        (group) =>
+          !group.loser!.isAnswered &&
+          neededMs(group.loser!) <= this.#spareMs(call) &&
+          !this.#blockersOf(call).includes(group),
+      );
   }
 
   /** A writer waits only once, keeps its attempt, and leaves itself time for further attempts. */
-  #waitForLoser(call: Call, loser: Group): Promise<void> {
+  #waitForLoser(call: Call, { loser, onEnd }: Group): Promise<void> {
     call.mayWaitForLoser = false;
-    const ms = this.#spareMs(call);
     return new Promise((resolve) => {
-      const cancel = this.#environment.after(ms, resolve);
-      loser.onEnd.push(cancel, resolve);
+      const cancel = this.#environment.after(this.#spareMs(call), resolve);
+      const end = (): void => (cancel(), resolve());
+      if (this.#isEnding(loser!)) loser!.result.then(end, end);
+      else onEnd.push(end);
     });
+  }
+
+  /**
+   * A call is protected after its first conflicts, and again before its timeout. If the first
+   * protection fails, other clients cause the conflicts. Later calls for that name then go without
+   * it, because the futile waits would add up for a writer in a loop.
+   */
+  #isProtected(call: Call): boolean {
+    const now = this.#environment.now();
+    const futile = { has: (name: string): boolean => now < (this.#futile.get(name) ?? now) };
+    return this.#isEnding(call) || (call.conflicts < CONFLICTS_IN_A_ROW && changedName(call, futile) === undefined);
+  }
+
+  #isEnding({ attemptMs, deadline, timeoutMs }: Call): boolean {
+    return deadline - this.#environment.now() < Math.max(LAST_ATTEMPTS * attemptMs, LAST_SHARE * timeoutMs);
   }
 
   #spareMs({ deadline, last }: Call): number {
@@ -268,9 +289,7 @@ export class Transactor {
       calls: [],
       names: isSlow(call) ? null : new Set(),
       waiting: [],
-      isProtected: false,
-      minWaitMs: 0,
-      isOvertaken: false,
+      loser: null,
       onEnd: [],
     };
     this.#add(group, call);
@@ -287,10 +306,9 @@ export class Transactor {
   #claim(group: Group, call: Call): void {
     this.#claims.claimWrites(group, call.footprint, this.#readsNumbers(call));
     if (isSlow(call)) this.#claims.claimSlowReads(group, call.footprint);
-    if (call.conflicts === 0) return;
-    group.isProtected ||= call.conflicts < call.protectedUntil;
-    group.minWaitMs = call.last!.stopwatch.ms;
-    this.#claims.claimLostReads(group, call.footprint, group.isProtected);
+    if (call.conflicts === 0 || !this.#isProtected(call)) return;
+    group.loser = call;
+    this.#claims.claimLostReads(group, call.footprint);
   }
 
   /** Commits a group, and dispatches the calls that are left. Never rejects. */
@@ -388,14 +406,16 @@ export class Transactor {
         return null;
       }
       const { snapshot, changed } = conflict;
-      for (const name of changed) this.#noteContended(name);
+      for (const name of changed) this.#note(this.#contended, name, CONTENDED_MS);
       for (const call of calls) {
-        countConflict(call, conflicts, group.isOvertaken);
+        call.conflicts = conflicts;
+        call.attemptMs = call.last!.stopwatch.ms + 2 * (this.#environment.now() - sentAt);
         call.contended = changedName(call, changed) ?? call.contended;
         this.#claim(group, call);
         putBack(call);
       }
-      group.isOvertaken = false;
+      const name = group.loser?.contended ?? group.loser?.footprint.prefixes[0];
+      if (conflicts === CONFLICTS_IN_A_ROW && name !== undefined) this.#note(this.#futile, name, FUTILE_MS);
       if (conflicts % CONFLICTS_IN_A_ROW !== 0 || splitOffLosers(group, conflict)) return snapshot;
       await this.#backOff(sentAt);
     } catch (error) {
@@ -424,10 +444,10 @@ export class Transactor {
     return calls.length + waiting.length > 1 && this.#environment.random() < YIELD_SHARE;
   }
 
-  #noteContended(name: string): void {
-    this.#contended.delete(name);
-    this.#contended.set(name, this.#environment.now() + CONTENDED_MS);
-    if (this.#contended.size > MAX_CONTENDED) this.#contended.delete(this.#contended.keys().next().value!);
+  #note(names: Map<string, number>, name: string, forMs: number): void {
+    names.delete(name);
+    names.set(name, this.#environment.now() + forMs);
+    if (names.size > MAX_CONTENDED) names.delete(names.keys().next().value!);
   }
 
   #backOff(sentAt: number): Promise<void> {
@@ -467,25 +487,12 @@ function namesOf({ last }: Call): string[] {
   return [...last!.keys, ...last!.ranges.keys()];
 }
 
-function changedName({ footprint }: Call, changed: ReadonlySet<string>): string | undefined {
+function changedName({ footprint }: Call, changed: Pick<ReadonlySet<string>, 'has'>): string | undefined {
   return [...footprint.reads, ...footprint.numbers, ...footprint.prefixes].find((name) => changed.has(name));
 }
 
 function isSlow({ last }: Call): boolean {
   return last!.stopwatch.ms >= SLOW_MS;
-}
-
-/**
- * If a call loses although the writers of its client wait, other clients cause the conflicts, so
- * its protection ends. But those clients may stop. The call is therefore protected again once its
- * own client has overtaken it in enough attempts in a row. That number grows each time, so a call
- * that cannot win delays ever fewer writers: at most after 1-2, 6-8, 18-20 and 42-44 conflicts.
- */
-function countConflict(call: Call, conflicts: number, isOvertaken: boolean): void {
-  call.conflicts = conflicts;
-  call.overtakings = isOvertaken ? call.overtakings + 1 : 0;
-  if (call.overtakings >= call.protectedUntil && conflicts % CONFLICTS_IN_A_ROW === 0)
-    call.protectedUntil = conflicts + CONFLICTS_IN_A_ROW;
 }
 
 function admits({ names, calls }: Group, call: Call): boolean {

@@ -531,6 +531,31 @@ describe('shared commits', () => {
     expect(result).toBeUndefined();
   });
 
+  test.each([
+    [220, 550, 1000],
+    [850, 1300, 3000],
+  ])('waiting writers do not spoil the last attempt of a list of %i ms', async (ms, burstMs, timeout) => {
+    const writes = times(burstMs / 50, (at) =>
+      sleep(5 + 50 * at).then(() => client.transact((tx) => tx.put(`inbox/${at}`, 1))),
+    );
+    const results = await all(client.transact(total(ms), { timeout }), changeFor(burstMs, 'inbox/other'), ...writes);
+    expect(new Set(results)).toEqual(new Set([undefined]));
+  });
+
+  test('a sequence of writers waits only for the first of several lists that lose against another client', async () => {
+    let waits = 0;
+    const importing = async (): Promise<void> => {
+      for (const end = cluster.now + 3000; cluster.now < end; await sleep(20)) {
+        const began = cluster.now;
+        await client.transact((tx) => tx.put('inbox/own', 1));
+        if (cluster.now - began > 50) waits++;
+      }
+    };
+    const jobs = times(5, (at) => sleep(500 * at).then(() => client.transact(total(100))));
+    expect(new Set(await all(importing(), changeFor(3000, 'inbox/other'), ...jobs))).toEqual(new Set([undefined]));
+    expect(waits).toBe(1);
+  });
+
   test('a list wins against writers that were queued before it lost', async () => {
     cluster.nodes[0]!.clientDelayMs = () => 5;
     const busy = cluster.client();
