@@ -681,3 +681,24 @@ test('the retry of a lost undo goes on until the undo changes its key again', as
   await world.cluster.advance('20s');
   expect(await books()).toEqual(['cancelled', 30, 0]);
 });
+
+test('the retry of a lost undo does not succeed if the undo returns without its transaction', async () => {
+  const outside = { isDown: true, isRefunded: false };
+  const { world, started, cancel, retry, books } = await open(async (run, { shop }) => {
+    const refund = async ({ key }: { key: string }): Promise<void> => {
+      if (!outside.isRefunded) await add(shop, 30, key);
+      outside.isRefunded = true;
+    };
+    await run.step('open', () => null, { undo: () => (outside.isDown ? Promise.reject(new Error('down')) : null) });
+    await run.step('debit', ({ key }) => add(shop, -30, key), { undo: refund });
+    await run.waitFor('end');
+  });
+  await cancel();
+  await world.restore(started);
+  outside.isDown = false;
+  await retry();
+  expect(await books()).toEqual(['undoing', 70, 0]);
+  outside.isRefunded = false;
+  await world.cluster.advance('20s');
+  expect(await books()).toEqual(['cancelled', 100, 0]);
+});
