@@ -1,4 +1,6 @@
 /** Executes the runs of a flow one at a time for each key, as the children of a looping run. */
+import { createHash } from 'node:crypto';
+
 import { KvorumError, messageOf } from '../../errors.ts';
 import { checkPart } from '../keys.ts';
 import type { Transaction } from '../tx/types.ts';
@@ -105,7 +107,7 @@ export function oneAtATime<Input>(name: string, flow: Flow<Input, unknown>): One
       return via
         .startRun(self, key, [])
         .then(() => via.send(self, key, NEXT_MESSAGE, data, { once: id }))
-        .then(() => via.send(flow, id, QUEUED_MESSAGE, marker, { once: key }));
+        .then(() => via.send(flow, id, QUEUED_MESSAGE, marker, { once: digestOf(marker) }));
     }
     via.start(self, key, []);
     via.send(flow, id, QUEUED_MESSAGE, marker);
@@ -113,4 +115,8 @@ export function oneAtATime<Input>(name: string, flow: Flow<Input, unknown>): One
   };
   const self = { name, loop, add } as OneAtATime<Input>;
   return self;
+}
+
+function digestOf(marker: QueueMarker): string {
+  return createHash('sha256').update(JSON.stringify(marker)).digest('base64url');
 }

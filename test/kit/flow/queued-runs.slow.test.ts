@@ -258,6 +258,8 @@ test('a run that a cancel of its loop has dropped is not found after a restart o
   await app.run((shop) => shop.restart(checkouts, 'ann'));
   await add('2', 'slow');
   expect([await find('dropped'), await find('refused')]).toEqual([null, null]);
+  await add('dropped', 'slow');
+  expect(await find('dropped')).toMatchObject({ state: 'waiting', input: 'slow' });
 });
 
 test('add succeeds while the cell of the run is down, if the cell of its queue works', async () => {

@@ -68,14 +68,20 @@ export async function readMarkers(
 /**
  * Whether a loop may still start the run with this id. Otherwise its marker is obsolete: the loop
  * was cancelled or has run out of work, or it ignores the id as a repetition. `cell`: of the loop.
+ * `input`: that of the marker. A dropped id may have been added again with another input.
  */
-export async function mayStart({ client, keys }: ServiceCell, loop: RunName, id: string): Promise<boolean> {
+export async function mayStart(
+  { client, keys }: ServiceCell,
+  loop: RunName,
+  id: string,
+  input?: unknown,
+): Promise<boolean> {
   const key = keys.run(loop.flow, loop.id);
   const { entries, nextCursor } = await client.list({ prefix: key, limit: LOOP_KEYS });
   const [first] = entries;
   if (first === undefined) return false;
   // A cancel of the loop has dropped the run, unless a message or the current round names it.
-  const named = `"id":${JSON.stringify(id)}`;
+  const named = input === undefined ? `"id":${JSON.stringify(id)}` : JSON.stringify({ id, input });
   if (nextCursor === null && !entries.some(({ value }) => value.includes(named))) return false;
   // A message may wait for a loop that has no record yet.
   const recent = first.key === key ? (JSON.parse(first.value) as RunRecord).input : null;

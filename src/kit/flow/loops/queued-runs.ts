@@ -94,7 +94,7 @@ async function queuedRecord(clientOf: ClientOf, run: ServiceRun): Promise<RunRec
   const markers = await readMarkers({ client: await clientOf(run.id), keys }, run);
   if (markers.some(({ isCancelled }) => isCancelled)) return null;
   for (const { loop, input } of markers) {
-    if (!(await mayStart({ client: await clientOf(loop.id), keys }, loop, run.id))) continue;
+    if (!(await mayStart({ client: await clientOf(loop.id), keys }, loop, run.id, input))) continue;
     return {
       // If the id is a repetition, these two fields make the run end as kit_runs has recorded it.
       run: childRunId(joined(loop.flow, loop.id), run.id),
