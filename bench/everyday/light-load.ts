@@ -1,6 +1,6 @@
 /**
- * The case `light` measures members that get few puts, before and after a load has warmed them. Each
- * round has new clusters, because members get cheaper while V8 compiles their code.
+ * The case `light` measures members that get few puts, before and after a load has warmed them.
+ * Each round has new clusters, because members get cheaper while V8 compiles their code.
  */
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';

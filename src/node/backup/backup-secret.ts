@@ -1,6 +1,6 @@
 /**
  * Compares the secret of a new cluster with the secret under which its backup was made. No backup
- * has the secret, so a restore succeeds with any other one, and the cluster then refuses each token.
+ * has the secret, so a restore succeeds with any secret, but the cluster then refuses each token.
  */
 import type { SnapshotHeader } from '../../storage/snapshot-file/snapshot-format.ts';
 import { secretFingerprint } from '../options/secrets.ts';
