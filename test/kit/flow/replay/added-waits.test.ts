@@ -1,11 +1,16 @@
 /** Tests replays that stand still because of a wait with `added`. */
 import { afterEach, beforeEach, expect, test } from 'vitest';
 
+import { repairRun } from '../../../../src/kit/flow/repair/repair-calls.ts';
+import { continueRun } from '../../../../src/kit/flow/run/replay/decisions.ts';
 import type { ServiceOptions } from '../../../../src/kit/index.ts';
 import { simCluster } from '../../../../src/testing/index.ts';
 import type { SimCluster, SimProcess } from '../../../../src/testing/index.ts';
+import { kitEnvironment } from '../../sim.ts';
 import { Bank, openRuns, startOrders } from './flow-versions.ts';
 import type { FlowCode, OrdersApp } from './flow-versions.ts';
+
+const ORDER = { service: 'orders', flow: 'checkout', id: '1' };
 
 let cluster: SimCluster;
 let bank: Bank;
@@ -220,4 +225,63 @@ test('an exact replay executes added steps behind a promise if nothing else can 
   await send('packed');
   await cluster.advance('12s');
   expect(bank.bookingsOf('1')).toEqual(['check', 'audit', 'ship']);
+});
+
+test.each([false, 'exact'] as const)(
+  'a cancel undoes the steps behind an open added wait (strict: %s)',
+  async (strict) => {
+    const work: FlowCode['work'] = async ({ run, step, isFirstVersion }) => {
+      if (!isFirstVersion) await run.waitFor('approval', { added: 'run' });
+      await step('charge', { undo: true });
+      await run.waitFor('packed');
+    };
+    await deploy(work, { strict });
+    await deploy(work, { strict });
+    await send('wake');
+    await app!.run(({ orders }) => orders.close());
+    await cluster.run(
+      repairRun(
+        cluster.client(),
+        ORDER,
+        { action: 'cancel' },
+        { author: 'test', environment: kitEnvironment(cluster), waitMs: 0 },
+      ),
+    );
+    await deploy(work, { strict });
+    await cluster.advance('25s');
+    expect(bank.bookingsOf('1')).toEqual(['charge', 'undo charge']);
+  },
+);
+
+test.each([{}, { added: 'skip' }] as const)(
+  'an open wait with the options %j shows that a race has ended',
+  async (options) => {
+    const work: FlowCode['work'] = async ({ run, step, own, isFirstVersion }) => {
+      const veto = step('veto').then(() => own(300));
+      const winner = await Promise.race([veto, step('quote', { ms: isFirstVersion ? 20_000 : 2 })]);
+      await run.waitFor('packed', options);
+      await step(winner === 'quote' ? 'pay' : 'refuse');
+    };
+    await deploy(work);
+    app!.crash();
+    await deploy(work);
+    await send('packed');
+    expect(bank.bookingsOf('1').toSorted()).toEqual(['quote', 'refuse', 'veto']);
+  },
+);
+
+test('an exact run is held, until an operator decides, if a new listener keeps it from skipping a step', async () => {
+  const work: FlowCode['work'] = async ({ run, step, isFirstVersion }) => {
+    if (!isFirstVersion) void run.waitFor('stop', { added: 'run' });
+    if (!isFirstVersion) await step('check', { added: 'skip' });
+    await run.waitFor('packed');
+    await step('ship');
+  };
+  await deploy(work, { strict: 'exact' });
+  await deploy(work, { strict: 'exact' });
+  await send('packed');
+  expect(await openRuns(cluster)).toMatchObject([{ state: 'held', reason: expect.stringContaining('--skip check') }]);
+  await cluster.run(continueRun(cluster.client(), ORDER, { steps: [{ name: 'check', added: 'skip' }] }));
+  await cluster.advance('4s');
+  expect(bank.bookingsOf('1')).toEqual(['ship']);
 });

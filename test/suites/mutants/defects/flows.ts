@@ -53,8 +53,8 @@ export const flows = inArea('flows', [
     name: 'deadline-waits-for-open-step',
     file: 'src/kit/flow/run/waits/run-waits.ts',
     about: 'A deadline beside an open step outlasts a crash.',
-    find: 'if (due !== null || stored !== undefined || fields.isAwaited === true) this.#store(name, wait);',
-    replace: '',
+    find: 'due !== null || stored !== undefined || fields.isAwaited === true || fields.isOptional === false',
+    replace: 'false',
   },
   {
     name: 'date-counts-from-present',
@@ -241,7 +241,7 @@ export const flows = inArea('flows', [
     name: 'unproven-skip-counts',
     file: REPLAY,
     about: 'An exact replay skips an added call only if a call of the journal follows at once.',
-    find: 'this.#unproven = call.isDecided ? this.#unproven : call.name;',
+    find: 'this.#unproven = call.isDecided || this.isAborting ? this.#unproven : call.name;',
     replace: 'this.#unproven = null;',
   },
   {
