@@ -285,3 +285,22 @@ test('an exact run is held, until an operator decides, if a new listener keeps i
   await cluster.advance('4s');
   expect(bank.bookingsOf('1')).toEqual(['ship']);
 });
+
+test('a rollback that passes an added wait just before a handoff does not hold the run afterwards', async () => {
+  const state = { hasApproval: true, isPast: false };
+  const work: FlowCode['work'] = async ({ run, step }) => {
+    if (state.hasApproval) await run.waitFor('approval', { added: 'skip' });
+    state.isPast = true;
+    await run.waitFor('packed');
+    await step('ship');
+  };
+  await deploy(work);
+  state.hasApproval = false;
+  await deploy(work);
+  await app!.run(({ orders, flows }) => orders.send(flows['checkout']!, '1', 'wake'));
+  await cluster.until(() => state.isPast, 'the run is past the approval');
+  state.hasApproval = true;
+  await deploy(work);
+  await send('packed');
+  expect(bank.bookingsOf('1')).toEqual(['ship']);
+});
