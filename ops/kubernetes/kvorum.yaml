@@ -22,8 +22,8 @@ spec:
   publishNotReadyAddresses: true
   selector: { app: kvorum }
   ports:
-    - { name: http, port: 7101 }
-    - { name: peers, port: 7201 }
+    - { name: http, port: 7101, protocol: TCP, appProtocol: http }
+    - { name: peers, port: 7201, protocol: TCP, appProtocol: tcp }
 ---
 # For clients: one address that never changes, and only the pods that are ready.
 apiVersion: v1
@@ -33,7 +33,7 @@ metadata:
 spec:
   selector: { app: kvorum }
   ports:
-    - { name: http, port: 7101 }
+    - { name: http, port: 7101, protocol: TCP, appProtocol: http }
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -105,9 +105,9 @@ spec:
             - secretRef: { name: kvorum-options, optional: true }
           env:
             - name: KVORUM_NAME
-              valueFrom: { fieldRef: { fieldPath: metadata.name } }
+              valueFrom: { fieldRef: { apiVersion: v1, fieldPath: metadata.name } }
             - name: NAMESPACE
-              valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
+              valueFrom: { fieldRef: { apiVersion: v1, fieldPath: metadata.namespace } }
             - name: KVORUM_INITIAL_CLUSTER
               value: kvorum-0=kvorum-0.kvorum:7201,kvorum-1=kvorum-1.kvorum:7201,kvorum-2=kvorum-2.kvorum:7201
             - name: KVORUM_JOIN
@@ -126,8 +126,8 @@ spec:
             - { name: KVORUM_SECRET_FILE, value: /secrets/secret }
             - { name: KVORUM_HTTP_TOKEN_FILE, value: /secrets/http-token }
           ports:
-            - { name: http, containerPort: 7101 }
-            - { name: peers, containerPort: 7201 }
+            - { name: http, containerPort: 7101, protocol: TCP }
+            - { name: peers, containerPort: 7201, protocol: TCP }
           livenessProbe:
             httpGet: { path: /livez, port: http, scheme: HTTP }
             periodSeconds: 10
@@ -157,10 +157,15 @@ spec:
         - { name: tmp, emptyDir: {} }
         - name: secrets
           secret: { secretName: kvorum, defaultMode: 0440 }
+  # This list has all fields that the API server would add, because Argo CD compares it as a whole.
   volumeClaimTemplates:
-    - metadata:
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
         name: data
       spec:
         accessModes: [ReadWriteOnce]
+        volumeMode: Filesystem
         resources:
           requests: { storage: 10Gi }
+      status: { phase: Pending }

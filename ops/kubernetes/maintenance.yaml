@@ -27,11 +27,16 @@ spec:
       env:
         # The same value as in kvorum.yaml.
         - { name: KVORUM_DATA_DIR, value: /data/node }
+        # With the secret, a restore warns if the backup was made under another secret.
+        - { name: KVORUM_SECRET_FILE, value: /secrets/secret }
       securityContext:
         allowPrivilegeEscalation: false
         capabilities: { drop: [ALL] }
       volumeMounts:
         - { name: data, mountPath: /data }
+        - { name: secrets, mountPath: /secrets, readOnly: true }
   volumes:
     - name: data
       persistentVolumeClaim: { claimName: data-kvorum-0 }
+    - name: secrets
+      secret: { secretName: kvorum, defaultMode: 0440 }

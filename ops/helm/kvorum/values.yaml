@@ -49,7 +49,7 @@ backup:
   every: 1h
   keep: 72
   # Secret with variables such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. For a role in place of
-  # keys, set serviceAccountName.
+  # keys, set serviceAccountName. Changed variables take effect only after a restart of the pods.
   existingSecret: ''
 
 # Further variables of the members, such as KVORUM_QUOTA: 4GiB. See docs/api/configuration.md.
@@ -62,7 +62,8 @@ maintenance: false
 serviceMonitor:
   enabled: false
   labels: {}
-  # Secret with the key `token`, for a principal with the role monitor. Empty: the HTTP token.
+  # Secret with the key `token`, for a principal with the role monitor. Empty: the HTTP token,
+  # which Prometheus cannot send while it has several lines.
   tokenSecret: ''
 prometheusRule:
   enabled: false
@@ -75,7 +76,32 @@ networkPolicy:
   clients:
     - podSelector: {}
 
+# Fields of both Services. Set ipFamilies to [IPv6] in a cluster whose only or first family is IPv6,
+# because the members listen on IPv6 only if this list has it.
+service:
+  ipFamilies: []
+  ipFamilyPolicy: ''
+
+# The chart adds the fields of the Pod Security Standard "restricted" to both contexts, unless you set
+# them. Choose the ids before the installation, because the data is private to its user. On OpenShift,
+# set both ids to null.
+podSecurityContext:
+  runAsUser: 1000
+  fsGroup: 1000
+containerSecurityContext: {}
+
+# Further volumes of the pods and their mounts, for example with the private CA of an S3 server.
+extraVolumes: []
+extraVolumeMounts: []
+
+# Unless you set podAntiAffinity here, the members prefer different machines.
+affinity: {}
+# Empty: the members prefer different zones.
+topologySpreadConstraints: []
+
+priorityClassName: ''
 serviceAccountName: ''
+podLabels: {}
 podAnnotations: {}
 nodeSelector: {}
 tolerations: []

@@ -27,13 +27,25 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- if .Values.tls.existingSecret }}7143{{ else }}7101{{ end -}}
 {{- end -}}
 
+{{/* Fields of both Services. */}}
+{{- define "kvorum.ipFamilies" -}}
+  {{- with (.Values.service).ipFamilies }}
+  ipFamilies: {{ toJson . }}
+  {{- end }}
+  {{- with (.Values.service).ipFamilyPolicy }}
+  ipFamilyPolicy: {{ . }}
+  {{- end }}
+{{- end -}}
+
 {{/* Variables that the chart sets, as a list. */}}
 {{- define "kvorum.ownVariables" -}}
 {{- $name := include "kvorum.name" . -}}
+{{- /* [::] includes IPv4, but is not the default, because a kernel without IPv6 refuses it. */ -}}
+{{- $wildcard := has "IPv6" ((.Values.service).ipFamilies | default list) | ternary "[::]" "0.0.0.0" -}}
 - name: KVORUM_NAME
-  valueFrom: { fieldRef: { fieldPath: metadata.name } }
+  valueFrom: { fieldRef: { apiVersion: v1, fieldPath: metadata.name } }
 - name: NAMESPACE
-  valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
+  valueFrom: { fieldRef: { apiVersion: v1, fieldPath: metadata.namespace } }
 {{- /* The first three pods bootstrap the cluster, and all others join it. */}}
 - name: KVORUM_INITIAL_CLUSTER
   value: {{ range $i := until 3 }}{{ if $i }},{{ end }}{{ $name }}-{{ $i }}={{ $name }}-{{ $i }}.{{ $name }}:7201{{ end }}
@@ -47,18 +59,18 @@ same for both sizes, so that scaling restarts no pod. */}}
 {{- /* The root of the volume belongs to root, so the node cannot make it private. */}}
 - { name: KVORUM_DATA_DIR, value: /data/node }
 - { name: NODE_COMPILE_CACHE, value: /data/.compile-cache }
-- { name: KVORUM_LISTEN, value: '0.0.0.0:7201' }
+- { name: KVORUM_LISTEN, value: '{{ $wildcard }}:7201' }
 {{- /* Without the namespace, so that a copy of the volumes in another one does not dial these pods. */}}
 - { name: KVORUM_ADVERTISE, value: '$(KVORUM_NAME).{{ $name }}:7201' }
 {{- /* With TLS, the plain port serves only the commands of `kubectl exec`. */}}
-- { name: KVORUM_HTTP, value: '{{ if .Values.tls.existingSecret }}127.0.0.1{{ else }}0.0.0.0{{ end }}:7101' }
+- { name: KVORUM_HTTP, value: '{{ if .Values.tls.existingSecret }}127.0.0.1{{ else }}{{ $wildcard }}{{ end }}:7101' }
 - name: KVORUM_HTTP_ADVERTISE
   value: '{{ include "kvorum.scheme" . }}://$(KVORUM_NAME).{{ $name }}.$(NAMESPACE).svc:{{ include "kvorum.port" . }}'
 - { name: KVORUM_ENDPOINTS, value: 'http://127.0.0.1:7101' }
 - { name: KVORUM_SECRET_FILE, value: /secrets/secret }
 - { name: KVORUM_HTTP_TOKEN_FILE, value: /secrets/http-token }
 {{- if .Values.tls.existingSecret }}
-- { name: KVORUM_HTTPS, value: '0.0.0.0:7143' }
+- { name: KVORUM_HTTPS, value: '{{ $wildcard }}:7143' }
 - { name: KVORUM_TLS_CERT, value: /tls/tls.crt }
 - { name: KVORUM_TLS_KEY, value: /tls/tls.key }
 - { name: KVORUM_CA_FILE, value: /tls/ca.crt }

@@ -18,5 +18,5 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
       # Agents and kvorum:// clients use the peer port.
-      ports: [{ port: http }, { port: peers }]
+      ports: [{ port: http, protocol: TCP }, { port: peers, protocol: TCP }]
 {{- end }}

@@ -9,7 +9,7 @@ back an older content, and `helm uninstall` leaves it alongside the volumes.
 {{- if not (lookup "v1" "Secret" $namespace $name) }}
 {{- /* Without a cluster, `lookup` returns nothing at all. With a cluster, a list is never nothing. */}}
 {{- if not (lookup "v1" "Secret" $namespace "") }}
-{{- fail "cannot generate the cluster secret without access to Kubernetes, because each rendering would change it. Create a secret with the keys `secret` and `http-token`, and set existingSecret: see docs/operate/kubernetes.md" }}
+{{- fail "cannot generate the cluster secret without access to Kubernetes, because each rendering would change it. Create a secret with the keys `secret` and `http-token`, and set existingSecret: see docs/reference/helm-chart.md. For a preview, use --dry-run=server" }}
 {{- end }}
 {{- if lookup "v1" "PersistentVolumeClaim" $namespace (printf "data-%s-0" $name) }}
 {{- fail (printf "the secret %s is missing, but the volumes of its cluster exist. Restore the secret from your copy, or set existingSecret. To start over, delete the volume claims" $name) }}

@@ -12,9 +12,10 @@ spec:
   clusterIP: None
   publishNotReadyAddresses: true
   selector: { app: {{ $name }} }
+  {{- include "kvorum.ipFamilies" . }}
   ports:
-    - { name: http, port: {{ include "kvorum.port" . }} }
-    - { name: peers, port: 7201 }
+    - { name: http, port: {{ include "kvorum.port" . }}, protocol: TCP, appProtocol: {{ include "kvorum.scheme" . }} }
+    - { name: peers, port: 7201, protocol: TCP, appProtocol: tcp }
 ---
 # For clients: one address that never changes, and only the pods that are ready.
 apiVersion: v1
@@ -25,5 +26,6 @@ metadata:
   labels: {{- include "kvorum.labels" . | nindent 4 }}
 spec:
   selector: { app: {{ $name }} }
+  {{- include "kvorum.ipFamilies" . }}
   ports:
-    - { name: http, port: {{ include "kvorum.port" . }} }
+    - { name: http, port: {{ include "kvorum.port" . }}, protocol: TCP, appProtocol: {{ include "kvorum.scheme" . }} }

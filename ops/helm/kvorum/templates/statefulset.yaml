@@ -1,5 +1,6 @@
 {{- $name := include "kvorum.name" . }}
 {{- $scheme := include "kvorum.scheme" . | upper }}
+{{- $defaults := include "kvorum.podDefaults" . | fromYaml }}
 {{- /* While pods are down, their votes move to the others, which may be those that would go. */}}
 {{- $current := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- if gt (dig "spec" "replicas" 0 $current | int) (int .Values.replicas) }}
@@ -39,7 +40,7 @@ spec:
   persistentVolumeClaimRetentionPolicy: { whenDeleted: Retain, whenScaled: Retain }
   template:
     metadata:
-      labels: {{- include "kvorum.labels" . | nindent 8 }}
+      labels: {{- include "kvorum.podLabels" . | nindent 8 }}
       {{- if or .Values.initialPolicy .Values.podAnnotations }}
       annotations:
         {{- with .Values.initialPolicy }}
@@ -71,28 +72,14 @@ spec:
       {{- with .Values.tolerations }}
       tolerations: {{ toJson . }}
       {{- end }}
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 1000
-        fsGroup: 1000
-        # Otherwise each mount opens all files of the node to the group.
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: { type: RuntimeDefault }
-      affinity:
-        podAntiAffinity:
-          preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              podAffinityTerm:
-                topologyKey: kubernetes.io/hostname
-                labelSelector:
-                  matchLabels: { app: {{ $name }} }
-      topologySpreadConstraints:
-        - topologyKey: topology.kubernetes.io/zone
-          maxSkew: 1
-          # A pod must run in the zone of its volume, and on machines without a zone.
-          whenUnsatisfiable: ScheduleAnyway
-          labelSelector:
-            matchLabels: { app: {{ $name }} }
+      {{- with .Values.priorityClassName }}
+      priorityClassName: {{ . | quote }}
+      {{- end }}
+      {{- /* Helm removes an id that is set to null, so the ids apply only if the whole value is absent. */}}
+      {{- $context := hasKey .Values "podSecurityContext" | ternary .Values.podSecurityContext (dict "runAsUser" 1000 "fsGroup" 1000) }}
+      securityContext: {{ include "kvorum.overlay" (list $defaults.podSecurityContext $context) }}
+      affinity: {{ include "kvorum.overlay" (list $defaults.affinity .Values.affinity) }}
+      topologySpreadConstraints: {{ .Values.topologySpreadConstraints | default $defaults.topologySpreadConstraints | toJson }}
       containers:
         - name: kvorum
           image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
@@ -123,13 +110,10 @@ spec:
           {{- end }}
           env: {{- include "kvorum.variables" . | nindent 12 }}
           ports:
-            - { name: http, containerPort: {{ include "kvorum.port" . }} }
-            - { name: peers, containerPort: 7201 }
+            - { name: http, containerPort: {{ include "kvorum.port" . }}, protocol: TCP }
+            - { name: peers, containerPort: 7201, protocol: TCP }
           resources: {{ toJson .Values.resources }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: { drop: [ALL] }
+          securityContext: {{ include "kvorum.overlay" (list $defaults.containerSecurityContext .Values.containerSecurityContext) }}
           volumeMounts:
             - { name: data, mountPath: /data }
             - { name: secrets, mountPath: /secrets, readOnly: true }
@@ -139,6 +123,9 @@ spec:
             {{- end }}
             {{- if .Values.initialPolicy }}
             - { name: policy, mountPath: /policy, readOnly: true }
+            {{- end }}
+            {{- range .Values.extraVolumeMounts }}
+            - {{ toJson . }}
             {{- end }}
       volumes:
         # For commands of `kubectl exec`, such as `kvorum undo`. A `sizeLimit` would evict the member.
@@ -157,13 +144,21 @@ spec:
         - name: policy
           configMap: { name: {{ $name }}-policy }
         {{- end }}
+        {{- range .Values.extraVolumes }}
+        - {{ toJson . }}
+        {{- end }}
+  # This list has all fields that the API server would add, because Argo CD compares it as a whole.
   volumeClaimTemplates:
-    - metadata:
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
         name: data
       spec:
         accessModes: [ReadWriteOnce]
+        volumeMode: Filesystem
         {{- with .Values.storage.className }}
         storageClassName: {{ . | quote }}
         {{- end }}
         resources:
           requests: { storage: {{ .Values.storage.size }} }
+      status: { phase: Pending }
