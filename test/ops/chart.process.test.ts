@@ -1,23 +1,22 @@
 /** Renders the Helm chart without a cluster. test/suites/pods installs it on a real one. */
-import { spawnSync, type SpawnSyncReturns } from 'node:child_process';
+import { cpSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { beforeEach, expect, test } from 'vitest';
 import { parse } from 'yaml';
 
-import { readPage, ROOT } from '../docs/pages.ts';
-import { findProgram } from '../support/installed.ts';
+import { readPage } from '../docs/pages.ts';
 import { eachTestNeeds, needs } from '../support/needs.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
-import { TOOLS } from './compose-services.ts';
+import { valuesOf } from './chart-manual.ts';
+import { CHART, HELM, helm, render, templateOf, variablesOf, type Container } from './chart-rendering.ts';
 import { check, MODELS, resourcesOf, type Resource } from './kubernetes-types.ts';
 
-const CHART = path.join(ROOT, 'ops/helm/kvorum');
-const HELM = findProgram('helm', TOOLS);
-beforeEach(eachTestNeeds({ name: 'program', obstacle: HELM === null ? 'helm is not installed' : null }));
+beforeEach(eachTestNeeds(HELM));
 
 /** The values of the manual, with all that is optional. */
 const FULL = {
-  ...(parse(/```yaml\n(.*?)```/su.exec(readPage('docs/operate/kubernetes.md'))![1]!) as object),
+  ...valuesOf('Installing'),
+  ...valuesOf('A private CA for S3'),
   existingSecret: 'own',
   replicas: 5,
   storage: { size: '20Gi', className: 'fast' },
@@ -29,33 +28,16 @@ const FULL = {
   podAnnotations: { note: 'true' },
   nodeSelector: { disk: 'ssd' },
   tolerations: [{ key: 'storage', operator: 'Exists' }],
+  service: { ipFamilies: ['IPv6', 'IPv4'], ipFamilyPolicy: 'PreferDualStack' },
+  podSecurityContext: { runAsUser: 1_000_680_000 },
+  containerSecurityContext: { readOnlyRootFilesystem: false },
+  affinity: { podAffinity: { requiredDuringSchedulingIgnoredDuringExecution: [{ topologyKey: 'site' }] } },
+  topologySpreadConstraints: [
+    { topologyKey: 'rack', maxSkew: 1, whenUnsatisfiable: 'DoNotSchedule', labelSelector: {} },
+  ],
+  priorityClassName: 'critical',
+  podLabels: { 'sidecar.istio.io/inject': 'false' },
 };
-
-/** `values`: an object, or the text of a file. An empty home folder has no kubeconfig. */
-function helm(args: readonly string[], values: object | string): SpawnSyncReturns<string> {
-  const input = typeof values === 'string' ? values : JSON.stringify(values);
-  const options = { input, encoding: 'utf8', env: { HOME: testDirectory() } } as const;
-  return spawnSync(HELM!, [...args, CHART, '--namespace=shop', '--values=-'], options);
-}
-
-function render(values: object | string, release = 'kvorum'): Resource[] {
-  const { stdout, stderr } = helm(['template', release], values);
-  expect(stderr).toBe('');
-  return resourcesOf(stdout);
-}
-
-interface Container {
-  readonly env: readonly { readonly name: string; readonly value?: string }[];
-}
-
-function templateOf(resources: readonly Resource[]): { spec: { containers: Container[] } } {
-  const set = resources.find(({ kind }) => kind === 'StatefulSet');
-  return (set as Resource & { spec: { template: ReturnType<typeof templateOf> } }).spec.template;
-}
-
-function variablesOf(resources: readonly Resource[]): Record<string, string | undefined> {
-  return Object.fromEntries(templateOf(resources).spec.containers[0]!.env.map(({ name, value }) => [name, value]));
-}
 
 test.for([{ existingSecret: 'own' }, FULL])('helm lint accepts the chart (%#)', (values) => {
   expect(helm(['lint', '--strict'], values)).toMatchObject({ status: 0, stderr: '' });
@@ -115,6 +97,69 @@ test('scaling restarts no pod, and a changed policy restarts all', () => {
   expect(templateOf(render({ ...FULL, initialPolicy: { enforce: false } }))).not.toEqual(templateOf(render(FULL)));
 });
 
+test('the values for pods are added to the settings of the chart', () => {
+  expect(templateOf(render(FULL))).toMatchObject({
+    metadata: { labels: { app: 'kvorum', ...FULL.podLabels } },
+    spec: {
+      priorityClassName: 'critical',
+      securityContext: { runAsUser: 1_000_680_000, fsGroup: 1000, runAsNonRoot: true },
+      affinity: { ...FULL.affinity, podAntiAffinity: expect.any(Object) as unknown },
+      topologySpreadConstraints: FULL.topologySpreadConstraints,
+      volumes: expect.arrayContaining([{ name: 's3-ca', configMap: { name: 's3-ca' } }]) as unknown,
+      containers: [
+        {
+          securityContext: { readOnlyRootFilesystem: false, allowPrivilegeEscalation: false },
+          volumeMounts: expect.arrayContaining([{ name: 's3-ca', mountPath: '/s3-ca', readOnly: true }]) as unknown,
+        },
+      ],
+    },
+  });
+});
+
+test('with the values for OpenShift, a pod names no user and no group', () => {
+  expect(templateOf(render({ existingSecret: 'own', ...valuesOf('OpenShift') }))).toHaveProperty(
+    'spec.securityContext',
+    {
+      runAsNonRoot: true,
+      fsGroupChangePolicy: 'OnRootMismatch',
+      seccompProfile: { type: 'RuntimeDefault' },
+    },
+  );
+});
+
+test('with --reuse-values, which keeps the values.yaml of 0.8.0, the chart renders the same objects', () => {
+  const released = `image replicas updateStrategy storage resources existingSecret tls initialPolicy backup env
+    maintenance serviceMonitor prometheusRule networkPolicy serviceAccountName podAnnotations nodeSelector tolerations`;
+  const defaults = parse(readPage('ops/helm/kvorum/values.yaml')) as Record<string, unknown>;
+  const reused = Object.fromEntries(released.split(/\s+/u).map((name) => [name, defaults[name]]));
+  const chart = testDirectory();
+  cpSync(CHART, chart, { recursive: true });
+  writeFileSync(path.join(chart, 'values.yaml'), JSON.stringify(reused));
+  for (const values of [{ existingSecret: 'own' }, { existingSecret: 'own', ...valuesOf('OpenShift') }]) {
+    expect(render(values, 'kvorum', chart)).toEqual(render(values));
+  }
+});
+
+test('both Services declare their address families, and the TLS port as HTTPS', () => {
+  const resources = render(FULL);
+  const https = { name: 'http', port: 7143, appProtocol: 'https' };
+  expect(resources.filter(({ kind }) => kind === 'Service')).toMatchObject([
+    { spec: { ...FULL.service, ports: [https, { name: 'peers', appProtocol: 'tcp' }] } },
+    { spec: { ...FULL.service, ports: [https] } },
+  ]);
+  expect(variablesOf(resources)).toMatchObject({ KVORUM_LISTEN: '[::]:7201', KVORUM_HTTPS: '[::]:7143' });
+});
+
+test('fields that Argo CD compares as a whole have the defaults of the API server', () => {
+  const resources = render(FULL);
+  const claim = { apiVersion: 'v1', kind: 'PersistentVolumeClaim', spec: { volumeMode: 'Filesystem' } };
+  expect(resources.filter(({ kind }) => kind === 'NetworkPolicy' || kind === 'StatefulSet')).toMatchObject([
+    { spec: { ingress: [{ ports: [{ protocol: 'TCP' }, { protocol: 'TCP' }] }] } },
+    { spec: { volumeClaimTemplates: [{ ...claim, status: { phase: 'Pending' } }] } },
+  ]);
+  expect(JSON.stringify(resources)).not.toMatch(/"fieldRef":\{(?!"apiVersion":"v1")/u);
+});
+
 test('Prometheus scrapes all pods over TLS, as the job that the alerts need', () => {
   expect(render(FULL).find(({ kind }) => kind === 'ServiceMonitor')).toMatchObject({
     metadata: { labels: { release: 'monitoring' } },
@@ -148,6 +193,9 @@ test.for([
   [{ env: { KVORUM_DATA_DIR: '/tmp' } }, /cannot set env.KVORUM_DATA_DIR/u],
   [{ env: { KVORUM_TLS_CLIENT_CA: '/tls/ca.crt' } }, /probes of Kubernetes have no client certificate/u],
   [{ networkPolicy: { clients: [{}] } }, /networkPolicy.clients/u],
+  [{ podLabels: { app: 'other' } }, /cannot set podLabels.app/u],
+  [{ podSecurityContext: { enabled: false } }, /podSecurityContext.enabled/u],
+  [{ service: { ipFamilies: ['ipv6'] } }, /service.ipFamilies/u],
 ] as const)('the values %j are refused', ([values, message]) => {
   expect(helm(['template', 'kvorum'], { existingSecret: 'own', ...values })).toMatchObject({
     status: 1,
