@@ -51,17 +51,22 @@ function send(target: string, options: https.RequestOptions, body: string): Prom
 
 async function writeKeys(): Promise<void> {
   const { connect } = (await import(CLIENT)) as typeof library;
-  const token = readFileSync(process.env['KVORUM_HTTP_TOKEN_FILE']!, 'utf8').trim();
+  const token = (): string => readFileSync(process.env['KVORUM_HTTP_TOKEN_FILE']!, 'utf8').trim();
   const ca = readFileSync(process.env['KVORUM_CA_FILE']!, 'utf8');
   const clients = {
     service: connect(url, { token, ca }),
     headless: connect(headlessUrl, { token, ca }),
     discovery: connect(url, { token, ca, discover: true }),
   };
-  const options = { method: 'PUT', agent: false, ca, headers: { authorization: `Bearer ${token}` } };
+  const options = (): https.RequestOptions => ({
+    method: 'PUT',
+    agent: false,
+    ca,
+    headers: { authorization: `Bearer ${token()}` },
+  });
   await Promise.all([
     ...Object.entries(clients).map(([name, client]) => repeat(name, 'load/', (key) => client.put(key, key))),
-    repeat('curl', 'load/', (key) => send(`${url}/v1/kv/${key}`, options, key)),
+    repeat('curl', 'load/', (key) => send(`${url}/v1/kv/${key}`, options(), key)),
   ]);
 }
 

@@ -3,91 +3,22 @@ import assert from 'node:assert/strict';
 import path from 'node:path';
 
 import { readPage, ROOT } from '../../docs/pages.ts';
+import { blocksOf } from '../../ops/chart-manual.ts';
 import { Authority } from '../operations/authority.ts';
 import type { Drill } from './drill.ts';
-import { PATIENCE_S, type Namespace } from './namespace.ts';
 import { longestPauseMs, PodLoad } from './pod-load.ts';
-import { secret, startS3 } from './resources.ts';
+import { CHART, imageValues, Release, WAIT } from './release.ts';
+import { awaitReady, pod, secret, startS3 } from './resources.ts';
+import { assertStoredAsRendered } from './stored-objects.ts';
 
-const CHART = path.join(ROOT, 'ops/helm/kvorum');
-const WAIT = ['--wait', `--timeout=${PATIENCE_S}s`];
-
-/** Returns the values for the name of an image, which may have a port or a digest. */
-function imageValues(image: string): { repository: string; tag: string } {
-  const [, repository = '', tag = ''] = /^((?:[^@]*\/)?[^:@]+):?(.*)$/u.exec(image)!;
-  return { repository, tag: tag === '' || tag.startsWith('@') ? `latest${tag}` : tag };
-}
-
-/** Release runs the commands of an operator on the release `kvorum`. */
-class Release {
-  readonly namespace: Namespace;
-
-  constructor(namespace: Namespace) {
-    this.namespace = namespace;
-  }
-
-  kvorum(args: string): Promise<string> {
-    return this.namespace.shell('kvorum-0', `kvorum ${args}`);
-  }
-
-  /** Changes some values, and does not wait. */
-  async change(values: object): Promise<void> {
-    await this.namespace.helm(['upgrade', 'kvorum', CHART, '--reuse-values', '--values=-'], JSON.stringify(values));
-  }
-
-  async upgrade(values: object, members = 3): Promise<void> {
-    await this.change(values);
-    await this.awaitMembers(members);
-  }
-
-  /** Waits until all pods are current and ready, and exactly these pods vote. */
-  async awaitMembers(count: number): Promise<void> {
-    await this.namespace.kubectl('rollout', 'status', 'statefulset/kvorum', `--timeout=${PATIENCE_S}s`);
-    await this.namespace.eventually(`${count} voters`, async () => {
-      const pods = await this.namespace.pods('kvorum');
-      assert.equal(pods.length, count);
-      assert.ok(pods.every(({ status }) => status.containerStatuses?.[0]?.ready));
-      const { members } = JSON.parse(await this.kvorum('status -o json')) as {
-        members: { name: string; role: string; health: string }[];
-      };
-      assert.deepEqual(
-        members.flatMap(({ name, role, health }) => (role === 'voter' ? [`${name} ${health}`] : [])).toSorted(),
-        pods.map(({ metadata }) => `${metadata.name} alive`),
-      );
-    });
-  }
-
-  async assertHealthy(): Promise<void> {
-    // For up to 30 s after a restart, DNS may have the former address of a pod.
-    await this.namespace.eventually('doctor finds nothing', async () => {
-      assert.doesNotMatch(await this.kvorum('doctor'), /^(?:warn|fail)/imu);
-      assert.doesNotMatch(await this.kvorum('status'), /unreachable/u);
-    });
-  }
-
-  async uids(): Promise<string[]> {
-    return (await this.namespace.pods('kvorum')).map(({ metadata }) => metadata.uid);
-  }
-
-  storedSecret(): Promise<string> {
-    return this.namespace.kubectl('get', 'secret', 'kvorum', '--output=jsonpath={.data}');
-  }
-
-  /** Returns the number of keys, all of which the cluster must have. */
-  async assertStored(keys: readonly string[]): Promise<number> {
-    const stored = new Set((await this.kvorum('ls load/ --all --limit 1000 --keys-only')).split('\n'));
-    assert.ok(keys.length > 0);
-    assert.deepEqual(
-      keys.filter((key) => !stored.has(key)),
-      [],
-      'acknowledged writes are lost',
-    );
-    return keys.length;
-  }
-}
-
-async function acknowledgedKeys(load: PodLoad): Promise<string[]> {
-  return (await load.calls()).flatMap(({ key, error }) => (error === null ? [key] : []));
+/** Copies the chart of the last release out of its image, and returns its folder. */
+async function copyPreviousChart(drill: Drill, { namespace }: Release): Promise<string> {
+  const folder = path.join(drill.directory, 'previous-chart');
+  await namespace.apply(pod('previous', { image: drill.previousImage, command: ['sleep', 'infinity'] }, {}));
+  await awaitReady(namespace, 'previous');
+  await namespace.kubectl('cp', 'previous:/opt/kvorum/ops/helm/kvorum', folder);
+  await namespace.kubectl('delete', 'pod/previous');
+  return folder;
 }
 
 async function install(drill: Drill, release: Release): Promise<PodLoad> {
@@ -112,7 +43,8 @@ async function install(drill: Drill, release: Release): Promise<PodLoad> {
     // Five members and their callers must fit on a small machine.
     resources: { requests: { cpu: '100m' } },
   };
-  await namespace.helm(['install', 'kvorum', CHART, '--values=-', ...WAIT], JSON.stringify(values));
+  const chart = await copyPreviousChart(drill, release);
+  await namespace.helm(['install', 'kvorum', chart, '--values=-', ...WAIT], JSON.stringify(values));
   await release.awaitMembers(3);
 
   const files = { token: await release.kvorum('access token orders'), 'ca.crt': authority.certificate };
@@ -135,29 +67,19 @@ async function rollBackWrongImage(drill: Drill, release: Release): Promise<void>
   assert.deepEqual((await release.uids()).slice(0, 2), before.slice(0, 2), 'the update went past the broken pod');
 }
 
-/** Returns the blocks of the manual that restore a backup. */
-function restoreScripts(): string[] {
-  const [, section = ''] = readPage('docs/operate/kubernetes.md').split('## Restore and recovery\n');
-  return section.match(/(?<=```bash\n).*?(?=```)/gsu)!.slice(0, 3);
-}
-
 async function restore(release: Release, load: PodLoad): Promise<string> {
-  const before = await acknowledgedKeys(load);
-  const [, revision] = /"revision":\s*(\d+)/u.exec(await release.kvorum('status -o json'))!;
-  await release.namespace.eventually('a scheduled backup with these writes', async () => {
-    const newest = await release.kvorum('snapshot verify "$KVORUM_BACKUP_TO" -o json');
-    assert.ok((JSON.parse(newest) as { revision: number }).revision >= Number(revision), newest);
-  });
-  const [stop = '', replace = '', start = ''] = restoreScripts();
+  const before = await load.acknowledgedKeys();
+  await release.awaitBackup();
+  const [stop = '', replace = '', start = ''] = blocksOf('Restore and recovery', 'bash');
   await assert.rejects(release.namespace.bash(replace, path.join(ROOT, 'ops/helm')), /a node runs here\n$/u);
   let untilStop: readonly string[] = [];
   const experience = await load.during(async () => {
     await release.namespace.bash(`${stop}${replace}`, path.join(ROOT, 'ops/helm'));
-    untilStop = await acknowledgedKeys(load);
+    untilStop = await load.acknowledgedKeys();
     await release.namespace.bash(start, path.join(ROOT, 'ops/helm'));
-    await release.awaitMembers(3);
+    await release.awaitRestoredMembers();
   });
-  const after = (await acknowledgedKeys(load)).slice(untilStop.length);
+  const after = (await load.acknowledgedKeys()).slice(untilStop.length);
   await release.assertStored([...before, ...after]);
   const outage = `the callers waited ${Math.round(longestPauseMs(experience) / 1000)} s`;
   return `all ${before.length} writes before the backup and ${after.length} after the restore are stored; ${outage}`;
@@ -174,10 +96,25 @@ export async function drillChart(drill: Drill): Promise<void> {
   const orderly = (title: string, run: () => Promise<unknown>): Promise<void> =>
     drill.step(title, () => load.undisturbed(run));
 
-  await orderly('upgrade to the new image', () => release.upgrade({ image: imageValues(drill.image) }));
+  await orderly('upgrade the chart and the image with --reuse-values', () =>
+    release.upgrade({ image: imageValues(drill.image) }),
+  );
   await orderly('finish the upgrade; doctor and status are clean', async () => {
     await release.kvorum('upgrade --finish');
     await release.assertHealthy();
+  });
+  await orderly('the same values over the new defaults restart no pod', async () => {
+    const before = await release.uids();
+    const upgrade = ['upgrade', 'kvorum', CHART, '--reset-then-reuse-values'];
+    await namespace.helm([...upgrade, '--dry-run=server']);
+    await namespace.helm([...upgrade, ...WAIT]);
+    await release.awaitMembers(3);
+    assert.deepEqual(await release.uids(), before);
+  });
+  await drill.step('the API server stores the chart and the plain manifest as they are', async () => {
+    await assertStoredAsRendered(namespace, await namespace.helm(['get', 'manifest', 'kvorum']), ['get']);
+    const plain = readPage('ops/kubernetes/kvorum.yaml');
+    await assertStoredAsRendered(await drill.newNamespace(), plain, ['create', '--dry-run=server']);
   });
   await orderly('change an option', () => release.upgrade({ env: { KVORUM_QUOTA: '1GiB' } }));
   await orderly('roll back a wrong image', () => rollBackWrongImage(drill, release));
@@ -200,9 +137,15 @@ export async function drillChart(drill: Drill): Promise<void> {
   });
   await drill.step('no acknowledged write is lost', async () => {
     await release.assertHealthy();
-    return `${await release.assertStored(await acknowledgedKeys(load))} writes`;
+    return `${await release.assertStored(await load.acknowledgedKeys())} writes`;
   });
   await drill.step('restore the newest backup', () => restore(release, load));
+  await drill.step('after kubectl scale, an upgrade needs --force-conflicts', async () => {
+    await namespace.kubectl('scale', 'statefulset/kvorum', '--replicas=0');
+    await assert.rejects(release.change({}), /conflict.*replicas/su);
+    await namespace.helm(['upgrade', 'kvorum', CHART, '--reuse-values', '--force-conflicts']);
+    assert.equal(await namespace.kubectl('get', 'statefulset/kvorum', '--output=jsonpath={.spec.replicas}'), '3');
+  });
   await drill.step('the generated secret never changes', async () => {
     assert.equal(await release.storedSecret(), generated);
     await namespace.helm(['uninstall', 'kvorum']);

@@ -46,19 +46,24 @@ export class Namespace {
     return this.#run('kubectl', args, '', this.#signal);
   }
 
+  /** Runs kubectl on the objects of a manifest. */
+  kubectlOn(manifest: string, ...args: readonly string[]): Promise<string> {
+    return this.#run('kubectl', [...args, '--filename=-'], manifest, this.#signal);
+  }
+
   helm(args: readonly string[], input = ''): Promise<string> {
     return this.#run('helm', args, input, this.#signal);
   }
 
   async apply(...items: readonly object[]): Promise<void> {
     const list = JSON.stringify({ apiVersion: 'v1', kind: 'List', items });
-    await this.#run('kubectl', ['apply', '--validate=strict', '--filename=-'], list, this.#signal);
+    await this.kubectlOn(list, 'apply', '--validate=strict');
   }
 
   /** Runs a script of the manual on this machine. Its kubectl and helm use this namespace. */
   bash(script: string, directory: string): Promise<string> {
     const tools = ['kubectl', 'helm'].map((tool) => `${tool}() { command ${tool} "\${access[@]}" "$@"; }`);
-    const lines = ['set -euo pipefail; cd "$0"; access=("$@")', ...tools, script].join('\n');
+    const lines = ['set -euo pipefail; cd "$0"; access=("$@")', `NAMESPACE=${this.name}`, ...tools, script].join('\n');
     return this.#execute('bash', ['-c', lines, directory, ...this.#access], '', this.#signal);
   }
 

@@ -64,6 +64,22 @@ export class PodLoad {
     return lines.map((line) => JSON.parse(line) as Call);
   }
 
+  async acknowledgedKeys(): Promise<string[]> {
+    return (await this.calls()).flatMap(({ key, error }) => (error === null ? [key] : []));
+  }
+
+  /** Gives the running callers another token. */
+  async renewToken(token: string): Promise<void> {
+    await this.#namespace.kubectl('patch', 'secret/load', '--patch', JSON.stringify({ stringData: { token } }));
+    await this.#namespace.eventually('the callers have the new token', async () => {
+      assert.equal(await this.#namespace.shell('load', 'cat /load/token'), token);
+    });
+  }
+
+  async stop(): Promise<void> {
+    await this.#namespace.kubectl('delete', 'pod/load');
+  }
+
   /** Runs a step, and waits until all callers write again. */
   async during(step: () => Promise<unknown>): Promise<Experience> {
     const before = await this.calls();

@@ -2,7 +2,7 @@
  * Drills the chart, examples/peers and the Compose file on real pods. Exits with 1 if a step fails.
  *
  *     node test/suites/pods/pods.ts --kubeconfig FILE --image IMAGE --previous-image IMAGE \
- *       --s3-image IMAGE [chart] [peers] [compose]
+ *       --s3-image IMAGE [chart] [secrets] [peers] [compose]
  *
  * The drills use the current context of FILE, and no other kubeconfig. They create namespaces named
  * kvorum-drill-*, and delete them afterwards. The cluster needs a default storage class. The images
@@ -21,10 +21,12 @@ import type { Drill } from './drill.ts';
 import { Namespace } from './namespace.ts';
 import { drillPeers } from './peers-drill.ts';
 import { Disturbance } from './pod-load.ts';
+import { drillSecrets } from './secrets-drill.ts';
 
 const DRILLS = new Map([
   ['compose', drillCompose],
   ['chart', drillChart],
+  ['secrets', drillSecrets],
   ['peers', drillPeers],
 ]);
 

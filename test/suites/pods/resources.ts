@@ -46,12 +46,20 @@ export async function awaitReady(namespace: Namespace, ...pods: readonly string[
   await namespace.kubectl('wait', '--for=condition=Ready', `--timeout=${PATIENCE_S}s`, 'pod', ...pods);
 }
 
+/** Runs MinIO, and starts it again with the password that `changeS3Key` has written. */
+const RUN_MINIO = `mkdir /data/backups
+while true; do
+  minio server /data --certs-dir /tmp & echo $! > /tmp/pid
+  wait
+  MINIO_ROOT_PASSWORD=$(cat /tmp/password)
+done`;
+
 /** Starts MinIO with the bucket `backups`, and returns the variables with which a node uses it. */
 export async function startS3(namespace: Namespace, image: string): Promise<Record<string, string>> {
   const password = randomBytes(16).toString('hex');
   const container = {
     image,
-    command: ['sh', '-ec', 'mkdir /data/backups; exec minio server /data --certs-dir /tmp'],
+    command: ['sh', '-ec', RUN_MINIO],
     env: [
       { name: 'MINIO_ROOT_USER', value: 'drill' },
       { name: 'MINIO_ROOT_PASSWORD', value: password },
@@ -64,9 +72,16 @@ export async function startS3(namespace: Namespace, image: string): Promise<Reco
   await namespace.apply(pod('s3', container, volumes), service('s3', { ports: [{ port: 9000 }] }));
   await awaitReady(namespace, 's3');
   return {
-    AWS_ENDPOINT_URL: 'http://s3:9000',
+    AWS_ENDPOINT_URL: `http://s3.${namespace.name}.svc:9000`,
     AWS_ACCESS_KEY_ID: 'drill',
     AWS_SECRET_ACCESS_KEY: password,
     AWS_EC2_METADATA_DISABLED: 'true',
   };
+}
+
+/** Revokes the secret access key of MinIO, and returns the new key. */
+export async function changeS3Key(namespace: Namespace): Promise<string> {
+  const password = randomBytes(16).toString('hex');
+  await namespace.shell('s3', `echo ${password} > /tmp/password; kill -KILL "$(cat /tmp/pid)"`);
+  return password;
 }
