@@ -141,7 +141,7 @@ export async function drillChart(drill: Drill): Promise<void> {
   });
   await drill.step('restore the newest backup', () => restore(release, load));
   await drill.step('after kubectl scale, an upgrade needs --force-conflicts', async () => {
-    await namespace.kubectl('scale', 'statefulset/kvorum', '--replicas=0');
+    await namespace.kubectl('scale', 'statefulset/kvorum', '--replicas=5');
     await assert.rejects(release.change({}), /conflict.*replicas/su);
     await namespace.helm(['upgrade', 'kvorum', CHART, '--reuse-values', '--force-conflicts']);
     assert.equal(await namespace.kubectl('get', 'statefulset/kvorum', '--output=jsonpath={.spec.replicas}'), '3');
