@@ -59,9 +59,13 @@ afterEach(async ({ task }) => {
   rmSync(directory, { recursive: true });
 });
 
-/** Puts the ports of this test in place of the names of the pods, and of their own addresses. */
+/**
+ * Puts the ports of this test in place of the names of the pods, and of their own addresses. Drops
+ * the name of the headless Service, for which a new cluster would wait because it does not resolve.
+ */
 function local(value: string, pod: number): string {
   return value
+    .replace(',kvorum:7201', '')
     .replaceAll('$(KVORUM_NAME)', `kvorum-${pod}`)
     .replaceAll(/(?:kvorum-(\d)\.kvorum|0\.0\.0\.0):(7\d)01/g, (_, other: string | undefined, kind: string) => {
       const port = ports[Number(other ?? pod) + (kind === '71' ? 0 : PODS)];
