@@ -39,4 +39,4 @@ spec:
     - name: data
       persistentVolumeClaim: { claimName: data-kvorum-0 }
     - name: secrets
-      secret: { secretName: kvorum, defaultMode: 0440 }
+      secret: { secretName: kvorum, defaultMode: 0440, optional: true }
