@@ -47,7 +47,7 @@ const CONTENDED_MS = 2000;
 const MAX_CONTENDED = 1000;
 /** Longest wait for a call that has lost, which may go on losing against other clients. */
 const MAX_WAIT_FOR_LOSER_MS = 1000;
-/** Time after a failed protection in which a name gets no early protection: the default timeout. */
+/** Time after a failed protection in which it is not repeated for a name: the default timeout. */
 const FUTILE_MS = 10_000;
 /** The last protection of a call covers this many attempts, and at least this share of its time. */
 const LAST_ATTEMPTS = 4;
@@ -108,6 +108,8 @@ export class Transactor {
   readonly #contended = new Map<string, number>();
   /** Likewise, those for which a call has lost although the writers of this client waited. */
   readonly #futile = new Map<string, number>();
+  /** Likewise, those for which a call has timed out although a writer waited until then. */
+  readonly #hopeless = new Map<string, number>();
   /** Snapshot of the first attempts that begin now. */
   #snapshot: Snapshot | null = null;
   #count = 0;
@@ -232,6 +234,7 @@ export class Transactor {
       .find(
         (group) =>
           !group.loser!.isAnswered &&
+          !this.#isNoted(this.#hopeless, group.loser!) &&
           neededMs(group.loser!) <= this.#spareMs(call) &&
           !this.#blockersOf(call).includes(group),
       );
@@ -243,20 +246,32 @@ export class Transactor {
     return new Promise((resolve) => {
       const cancel = this.#environment.after(this.#spareMs(call), resolve);
       const end = (): void => (cancel(), resolve());
-      if (this.#isEnding(loser!)) loser!.result.then(end, end);
+      const onFailure = (error: unknown): void => {
+        if (KvorumError.is(error, 'ERR_TIMEOUT')) this.#noteLoser(this.#hopeless, loser);
+        end();
+      };
+      if (this.#isEnding(loser!)) loser!.result.then(end, onFailure);
       else onEnd.push(end);
     });
   }
 
   /**
-   * A call is protected after its first conflicts, and again before its timeout. If the first
+   * A call is protected after its first conflicts, and again before its timeout. If either
    * protection fails, other clients cause the conflicts. Later calls for that name then go without
    * it, because the futile waits would add up for a writer in a loop.
    */
   #isProtected(call: Call): boolean {
+    return this.#isEnding(call) || (call.conflicts < CONFLICTS_IN_A_ROW && !this.#isNoted(this.#futile, call));
+  }
+
+  #noteLoser(names: Map<string, number>, loser: Call | null): void {
+    const name = loser?.contended ?? loser?.footprint.prefixes[0];
+    if (name !== undefined) this.#note(names, name, FUTILE_MS);
+  }
+
+  #isNoted(names: ReadonlyMap<string, number>, call: Call): boolean {
     const now = this.#environment.now();
-    const futile = { has: (name: string): boolean => now < (this.#futile.get(name) ?? now) };
-    return this.#isEnding(call) || (call.conflicts < CONFLICTS_IN_A_ROW && changedName(call, futile) === undefined);
+    return names.size > 0 && changedName(call, { has: (name) => now < (names.get(name) ?? now) }) !== undefined;
   }
 
   #isEnding({ attemptMs, deadline, timeoutMs }: Call): boolean {
@@ -414,8 +429,7 @@ export class Transactor {
         this.#claim(group, call);
         putBack(call);
       }
-      const name = group.loser?.contended ?? group.loser?.footprint.prefixes[0];
-      if (conflicts === CONFLICTS_IN_A_ROW && name !== undefined) this.#note(this.#futile, name, FUTILE_MS);
+      if (conflicts === CONFLICTS_IN_A_ROW) this.#noteLoser(this.#futile, group.loser);
       if (conflicts % CONFLICTS_IN_A_ROW !== 0 || splitOffLosers(group, conflict)) return snapshot;
       await this.#backOff(sentAt);
     } catch (error) {

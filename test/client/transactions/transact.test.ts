@@ -542,19 +542,27 @@ describe('shared commits', () => {
     expect(new Set(results)).toEqual(new Set([undefined]));
   });
 
-  test('a sequence of writers waits only for the first of several lists that lose against another client', async () => {
-    let waits = 0;
-    const importing = async (): Promise<void> => {
-      for (const end = cluster.now + 3000; cluster.now < end; await sleep(20)) {
-        const began = cluster.now;
-        await client.transact((tx) => tx.put('inbox/own', 1));
-        if (cluster.now - began > 50) waits++;
-      }
-    };
-    const jobs = times(5, (at) => sleep(500 * at).then(() => client.transact(total(100))));
-    expect(new Set(await all(importing(), changeFor(3000, 'inbox/other'), ...jobs))).toEqual(new Set([undefined]));
-    expect(waits).toBe(1);
-  });
+  test.each([
+    [10_000, undefined, 1],
+    [600, 'ERR_TIMEOUT', 2],
+  ])(
+    'a sequence of writers waits only for the first of several lists with a timeout of %i ms that lose',
+    async (timeout, result, expected) => {
+      let waits = 0;
+      const importing = async (): Promise<void> => {
+        for (const end = cluster.now + 3000; cluster.now < end; await sleep(20)) {
+          const began = cluster.now;
+          await client.transact((tx) => tx.put('inbox/own', 1));
+          if (cluster.now - began > 50) waits++;
+        }
+      };
+      const jobs = times(5, (at) => sleep(500 * at).then(() => client.transact(total(100), { timeout })));
+      expect(new Set(await all(importing(), changeFor(3000, 'inbox/other'), ...jobs))).toEqual(
+        new Set([undefined, result]),
+      );
+      expect(waits).toBe(expected);
+    },
+  );
 
   test('a list wins against writers that were queued before it lost', async () => {
     cluster.nodes[0]!.clientDelayMs = () => 5;

@@ -459,7 +459,7 @@ export const transactions = inArea('transactions', [
     name: 'loser-is-protected-without-need',
     file: TRANSACTOR,
     about: 'After a protection has failed, later calls for that name do not delay the writers.',
-    find: 'this.#note(this.#futile, name, FUTILE_MS);',
+    find: 'this.#noteLoser(this.#futile, group.loser);',
     replace: ';',
   },
   {
