@@ -60,6 +60,18 @@ test.each([0, 5000, 40_000])(
   },
 );
 
+test('with `voters`, a restored member survives the early crash of the only other member', async () => {
+  const cluster = await afterDisaster(1, ['n1']);
+  for (const node of cluster.nodes) node.options = { ...node.options, voters: 5 };
+  start(cluster, 'n1', 'n2');
+  await cluster.until(
+    () => running(cluster).filter(({ node }) => node.readiness().ready).length === 2,
+    'both are ready',
+  );
+  cluster.node('n2').crash();
+  await expect(cluster.run(cluster.node('n1').call((node) => node.put('later', 'yes')))).resolves.toBeDefined();
+});
+
 test.each([1, 2, 3, 4, 5, 6, 7, 8])('of several restored members, only one ever serves (seed %i)', async (seed) => {
   const restored = NAMES.filter((_, at) => at !== seed % 4);
   const cluster = await afterDisaster(seed, restored);

@@ -133,7 +133,8 @@ function chooseVoters(members: Members, { wanted, isNew }: Goal, isLost: (member
   );
   const mayShrink = voters.some(leavesForGood);
   // After a restore, ready members without a vote would let a rollout stop the only voter.
-  const isAlone = voters.length === 1 && voters[0]!.options?.expectsVoters !== true;
+  // A single newcomer still waits, since the crash of a second voter would end the majority.
+  const isAlone = voters.length === 1 && (voters[0]!.options?.expectsVoters !== true || candidates.length < 2);
   const sole = mayShrink || isAlone ? soleVoterOf(next, isNew) : null;
   if (sole !== null) return next.filter((one) => one === sole || one.isLeader);
   fill(MIN_VOTERS, candidates);
