@@ -258,6 +258,7 @@ test('a run that a cancel of its loop has dropped is not found after a restart o
   await app.run((shop) => shop.restart(checkouts, 'ann'));
   await add('2', 'slow');
   expect([await find('dropped'), await find('refused')]).toEqual([null, null]);
+  for (let i = 0; i < 110; i++) await add(`order-${i}`);
   await add('dropped', 'slow');
   expect(await find('dropped')).toMatchObject({ state: 'waiting', input: 'slow' });
 });

@@ -68,7 +68,7 @@ export async function readMarkers(
 /**
  * Whether a loop may still start the run with this id. Otherwise its marker is obsolete: the loop
  * was cancelled or has run out of work, or it ignores the id as a repetition. `cell`: of the loop.
- * `input`: that of the marker. A dropped id may have been added again with another input.
+ * `input`: that of one of several markers. The whole queue is then read, to tell which is obsolete.
  */
 export async function mayStart(
   { client, keys }: ServiceCell,
@@ -77,7 +77,13 @@ export async function mayStart(
   input?: unknown,
 ): Promise<boolean> {
   const key = keys.run(loop.flow, loop.id);
-  const { entries, nextCursor } = await client.list({ prefix: key, limit: LOOP_KEYS });
+  let { entries, nextCursor } = await client.list({ prefix: key, limit: LOOP_KEYS });
+  if (input !== undefined) {
+    while (nextCursor !== null) {
+      const page = await client.list({ prefix: key, limit: PAGE, cursor: nextCursor });
+      [entries, nextCursor] = [entries.concat(page.entries), page.nextCursor];
+    }
+  }
   const [first] = entries;
   if (first === undefined) return false;
   // A cancel of the loop has dropped the run, unless a message or the current round names it.

@@ -94,7 +94,9 @@ async function queuedRecord(clientOf: ClientOf, run: ServiceRun): Promise<RunRec
   const markers = await readMarkers({ client: await clientOf(run.id), keys }, run);
   if (markers.some(({ isCancelled }) => isCancelled)) return null;
   for (const { loop, input } of markers) {
-    if (!(await mayStart({ client: await clientOf(loop.id), keys }, loop, run.id, input))) continue;
+    // A dropped id may have been added again with another input.
+    const compared = markers.length > 1 ? input : undefined;
+    if (!(await mayStart({ client: await clientOf(loop.id), keys }, loop, run.id, compared))) continue;
     return {
       // If the id is a repetition, these two fields make the run end as kit_runs has recorded it.
       run: childRunId(joined(loop.flow, loop.id), run.id),
