@@ -454,8 +454,8 @@ export class Journal {
   }
 
   /**
-   * Forgets `isAwaited` if the run has moved since it was last written. An older release has done
-   * that, perhaps with code that lacks the wait.
+   * Forgets `isAwaited` and `waitsForReplay` if the run has moved since they were last written. An
+   * older release has done that, perhaps with code that lacks the call.
    */
   checkAwaited(): void {
     for (const name of this.#awaited ?? []) {
@@ -467,7 +467,7 @@ export class Journal {
     }
   }
 
-  /** Names of the open waits with `isAwaited`. */
+  /** Names of the open calls with `isAwaited` or `waitsForReplay`. */
   get awaited(): readonly string[] {
     return this.#awaited === null ? [] : [...this.#awaited];
   }
@@ -484,8 +484,8 @@ export class Journal {
     return [...this.#unwritten].toSorted(([a], [b]) => Number(first.has(b)) - Number(first.has(a)));
   }
 
-  #noteAwaited(name: string, { isAwaited }: JournalEntry): void {
-    if (isAwaited === true) (this.#awaited ??= new Set()).add(name);
+  #noteAwaited(name: string, { isAwaited, waitsForReplay }: JournalEntry): void {
+    if (isAwaited === true || waitsForReplay === true) (this.#awaited ??= new Set()).add(name);
     else this.#awaited?.delete(name);
   }
 

@@ -12,13 +12,12 @@ export class OpenAddedCalls {
   readonly #journal: Journal;
   readonly #replay: Replay;
   /** Calls whose entries have to be updated when the replay is complete. */
-  readonly #pending: string[] = [];
+  readonly #pending: string[];
 
   constructor(journal: Journal, replay: Replay) {
     this.#journal = journal;
     this.#replay = replay;
-    for (const [name, { isAwaited, waitsForReplay }] of journal.entries)
-      if (isAwaited === true || waitsForReplay === true) this.#pending.push(name);
+    this.#pending = [...journal.awaited];
   }
 
   /** A call of the function has begun, and has its entry. */

@@ -304,3 +304,59 @@ test('a rollback that passes an added wait just before a handoff does not hold t
   await send('packed');
   expect(bank.bookingsOf('1')).toEqual(['ship']);
 });
+
+test('an open added veto still ends while a new added step blocks the replay', async () => {
+  const work: FlowCode['work'] = async ({ run, step, isFirstVersion }) => {
+    const order = { isVetoed: false };
+    void run.waitFor('veto', { added: 'run' }).then(() => (order.isVetoed = true));
+    if (!isFirstVersion) await step('check', { added: 'run', ms: 3000 });
+    if (!isFirstVersion && !order.isVetoed) await step('pay', { added: 'run' });
+    await run.waitFor('packed');
+  };
+  await deploy(work);
+  await deploy(work);
+  await send('veto');
+  expect(bank.bookingsOf('1')).toEqual(['check']);
+});
+
+test('after a rollback that removes an open added wait, a deadline still beats a slower step', async () => {
+  const work: FlowCode['work'] = async ({ run, step, isFirstVersion }) => {
+    if (isFirstVersion) await run.waitFor('approval', { added: 'skip' });
+    const winner = await Promise.race([step('quote', { ms: 800 }), run.sleep(500, { name: 'deadline' })]);
+    await step(winner === 'quote' ? 'pay' : 'expire');
+  };
+  await deploy(work);
+  await deploy(work);
+  await send('wake');
+  expect(bank.bookingsOf('1')).toEqual(['quote', 'expire']);
+});
+
+test.each([false, 'exact'] as const)(
+  'a cancel lets no open wait win a race that it has lost (strict: %s)',
+  async (strict) => {
+    const work: FlowCode['work'] = async ({ run, step, isFirstVersion }) => {
+      const quote = step('quote').then(() => (isFirstVersion ? null : step('audit', { added: 'skip' })));
+      const winner = await Promise.race([run.waitFor('approval', { added: 'skip' }), quote.then(() => 'quote')]);
+      await step(winner === 'quote' ? 'charge' : 'give', { undo: true });
+      await run.waitFor('packed');
+    };
+    await deploy(work, { strict });
+    await deploy(work, { strict });
+    await app!.run(({ orders, flows }) => orders.cancel(flows['checkout']!, '1'));
+    await cluster.advance('25s');
+    expect(bank.bookingsOf('1')).toEqual(['quote', 'charge', 'undo charge']);
+  },
+);
+
+test('a cancel of an exact run passes an added wait that has moved before a finished step', async () => {
+  const work: FlowCode['work'] = async ({ run, step, isFirstVersion }) => {
+    const approval = run.waitFor('approval', { added: 'run' });
+    if (!isFirstVersion) await approval;
+    await Promise.all([approval, step('charge', { undo: true })]);
+  };
+  await deploy(work, { strict: 'exact' });
+  await deploy(work, { strict: 'exact' });
+  await app!.run(({ orders, flows }) => orders.cancel(flows['checkout']!, '1'));
+  await cluster.advance('25s');
+  expect(bank.bookingsOf('1')).toEqual(['charge', 'undo charge']);
+});

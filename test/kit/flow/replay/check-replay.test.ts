@@ -20,11 +20,17 @@ function exportOf(entries: Record<string, JournalEntry>): string {
   return JSON.stringify({ format: 1, service: 'orders', runs }, null, 1);
 }
 
-async function reasonsOf(content: string | Buffer, checkout: FlowCode): Promise<string[]> {
+async function reasonsOf(
+  content: string | Buffer,
+  checkout: FlowCode,
+  strict: false | 'exact' = false,
+): Promise<string[]> {
   const directory = testDirectory();
   const file = join(directory, 'runs.json');
   writeFileSync(file, content);
-  return (await checkReplay((options) => startOrders(options, { checkout }), file)).map(({ reason }) => reason);
+  return (await checkReplay((options) => startOrders({ ...options, strict }, { checkout }), file)).map(
+    ({ reason }) => reason,
+  );
 }
 
 test.each(['utf8', 'utf16le'] as const)('a file in %s with a byte order mark and CRLF is read', async (encoding) => {
@@ -63,6 +69,21 @@ describe('an open added wait', () => {
 
   test('does not keep the check from the calls behind it', async () => {
     expect(await reasonsOf(exportOf({ ...CHARGED, 'wait/approval/1': approval }), { work })).toEqual([]);
+  });
+
+  test('is named in an exact service if the code has moved it before a finished step', async () => {
+    const file = exportOf({ ...CHARGED, 'wait/approval/1': { ...approval, waitsForReplay: true } });
+    expect(await reasonsOf(file, { work }, 'exact')).toEqual([expect.stringContaining('before it asks for charge')]);
+  });
+
+  test.each([
+    [3, true],
+    [1, undefined],
+  ])('or step waits for the replay only if no older release has moved the run (%i)', (awaitedAt, expected) => {
+    const entries = { ...CHARGED, check: { type: 'step', isOptional: true, waitsForReplay: true, awaitedAt } } as const;
+    const journal = Journal.of('run/', { flow: 'checkout', id: '1', record: { run: 'r' }, decisions: {}, entries });
+    journal.checkAwaited();
+    expect(journal.entries.get('check')!.waitsForReplay).toBe(expected);
   });
 
   test('is part of the first commit of a large write', () => {

@@ -146,7 +146,8 @@ export async function undoSteps(run: FailedRun): Promise<boolean> {
       await call(attempt);
       const made = journal.entries.get(name)!.undoWrite?.onceHashes ?? [];
       if (lostUndoHashes!.every((hash) => made.includes(hash))) return;
-      const message = 'the undo has not made all its lost transactions: correct the keys by hand, and settle the undo';
+      const message =
+        'the undo has skipped a transaction that may be lost: check the keys, correct only what is missing, and settle the undo';
       throw new KvorumError('ERR_CAS_FAILED', message);
     };
     const reverse = lostUndoHashes === undefined ? call : callForLost;

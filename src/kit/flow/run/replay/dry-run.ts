@@ -100,8 +100,10 @@ export class DryRuns {
     const journal = Journal.of(context.keys.run(flow.name, exported.id), exported);
     // No child ends here, and a failed run looks for its undos only after its children.
     for (const [name, entry] of journal.entries) {
-      // No wait ends here, so the replay has to pass an open wait with `added`, too.
-      if (entry.isAwaited === true) journal.set(name, { ...entry, isAwaited: false });
+      // No wait ends here, so the replay has to pass an open wait with `added`, too. But an
+      // exact run is held if its code needs a wait that was open at the end of the journal.
+      const isInPlace = flow.strict === 'exact' && entry.waitsForReplay === true;
+      if (entry.isAwaited === true && !isInPlace) journal.set(name, { ...entry, isAwaited: false });
       if (entry.children === undefined || journal.record.failure === undefined) continue;
       journal.set(name, { ...entry, children: { succeeded: entry.children.count, ...entry.children } });
     }
