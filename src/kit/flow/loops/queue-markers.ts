@@ -68,7 +68,7 @@ export async function readMarkers(
 /**
  * Whether a loop may still start the run with this id. Otherwise its marker is obsolete: the loop
  * was cancelled or has run out of work, or it ignores the id as a repetition. `cell`: of the loop.
- * `input`: that of one of several markers. The whole queue is then read, to tell which is obsolete.
+ * `input`: that of the marker. A dropped id may have been added again with another input.
  */
 export async function mayStart(
   { client, keys }: ServiceCell,

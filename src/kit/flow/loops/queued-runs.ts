@@ -38,7 +38,7 @@ export function clientsOf(context: KitContext): ClientOf {
 
 /** Describes a run that `readRun` has not found. Resolves with null if it is in no queue either. */
 export async function readQueuedRun(clientOf: ClientOf, run: ServiceRun): Promise<RunDescription | null> {
-  const record = await queuedRecord(clientOf, run);
+  const record = await queuedRecord(clientOf, run, false);
   // The run may have had its turn meanwhile.
   if (record === null) return await readRun(await clientOf(run.id), run);
   return { ...describeOpenRun(run, { record, entries: [], losses: 0 }), state: 'waiting' };
@@ -57,7 +57,7 @@ export async function repairAcceptedRun(
   } catch (error) {
     if (!KvorumError.is(error, 'ERR_NOT_FOUND') || !error.message.endsWith(NO_SUCH_RUN)) throw error;
   }
-  const record = await queuedRecord(clientOf, run);
+  const record = await queuedRecord(clientOf, run, true);
   if (record !== null && repair.action !== 'cancel')
     throw refusalError(run, repair.action, conflict(`it waits for its turn in ${record.parent!.flow}`));
   const result = record === null ? null : await cancelQueued(client, run, record, repair, settings);
@@ -89,13 +89,13 @@ async function cancelQueued(
 }
 
 /** Returns the record that a queued run gets if it starts ahead of its turn. */
-async function queuedRecord(clientOf: ClientOf, run: ServiceRun): Promise<RunRecord | null> {
+async function queuedRecord(clientOf: ClientOf, run: ServiceRun, isStored: boolean): Promise<RunRecord | null> {
   const keys = new ServiceKeys(run.service);
   const markers = await readMarkers({ client: await clientOf(run.id), keys }, run);
   if (markers.some(({ isCancelled }) => isCancelled)) return null;
   for (const { loop, input } of markers) {
-    // A dropped id may have been added again with another input.
-    const compared = markers.length > 1 ? input : undefined;
+    // The comparison reads the whole queue, which is too much for each look-up.
+    const compared = isStored || markers.length > 1 ? input : undefined;
     if (!(await mayStart({ client: await clientOf(loop.id), keys }, loop, run.id, compared))) continue;
     return {
       // If the id is a repetition, these two fields make the run end as kit_runs has recorded it.

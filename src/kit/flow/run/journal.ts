@@ -458,12 +458,12 @@ export class Journal {
    * older release has done that, perhaps with code that lacks the call.
    */
   checkAwaited(): void {
+    // The progress is lower after a crash between the commits of one write.
+    if (this.awaited.some((name) => (this.entries.get(name)!.awaitedAt ?? -1) >= this.progress)) return;
     for (const name of this.#awaited ?? []) {
-      const { isAwaited: _, waitsForReplay: _waits, awaitedAt, ...entry } = this.entries.get(name)!;
-      // The progress is lower after a crash between the commits of one write.
-      if (awaitedAt !== undefined && awaitedAt >= this.progress) continue;
+      const { isAwaited: _, awaitedAt: _at, ...entry } = this.entries.get(name)!;
       this.entries.set(name, entry);
-      this.#awaited!.delete(name);
+      this.set(name, { ...entry, waitsForReplay: false });
     }
   }
 
@@ -475,7 +475,8 @@ export class Journal {
   /** Updates `awaitedAt`, and returns the pending writes. A crash may follow the first commit. */
   #withAwaitedFirst(): readonly [key: string, value: string][] {
     const first = new Set<string>();
-    for (const name of this.awaited) {
+    // One entry stands for all, or each result would rewrite hundreds of parallel calls.
+    for (const name of this.awaited.slice(0, 1)) {
       const entry = this.entries.get(name)!;
       if (entry.awaitedAt !== this.progress) this.set(name, { ...entry, awaitedAt: this.progress });
       // A new entry must not come before the result that it follows.

@@ -2,6 +2,8 @@
 import { afterEach, beforeEach, expect, test } from 'vitest';
 
 import { repairRun } from '../../../../src/kit/flow/repair/repair-calls.ts';
+import { sendMessage } from '../../../../src/kit/flow/requests.ts';
+import { ServiceKeys } from '../../../../src/kit/keys.ts';
 import { continueRun } from '../../../../src/kit/flow/run/replay/decisions.ts';
 import type { ServiceOptions } from '../../../../src/kit/index.ts';
 import { simCluster } from '../../../../src/testing/index.ts';
@@ -319,17 +321,20 @@ test('an open added veto still ends while a new added step blocks the replay', a
   expect(bank.bookingsOf('1')).toEqual(['check']);
 });
 
-test('after a rollback that removes an open added wait, a deadline still beats a slower step', async () => {
-  const work: FlowCode['work'] = async ({ run, step, isFirstVersion }) => {
-    if (isFirstVersion) await run.waitFor('approval', { added: 'skip' });
-    const winner = await Promise.race([step('quote', { ms: 800 }), run.sleep(500, { name: 'deadline' })]);
-    await step(winner === 'quote' ? 'pay' : 'expire');
-  };
-  await deploy(work);
-  await deploy(work);
-  await send('wake');
-  expect(bank.bookingsOf('1')).toEqual(['quote', 'expire']);
-});
+test.each([{}, { added: 'run' }] as const)(
+  'after a rollback that removes an open added wait, a deadline still beats a slower step with %j',
+  async (options) => {
+    const work: FlowCode['work'] = async ({ run, step, isFirstVersion }) => {
+      if (isFirstVersion) await run.waitFor('approval', { added: 'skip' });
+      const winner = await Promise.race([step('quote', { ms: 800, ...options }), run.sleep(500, { name: 'deadline' })]);
+      await step(winner === 'quote' ? 'pay' : 'expire');
+    };
+    await deploy(work);
+    await deploy(work);
+    await send('wake');
+    expect(bank.bookingsOf('1')).toEqual(['quote', 'expire']);
+  },
+);
 
 test.each([false, 'exact'] as const)(
   'a cancel lets no open wait win a race that it has lost (strict: %s)',
@@ -359,4 +364,24 @@ test('a cancel of an exact run passes an added wait that has moved before a fini
   await app!.run(({ orders, flows }) => orders.cancel(flows['checkout']!, '1'));
   await cluster.advance('25s');
   expect(bank.bookingsOf('1')).toEqual(['charge', 'undo charge']);
+});
+
+test('an approval that has come in time beats its deadline, although its added wait follows a promise', async () => {
+  const work: FlowCode['work'] = async ({ run, step, own }) => {
+    const approval = own(50).then(() => run.waitFor('approval', { added: 'skip' }));
+    await step((await Promise.race([approval, run.sleep('10s', { name: 'deadline' })])) ? 'ship' : 'expire');
+  };
+  await deploy(work);
+  await app!.run(({ orders }) => orders.close());
+  const context = {
+    client: cluster.client(),
+    keys: new ServiceKeys('orders'),
+    environment: kitEnvironment(cluster),
+    instance: null,
+  };
+  await cluster.run(sendMessage(context, { ...ORDER, message: 'approval', data: null }));
+  await cluster.advance('10s');
+  await deploy(work);
+  await cluster.advance('12s');
+  expect(bank.bookingsOf('1')).toEqual(['ship']);
 });

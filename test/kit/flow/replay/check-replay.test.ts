@@ -78,7 +78,7 @@ describe('an open added wait', () => {
 
   test.each([
     [3, true],
-    [1, undefined],
+    [1, false],
   ])('or step waits for the replay only if no older release has moved the run (%i)', (awaitedAt, expected) => {
     const entries = { ...CHARGED, check: { type: 'step', isOptional: true, waitsForReplay: true, awaitedAt } } as const;
     const journal = Journal.of('run/', { flow: 'checkout', id: '1', record: { run: 'r' }, decisions: {}, entries });
@@ -105,4 +105,12 @@ describe('an open added wait', () => {
     expect(awaitedWith(CHARGED)).toEqual(['wait/approval/1']);
     expect(awaitedWith({ ...CHARGED, 'wait/packed/1': { type: 'message', after: 1 } })).toEqual([]);
   });
+});
+
+test('a result rewrites only one of many open added steps', () => {
+  const open = { type: 'step', isOptional: true, waitsForReplay: true } as const;
+  const entries = Object.fromEntries(Array.from({ length: 40 }, (_, at) => [`mail-${at}`, open]));
+  const journal = Journal.of('run/', { flow: 'checkout', id: '1', record: { run: 'r' }, decisions: {}, entries });
+  journal.set('charge', { type: 'step', order: journal.nextOrder() });
+  expect(journal.write().operations).toHaveLength(2);
 });
