@@ -307,19 +307,23 @@ test('a rollback that passes an added wait just before a handoff does not hold t
   expect(bank.bookingsOf('1')).toEqual(['ship']);
 });
 
-test('an open added veto still ends while a new added step blocks the replay', async () => {
-  const work: FlowCode['work'] = async ({ run, step, isFirstVersion }) => {
-    const order = { isVetoed: false };
-    void run.waitFor('veto', { added: 'run' }).then(() => (order.isVetoed = true));
-    if (!isFirstVersion) await step('check', { added: 'run', ms: 3000 });
-    if (!isFirstVersion && !order.isVetoed) await step('pay', { added: 'run' });
-    await run.waitFor('packed');
-  };
-  await deploy(work);
-  await deploy(work);
-  await send('veto');
-  expect(bank.bookingsOf('1')).toEqual(['check']);
-});
+test.each(['run', 'skip', 'promise'] as const)(
+  'an open added veto stops a new added payment behind a delay: %s',
+  async (added) => {
+    const work: FlowCode['work'] = async ({ run, step, own, isFirstVersion }) => {
+      const order = { isVetoed: false };
+      void run.waitFor('veto', { added: 'run' }).then(() => (order.isVetoed = true));
+      if (!isFirstVersion) await (added === 'promise' ? own(300) : step('check', { added, ms: 3000 }));
+      if (!isFirstVersion && !order.isVetoed) await step('pay', { added: 'run' });
+      await run.waitFor('packed');
+    };
+    await deploy(work);
+    await deploy(work);
+    await send('veto');
+    await send('packed');
+    expect([bank.bookingsOf('1'), await openRuns(cluster)]).toEqual([added === 'run' ? ['check'] : [], []]);
+  },
+);
 
 test.each([{}, { added: 'run' }] as const)(
   'after a rollback that removes an open added wait, a deadline still beats a slower step with %j',
