@@ -36,8 +36,13 @@ function isDelay(node: RaceProgramNode): boolean {
 
 /** A branch ends with a promise, which may resolve while another branch delays the replay. */
 function mayHastenLoser({ branches }: RaceNode, program: Row): boolean {
-  const delays = nodesOf(program).filter((node) => isDelay(node) && !program.includes(node));
-  return branches.some((branch) => branch.at(-1)!.type === 'promise' && delays.some((node) => !branch.includes(node)));
+  return [1, 2, 3].some((version) => {
+    const exists = (node: RaceProgramNode): boolean => !isCall(node) || (node.since ?? 1) <= version;
+    const delays = nodesOf(program).filter((node) => exists(node) && isDelay(node) && !program.includes(node));
+    return branches.some(
+      (branch) => branch.findLast(exists)?.type === 'promise' && delays.some((node) => !branch.includes(node)),
+    );
+  });
 }
 
 /** Whether each version of a row makes a call at once, which the later versions make too. */
