@@ -758,6 +758,8 @@ class World {
     for (const { id, edit } of this.#plan.cases) {
       const isJudged = keepsDeadlines(edit) || (this.#plan.isStrict && !this.#isMisfit(id));
       if (!isJudged || this.#cancelledAt.has(id)) continue;
+      // A run that is being undone begins no wait, even if changed code asks for one in a replay.
+      if (this.#booksOf(id, 1).undoneAt.length > 0) continue;
       // The deadline stays, so the wait must end as soon as its function is back.
       if (excused('Code changes without a version', runsOldCode && this.#tooNew.has(id))) continue;
       for (const wait of this.#booksOf(id, 1).deadlines.overdue(since)) this.#fault(id, `${wait} ends too late`);
