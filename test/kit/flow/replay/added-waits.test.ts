@@ -255,22 +255,22 @@ test.each([false, 'exact'] as const)(
   },
 );
 
-test.each([{}, { added: 'skip' }] as const)(
-  'an open wait with the options %j shows that a race has ended',
-  async (options) => {
-    const work: FlowCode['work'] = async ({ run, step, own, isFirstVersion }) => {
-      const veto = step('veto').then(() => own(300));
-      const winner = await Promise.race([veto, step('quote', { ms: isFirstVersion ? 20_000 : 2 })]);
-      await run.waitFor('packed', options);
-      await step(winner === 'quote' ? 'pay' : 'refuse');
-    };
-    await deploy(work);
-    app!.crash();
-    await deploy(work);
-    await send('packed');
-    expect(bank.bookingsOf('1').toSorted()).toEqual(['quote', 'refuse', 'veto']);
-  },
-);
+test.each([
+  [{}, false],
+  [{ added: 'skip' }, 'exact'],
+] as const)('an open wait with the options %j shows that a race has ended (strict: %s)', async (options, strict) => {
+  const work: FlowCode['work'] = async ({ run, step, own, isFirstVersion }) => {
+    const veto = step('veto').then(() => own(300));
+    const winner = await Promise.race([veto, step('quote', { ms: isFirstVersion ? 20_000 : 2 })]);
+    await run.waitFor('packed', options);
+    await step(winner === 'quote' ? 'pay' : 'refuse');
+  };
+  await deploy(work, { strict });
+  app!.crash();
+  await deploy(work, { strict });
+  await send('packed');
+  expect(bank.bookingsOf('1').toSorted()).toEqual(['quote', 'refuse', 'veto']);
+});
 
 test('an exact run is held, until an operator decides, if a new listener keeps it from skipping a step', async () => {
   const work: FlowCode['work'] = async ({ run, step, isFirstVersion }) => {
@@ -370,12 +370,12 @@ test('a cancel of an exact run passes an added wait that has moved before a fini
   expect(bank.bookingsOf('1')).toEqual(['charge', 'undo charge']);
 });
 
-test('an approval that has come in time beats its deadline, although its added wait follows a promise', async () => {
+test('in an exact run, a timely approval beats its deadline, although its added wait follows a promise', async () => {
   const work: FlowCode['work'] = async ({ run, step, own }) => {
     const approval = own(50).then(() => run.waitFor('approval', { added: 'skip' }));
     await step((await Promise.race([approval, run.sleep('10s', { name: 'deadline' })])) ? 'ship' : 'expire');
   };
-  await deploy(work);
+  await deploy(work, { strict: 'exact' });
   await app!.run(({ orders }) => orders.close());
   const context = {
     client: cluster.client(),
@@ -385,7 +385,36 @@ test('an approval that has come in time beats its deadline, although its added w
   };
   await cluster.run(sendMessage(context, { ...ORDER, message: 'approval', data: null }));
   await cluster.advance('10s');
-  await deploy(work);
+  await deploy(work, { strict: 'exact' });
   await cluster.advance('12s');
   expect(bank.bookingsOf('1')).toEqual(['ship']);
+});
+
+test('after a rollback that removes an open added wait, a veto arrives during a promise', async () => {
+  const work: FlowCode['work'] = async ({ run, step, own, isFirstVersion }) => {
+    const order = { isVetoed: false };
+    void run.waitFor('veto').then(() => (order.isVetoed = true));
+    if (isFirstVersion) await run.waitFor('approval', { added: 'skip' });
+    await own(300);
+    await step(order.isVetoed ? 'refuse' : 'pay');
+  };
+  await deploy(work);
+  await deploy(work);
+  await send('veto');
+  expect(bank.bookingsOf('1')).toEqual(['refuse']);
+});
+
+test('a message for an added listener does not stall an added step that sleeps', async () => {
+  const work: FlowCode['work'] = async ({ run, step, isFirstVersion }) => {
+    const pause = isFirstVersion ? null : run.step('pause', () => run.sleep('1s'), { added: 'run' });
+    void run.waitFor('note', { added: 'run' });
+    if (!isFirstVersion) await step('audit', { added: 'run' });
+    await Promise.all([pause, run.waitFor('packed')]);
+    await step('ship');
+  };
+  await deploy(work);
+  await deploy(work);
+  await send('note');
+  await send('packed');
+  expect(bank.bookingsOf('1')).toEqual(['audit', 'ship']);
 });
