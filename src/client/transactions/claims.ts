@@ -84,6 +84,10 @@ export class Claims<G extends object> {
     if (this.#readers.size > 0) find(this.#readers, [...puts, ...additions, ...changedPrefixes(footprint)], found);
   }
 
+  findWriters(keys: readonly string[], found: Found<G>): void {
+    find(this.#writers, keys, found);
+  }
+
   /** Returns the groups that have lost, and have read or listed a key that a call writes. */
   losersOf({ puts, additions }: Footprint): G[] {
     if (this.#losers.size + this.#listers.size === 0) return [];

@@ -24,6 +24,7 @@ import { Claims, type Footprint } from './claims.ts';
 import { Commit, type Conflict } from './commit.ts';
 import { FunctionClock } from './function-clock.ts';
 import { NumberSupport } from './number-support.ts';
+import { SharedWaits, type SharedWait } from './shared-waits.ts';
 import { Snapshot } from './snapshot.ts';
 import { isPut } from './writes.ts';
 
@@ -74,8 +75,8 @@ interface Call extends TransactionCall {
   /** Time of the last attempt that has lost, with its requests. */
   attemptMs: number;
   readonly result: Promise<unknown>;
-  /** False if the call has waited for a call that has lost, or must not do so. */
-  mayWaitForLoser: boolean;
+  /** The call has waited for a call that has lost. */
+  hasWaited: boolean;
   /** Key or prefix for which the call has waited, or had a conflict. */
   contended: string | undefined;
   /** All keys and prefixes for which it has waited. */
@@ -104,6 +105,7 @@ export class Transactor {
   readonly #clock: FunctionClock;
   readonly #numbers: NumberSupport;
   readonly #claims = new Claims<Group>();
+  readonly #waits: SharedWaits;
   /** Keys and ranges of the last conflicts, the oldest first, with the end of their contention. */
   readonly #contended = new Map<string, number>();
   /** Likewise, those for which a call has lost although the writers of this client waited. */
@@ -119,6 +121,7 @@ export class Transactor {
     this.#environment = caller.environment;
     this.#clock = new FunctionClock(caller.environment);
     this.#numbers = new NumberSupport(caller);
+    this.#waits = new SharedWaits(caller.environment);
   }
 
   run(request: TransactionCall): Promise<unknown> {
@@ -144,8 +147,7 @@ export class Transactor {
       conflicts: 0,
       attemptMs: 0,
       result: promise,
-      // A signal may have a short deadline, which the call cannot see.
-      mayWaitForLoser: signal === undefined,
+      hasWaited: false,
       contended: undefined,
       awaited: new Set(),
       maxGroup: MAX_GROUP,
@@ -180,9 +182,9 @@ export class Transactor {
     if (call.isAnswered) return;
     if (attempt.isObsolete) return this.#dispatch([call]);
     if (attempt.writes.size === 0) return answerCommitted(call, null);
-    const loser = this.#loserBefore(call);
-    if (loser !== undefined) {
-      await this.#waitForLoser(call, loser);
+    const wait = this.#waitForLoser(call);
+    if (wait !== null) {
+      await wait;
       if (call.isAnswered) return;
     }
     const [blocker, other] = this.#blockersOf(call);
@@ -206,9 +208,9 @@ export class Transactor {
     let shared: Group | undefined;
     for (const call of calls) {
       if (call.isAnswered) continue;
-      const loser = this.#loserBefore(call);
-      if (loser !== undefined) {
-        void this.#waitForLoser(call, loser).then(() => this.#dispatch([call]));
+      const wait = this.#waitForLoser(call);
+      if (wait !== null) {
+        void wait.then(() => this.#dispatch([call]));
         continue;
       }
       const blocker = this.#blockersOf(call).find((group) => group !== shared || !admits(group, call));
@@ -223,35 +225,43 @@ export class Transactor {
     }
   }
 
-  /** Returns a group that has lost, and for which a writer has to wait. */
-  #loserBefore(call: Call): Group | undefined {
-    if (!call.mayWaitForLoser || call.conflicts > 0) return undefined;
+  /**
+   * Returns null if a writer need not wait for a call that has lost. A writer waits only once, keeps
+   * its attempt, and leaves itself time for further attempts. It never passes a waiting writer of
+   * the same key: it shares that wait, or ends it.
+   */
+  #waitForLoser(call: Call): Promise<void> | null {
+    if (call.hasWaited || call.conflicts > 0) return null;
+    const [earlier, ...others] = this.#waits.of(call.footprint.puts);
+    const wait = earlier ?? this.#waitBefore(call);
+    if (wait === undefined) return null;
+    for (const other of others) other.end();
+    call.hasWaited = true;
+    return wait.join(call.footprint.puts, this.#spareMs(call));
+  }
+
+  #waitBefore(call: Call): SharedWait | undefined {
     // A shorter wait only moves the write into a later attempt, which the loser may need.
     const neededMs = (loser: Call): number =>
       this.#isEnding(loser) ? loser.deadline - this.#environment.now() : loser.attemptMs;
-    return this.#claims
+    const group = this.#claims
       .losersOf(call.footprint)
       .find(
-        (group) =>
-          !group.loser!.isAnswered &&
-          !this.#isNoted(this.#hopeless, group.loser!) &&
-          neededMs(group.loser!) <= this.#spareMs(call) &&
-          !this.#blockersOf(call).includes(group),
+        (each) =>
+          call.signal === undefined &&
+          !each.loser!.isAnswered &&
+          !this.#isNoted(this.#hopeless, each.loser!) &&
+          neededMs(each.loser!) <= this.#spareMs(call) &&
+          !this.#blockersOf(call).includes(each),
       );
-  }
-
-  /** A writer waits only once, keeps its attempt, and leaves itself time for further attempts. */
-  #waitForLoser(call: Call, { loser, onEnd }: Group): Promise<void> {
-    call.mayWaitForLoser = false;
-    return new Promise((resolve) => {
-      const cancel = this.#environment.after(this.#spareMs(call), resolve);
-      const end = (): void => (cancel(), resolve());
-      const onFailure = (error: unknown): void => {
+    if (group === undefined) return undefined;
+    const loser = group.loser!;
+    if (!this.#isEnding(loser)) return this.#waits.for(group, (end) => group.onEnd.push(end));
+    return this.#waits.for(loser, (end) => {
+      void loser.result.then(end, (error: unknown) => {
         if (KvorumError.is(error, 'ERR_TIMEOUT')) this.#noteLoser(this.#hopeless, loser);
         end();
-      };
-      if (this.#isEnding(loser!)) loser!.result.then(end, onFailure);
-      else onEnd.push(end);
+      });
     });
   }
 
@@ -278,16 +288,24 @@ export class Transactor {
     return deadline - this.#environment.now() < Math.max(LAST_ATTEMPTS * attemptMs, LAST_SHARE * timeoutMs);
   }
 
-  #spareMs({ deadline, last }: Call): number {
+  #spareMs({ deadline, last, signal }: Call): number {
+    // A signal may have a short deadline, which the call cannot see.
+    if (signal !== undefined) return 0;
     const spareMs = (deadline - this.#environment.now()) / 2 - last!.stopwatch.ms;
     return Math.max(0, Math.min(MAX_WAIT_FOR_LOSER_MS, spareMs));
   }
 
   #blockersOf(call: Call): Group[] {
     const groups: Group[] = [];
-    this.#claims.findBlockers(call.footprint, this.#readsNumbers(call), (group, name) => {
+    const found = (group: Group, name: string): void => {
       call.awaited.add(name);
       if (!groups.includes(group) && groups.push(group) === 1) call.contended = name;
+    };
+    this.#claims.findBlockers(call.footprint, this.#readsNumbers(call), found);
+    if (!call.hasWaited) return groups;
+    // Writers whose wait ends together keep their order.
+    this.#claims.findWriters(call.footprint.puts, (group, name) => {
+      if (group.calls.some(({ hasWaited }) => hasWaited)) found(group, name);
     });
     return groups;
   }

@@ -480,6 +480,24 @@ describe('shared commits', () => {
     await all(job);
   });
 
+  test.each([
+    ['no option', {}],
+    ['a signal', { signal: new AbortController().signal }],
+    ['a short timeout', { timeout: 100 }],
+  ])('a deletion with %s does not pass the put of its key, which waits for a list', async (_, options) => {
+    cluster.nodes[0]!.clientDelayMs = () => cluster.random.float() * 5;
+    const busy = cluster.client();
+    for (const at of times(10, (each) => each)) {
+      await all(
+        busy.transact(total(300)),
+        sleep(100).then(() => other.put('inbox/other', at)),
+        sleep(380).then(() => busy.transact((tx) => tx.put('inbox/ann', 1))),
+        sleep(450).then(() => busy.transact((tx) => tx.delete('inbox/ann'), options)),
+      );
+      expect(await cluster.run(other.get('inbox/ann')), `round ${at}`).toBeNull();
+    }
+  });
+
   test('appends get a turn while a list keeps losing against another client', async () => {
     const state = { isOver: false };
     void (async () => {
