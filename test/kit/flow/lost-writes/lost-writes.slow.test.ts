@@ -682,12 +682,13 @@ test('the retry of a lost undo goes on until the undo changes its key again', as
   expect(await books()).toEqual(['cancelled', 30, 0]);
 });
 
-test('the retry of a lost undo does not succeed if the undo returns without its transaction', async () => {
+test.each(['ended', 'open'])('the retry of a lost undo that was %s fails without its transaction', async (state) => {
   const outside = { isDown: true, isRefunded: false };
   const { world, started, cancel, retry, books } = await open(async (run, { shop }) => {
     const refund = async ({ key }: { key: string }): Promise<void> => {
       if (!outside.isRefunded) await add(shop, 30, key);
       outside.isRefunded = true;
+      if (state === 'open' && outside.isDown) throw new Error('down');
     };
     await run.step('open', () => null, { undo: () => (outside.isDown ? Promise.reject(new Error('down')) : null) });
     await run.step('debit', ({ key }) => add(shop, -30, key), { undo: refund });
