@@ -5,6 +5,7 @@ import { KvorumError, messageOf } from '../../errors.ts';
 import { checkPart } from '../keys.ts';
 import type { Transaction } from '../tx/types.ts';
 import { loopFunctions, NEXT_MESSAGE, QUEUED_MESSAGE, REMEMBERED_IDS, RESTARTED } from './loops/loop-messages.ts';
+import type { NextRun } from './loops/loop-messages.ts';
 import type { QueueMarker } from './loops/queue-markers.ts';
 import { asJson } from './records.ts';
 import { CancelledError } from './repair/cancelled-error.ts';
@@ -12,12 +13,6 @@ import { reportInFlow } from './run/flow-context.ts';
 import type { Flow, FlowFunction, Run, SendOptions } from './types.ts';
 
 /** Data of `NEXT_MESSAGE`. */
-interface NextRun {
-  readonly id: string;
-  readonly input: unknown;
-  readonly restarted?: string;
-}
-
 /** Contract and function of the looping flow that `oneAtATime` returns. */
 export interface OneAtATime<Input> extends Flow<readonly string[], never> {
   /** Function of the looping flow, for `service.flow`. Its input is the most recent ids. */

@@ -263,6 +263,16 @@ test('a run that a cancel of its loop has dropped is not found after a restart o
   expect(await find('dropped')).toMatchObject({ state: 'waiting', input: 'slow' });
 });
 
+test('a cancel finds a run whose add was interrupted, and repeated with another input', async () => {
+  const { app, add, find, cancel, go, charged } = await openShop();
+  await add('1', 'slow');
+  await app.run((shop) => shop.send(checkouts, 'ann', 'next', { id: '2', input: 'quick' }, { once: '2' }));
+  await add('2', 'slow');
+  await cancel('2');
+  await go('1');
+  expect([charged(), await find('2')]).toMatchObject([['1'], { state: 'cancelled' }]);
+});
+
 test('add succeeds while the cell of the run is down, if the cell of its queue works', async () => {
   const { cluster, add } = await openShop({ cells: 2 });
   const down = 1 - cellOfKey('ann', 2);

@@ -13,6 +13,12 @@ export const REMEMBERED_IDS = 100;
 /** Message to a loop. Its data is `{ id, input }` for a new run, or `{ restarted: ID }`. */
 export const NEXT_MESSAGE = 'next';
 
+export interface NextRun {
+  readonly id: string;
+  readonly input: unknown;
+  readonly restarted?: string;
+}
+
 /** Message to a restarted run. Its data is the `ParentLink` to the loop. */
 export const TURN_MESSAGE = 'oneAtATime/turn';
 

@@ -13,6 +13,7 @@ import type { ServiceKeys } from '../../keys.ts';
 import type { RunName } from '../record/describe-run.ts';
 import type { RunRecord, StoredMessage } from '../records.ts';
 import { QUEUED_MESSAGE } from './loop-messages.ts';
+import type { NextRun } from './loop-messages.ts';
 
 /** Data of `QUEUED_MESSAGE`. */
 export interface QueueMarker {
@@ -68,30 +69,37 @@ export async function readMarkers(
 /**
  * Whether a loop may still start the run with this id. Otherwise its marker is obsolete: the loop
  * was cancelled or has run out of work, or it ignores the id as a repetition. `cell`: of the loop.
- * `input`: that of the marker. A dropped id may have been added again with another input.
  */
-export async function mayStart(
-  { client, keys }: ServiceCell,
-  loop: RunName,
-  id: string,
-  input?: unknown,
-): Promise<boolean> {
+export async function mayStart({ client, keys }: ServiceCell, loop: RunName, id: string): Promise<boolean> {
   const key = keys.run(loop.flow, loop.id);
-  let { entries, nextCursor } = await client.list({ prefix: key, limit: LOOP_KEYS });
-  if (input !== undefined) {
-    while (nextCursor !== null) {
-      const page = await client.list({ prefix: key, limit: PAGE, cursor: nextCursor });
-      [entries, nextCursor] = [entries.concat(page.entries), page.nextCursor];
-    }
-  }
+  const { entries, nextCursor } = await client.list({ prefix: key, limit: LOOP_KEYS });
   const [first] = entries;
   if (first === undefined) return false;
   // A cancel of the loop has dropped the run, unless a message or the current round names it.
-  const named = input === undefined ? `"id":${JSON.stringify(id)}` : JSON.stringify({ id, input });
-  if (nextCursor === null && !entries.some(({ value }) => value.includes(named))) return false;
+  if (nextCursor === null && !entries.some(({ value }) => value.includes(fieldOf(id)))) return false;
   // A message may wait for a loop that has no record yet.
   const recent = first.key === key ? (JSON.parse(first.value) as RunRecord).input : null;
   if (Array.isArray(recent) && recent.includes(id)) return false;
   const kept = await client.get(keys.keptIds(loop.flow, loop.id));
   return !(JSON.parse(kept?.value ?? '[]') as string[]).includes(id);
+}
+
+/**
+ * Reads the whole queue, and returns what the loop will start under this id. A marker can have
+ * another input, if the id was added more than once.
+ */
+export async function readQueued({ client, keys }: ServiceCell, loop: RunName, id: string): Promise<NextRun | null> {
+  let first: { readonly next: NextRun; readonly revision: number } | null = null;
+  for await (const { value, createRevision } of client.entries({ prefix: keys.run(loop.flow, loop.id) })) {
+    if (!value.includes(fieldOf(id))) continue;
+    // The current round has its message as the result of a wait.
+    const { data, result } = JSON.parse(value) as { data?: NextRun; result?: { data?: NextRun } };
+    const [next, revision] = data === undefined ? [result?.data, 0] : [data, createRevision];
+    if (next?.id === id && revision < (first?.revision ?? Infinity)) first = { next, revision };
+  }
+  return first?.next ?? null;
+}
+
+function fieldOf(id: string): string {
+  return `"id":${JSON.stringify(id)}`;
 }

@@ -27,7 +27,7 @@ import { NOW } from '../requests.ts';
 import { childRunId } from '../run-id.ts';
 import { putText } from '../run/waits/early-messages.ts';
 import { NO_CALL } from './loop-messages.ts';
-import { mayStart, readMarkers } from './queue-markers.ts';
+import { mayStart, readMarkers, readQueued } from './queue-markers.ts';
 
 /** Returns the client of the cell that has the run of this id. */
 export type ClientOf = (id: string) => Client | Promise<Client>;
@@ -94,16 +94,18 @@ async function queuedRecord(clientOf: ClientOf, run: ServiceRun, isStored: boole
   const markers = await readMarkers({ client: await clientOf(run.id), keys }, run);
   if (markers.some(({ isCancelled }) => isCancelled)) return null;
   for (const { loop, input } of markers) {
-    // The comparison reads the whole queue, which is too much for each look-up.
-    const compared = isStored || markers.length > 1 ? input : undefined;
-    if (!(await mayStart({ client: await clientOf(loop.id), keys }, loop, run.id, compared))) continue;
+    const cell = { client: await clientOf(loop.id), keys };
+    if (!(await mayStart(cell, loop, run.id))) continue;
+    // The whole queue is too much to read for each look-up.
+    const queued = isStored || markers.length > 1 ? await readQueued(cell, loop, run.id) : { input };
+    if (queued === null) continue;
     return {
       // If the id is a repetition, these two fields make the run end as kit_runs has recorded it.
       run: childRunId(joined(loop.flow, loop.id), run.id),
       mayRepeat: true,
       format: RUN_FORMAT,
       ...startFields(),
-      input,
+      input: queued.input,
       parent: { ...loop, run: NO_CALL, call: NO_CALL },
       formerParent: loop,
     };
