@@ -148,6 +148,23 @@ export class RunChildren {
     for (const call of this.#calls.values()) call.isSignalled = true;
   }
 
+  /** Children for which the function waits may have ended. */
+  get isSignalled(): boolean {
+    return this.#signalled.length > 0;
+  }
+
+  get #signalled(): OpenCall[] {
+    return [...this.#calls.values()].filter(({ asked, isSignalled }) => asked !== null && isSignalled);
+  }
+
+  /** Whether all those children have signalled their end only after this revision. */
+  async haveEndedAfter(revision: number): Promise<boolean> {
+    for (const { keys } of this.#signalled) {
+      if (((await this.#owner.context.client.get(keys.signal))?.modRevision ?? 0) <= revision) return false;
+    }
+    return true;
+  }
+
   /** Puts a new call into the journal. `id`: see `ChildrenState.call`. Throws ERR_TOO_LARGE. */
   begin(name: string, id: string, { flow, children, isSingle, undo }: ChildCall, fields: JournalEntry): void {
     const { journal } = this.#run;

@@ -49,6 +49,8 @@ import type { StoredError } from '../stored-error.ts';
 
 export interface Message extends StoredMessage {
   readonly id: string;
+  /** Revision at which the message has arrived. */
+  readonly revision: number;
   /** True if the message has a TTL: an older version has sent it before the run started. */
   readonly isEarly: boolean;
 }
@@ -749,9 +751,10 @@ export class Journal {
     const messages = entries
       .filter(({ key }) => key.startsWith(prefix) && key !== this.key + BARRIER_PART)
       .toSorted((a, b) => a.createRevision - b.createRevision)
-      .map(({ key, value, lease }) => ({
+      .map(({ key, value, lease, createRevision }) => ({
         ...(JSON.parse(value) as StoredMessage),
         id: decodeURIComponent(key.slice(prefix.length)),
+        revision: createRevision,
         isEarly: lease !== null,
       }))
       .filter((message) => {
@@ -760,7 +763,7 @@ export class Journal {
         return !this.#taken.has(message.id);
       });
     this.#messages = [...older, ...messages];
-    for (const { id, isEarly, ...stored } of messages) {
+    for (const { id, isEarly, revision: _, ...stored } of messages) {
       // The run has started, so the message stays until the run asks for it.
       if (isEarly) this.#unwritten.set(this.#messageKey(id), JSON.stringify(stored));
     }

@@ -13,7 +13,7 @@ import type { OptionNames } from '../../options.ts';
 import type { Transaction } from '../../tx/types.ts';
 import type { AttemptLimits } from './attempts.ts';
 import { RunInvariantError } from './run-invariants.ts';
-import type { CalledRun, WaitCall, WaitRequest } from './run-types.ts';
+import type { CalledRun, DeclaredStep, WaitCall, WaitRequest } from './run-types.ts';
 import { transactionStep } from './transaction-step.ts';
 import type { TransactionScope } from './transaction-step.ts';
 import { CallPromise } from './waits/call-promise.ts';
@@ -85,7 +85,7 @@ export class RunHandle implements Run {
   }
 
   step<T>(name: string, work: (attempt: StepContext) => T | Promise<T>, options: StepOptions<T> = {}): Promise<T> {
-    return this.#observed(() => {
+    return this.#observed((isAwaited) => {
       checkOptions('step', options, STEP_OPTIONS);
       const {
         undo,
@@ -99,19 +99,20 @@ export class RunHandle implements Run {
         throw invalid('irreversible', `irreversible of the step ${name} must be true or false, and excludes an undo`);
       }
       if (!(attempts >= 1)) throw invalid('attempts', `attempts of the step ${name} must be at least 1`);
-      return this.#live.perform(name, 'step', {
+      const step: DeclaredStep = {
         ...changesOf(name, options),
         work,
         undo: undo && ((attempt) => undo(attempt as UndoAttempt<T>)),
         isIrreversible: irreversible,
         attempts,
         limits: limitsOf(name, options),
-      });
+      };
+      return this.#live.perform(name, 'step', step, isAwaited);
     });
   }
 
   tx<T>(name: string, work: (tx: Transaction) => T | Promise<T>, options: TxStepOptions<T> = {}): Promise<T> {
-    return this.#observed(() => {
+    return this.#observed((isAwaited) => {
       checkOptions('run.tx', options, TX_OPTIONS);
       checkIsolation(options);
       checkPart('name of a step', name);
@@ -120,11 +121,12 @@ export class RunHandle implements Run {
       if (undo !== undefined && typeof undo !== 'function') throw invalid('undo', `undo of ${name} must be a function`);
       const transaction = this.#transaction;
       if (transaction === null) throw invalid('db', 'run.tx needs a service with a database: set the option db');
-      return this.#live.perform(name, 'tx', {
+      const step: DeclaredStep = {
         ...changesOf(name, options),
         ...transactionStep(transaction, work, options as TxStepOptions),
         attempts: DEFAULT_ATTEMPTS,
-      });
+      };
+      return this.#live.perform(name, 'tx', step, isAwaited);
     });
   }
 
@@ -134,11 +136,11 @@ export class RunHandle implements Run {
     input?: unknown,
     options: Omit<ChildOptions<T>, 'was'> = {},
   ): Promise<T> {
-    return this.#observed(() => {
+    return this.#observed((isAwaited) => {
       checkOptions('run.child', options, CHILD_OPTIONS);
       const name = `child/${nameOfFlow(flow, this.#live.service)}/${checkPart('id', id)}`;
       const children = [{ id, input: asJson('input', input) }];
-      return this.#startChildren({ name, flow: flow.name, children, isSingle: true }, options);
+      return this.#startChildren({ name, flow: flow.name, children, isSingle: true }, options, isAwaited);
     });
   }
 
@@ -148,22 +150,26 @@ export class RunHandle implements Run {
     list: unknown,
     options: ChildOptions<T> = {},
   ): Promise<PromiseSettledResult<T>[]> {
-    return this.#observed(() => {
+    return this.#observed((isAwaited) => {
       checkOptions('run.children', options, CHILDREN_OPTIONS);
       checkPart('name of the children', name);
       const call = { name, flow: nameOfFlow(flow, this.#live.service), children: checkChildren(name, list) };
-      return this.#startChildren({ ...call, isSingle: false }, options);
+      return this.#startChildren({ ...call, isSingle: false }, options, isAwaited);
     });
   }
 
-  #startChildren<T>(call: Omit<ChildCall, 'undo'>, options: ChildOptions<T>): Promise<unknown> {
+  #startChildren<T>(
+    call: Omit<ChildCall, 'undo'>,
+    options: ChildOptions<T>,
+    isAwaited: () => boolean,
+  ): Promise<unknown> {
     const { name } = call;
     const { undo } = options as ChildOptions;
     if (undo !== undefined && typeof undo !== 'function') throw invalid('undo', `undo of ${name} must be a function`);
     if (currentContext().idempotencyKey !== undefined) {
       throw invalid('run', `cannot start ${name} inside of a step or undo: call it in the function of the flow`);
     }
-    return this.#live.child({ ...call, ...changesOf(name, options), undo });
+    return this.#live.child({ ...call, ...changesOf(name, options), undo }, isAwaited);
   }
 
   waitFor(message: string, options: WaitForOptions = {}): Promise<{ readonly data: never } | null> {
@@ -224,18 +230,18 @@ export class RunHandle implements Run {
   }
 
   /** Not an async function: each further turn of the event queue counts in a simulation. */
-  #observed<T>(call: () => Promise<unknown>): CallPromise<T> {
+  #observed<T>(call: (isAwaited: () => boolean) => Promise<unknown>): CallPromise<T> {
     const step = currentStep();
     let outcome: Promise<unknown>;
     try {
       step?.timeoutSignal?.throwIfAborted();
-      outcome = call();
+      outcome = call(() => promise.isObserved);
       step?.waitsFor(outcome);
     } catch (thrown) {
       const error = thrown as Error;
       outcome = Promise.reject(error);
     }
-    const promise = new CallPromise<T>((resolve, reject) => {
+    const promise: CallPromise<T> = new CallPromise<T>((resolve, reject) => {
       const settle = (give: () => void): void => {
         if (step?.timeoutSignal?.aborted === true) reject(reasonOf(step.timeoutSignal));
         else give();

@@ -162,3 +162,18 @@ test('an undo that fails for one child is done for the others, and can be settle
   expect(String(await world.outcome())).toContain('wrong month');
   expect(undone).toEqual(['e0', 'e2']);
 });
+
+test.each(['veto', 'child'])('of a message and a child that end during a replay, the %s is first', async (first) => {
+  let cacheMs = 0;
+  const world = await PayrollWorld.begin(async (run, { cluster }) => {
+    const veto = run.waitFor('veto').then(() => 'veto');
+    await new Promise<void>((resolve) => void cluster.time.schedule(cacheMs, resolve));
+    return await Promise.race([veto, run.child(PAYOUT, 'ada', 'waits').then(() => 'child')]);
+  });
+  cacheMs = 8000;
+  await world.deploy();
+  if (first === 'child') await world.go('ada');
+  await world.app.run((hr) => hr.send(PAYROLL, 'june', 'veto'));
+  if (first === 'veto') await world.go('ada');
+  expect(await world.outcome()).toBe(first);
+});

@@ -418,3 +418,54 @@ test('a message for an added listener does not stall an added step that sleeps',
   await send('packed');
   expect(bank.bookingsOf('1')).toEqual(['audit', 'ship']);
 });
+
+test('a stored veto still counts after a deploy has removed an open added wait before it', async () => {
+  const work: FlowCode['work'] = async ({ run, step, own, isFirstVersion }) => {
+    const order = { isVetoed: false };
+    void run.waitFor('veto', { added: 'run' }).then(() => (order.isVetoed = true));
+    await step('order');
+    if (isFirstVersion) await run.waitFor('approval', { added: 'skip' });
+    await own(20);
+    await step(order.isVetoed ? 'refuse' : 'pay');
+  };
+  await deploy(work);
+  await send('veto');
+  await deploy(work);
+  await send('wake');
+  expect(bank.bookingsOf('1')).toEqual(['order', 'refuse']);
+});
+
+test.each([true, 'exact'] as const)(
+  'an added step before a promise keeps the winner in later replays (strict: %s)',
+  async (strict) => {
+    const work: FlowCode['work'] = async ({ run, step, own, isFirstVersion }) => {
+      const screen = async (): Promise<boolean> => {
+        if (!isFirstVersion) await run.step('audit', () => own(50), { added: 'run' });
+        await own(20);
+        return await run.step('screen', () => false);
+      };
+      const isApproved = await Promise.race([screen(), run.step('reserve', () => own(500).then(() => true))]);
+      await run.waitFor('go');
+      await step(isApproved ? 'pay' : 'refuse');
+    };
+    await deploy(work, { strict });
+    for (const message of ['wake', 'go']) {
+      await deploy(work, { strict });
+      await send(message);
+    }
+    expect(bank.bookingsOf('1')).toEqual(['refuse']);
+  },
+);
+
+test.each([{}, { added: 'run' }] as const)('after an outage, the earlier of two sleeps wins (%o)', async (options) => {
+  const work: FlowCode['work'] = async ({ run, step }) => {
+    const deadline = run.sleep('8s', { name: 'deadline', ...options }).then(() => 'expire');
+    await step('order');
+    await step(await Promise.race([deadline, run.sleep('12s', { name: 'cooling-off' }).then(() => 'pay')]));
+  };
+  await deploy(work);
+  await app!.run(({ orders }) => orders.close());
+  await cluster.advance('14s');
+  await deploy(work);
+  expect(bank.bookingsOf('1')).toEqual(['order', 'expire']);
+});

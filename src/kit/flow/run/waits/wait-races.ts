@@ -79,6 +79,10 @@ export class WaitRaces {
     }
   }
 
+  isUsed(name: string): boolean {
+    return (this.#waits.get(name)?.promise ?? null) !== null;
+  }
+
   isOutrun(name: string): boolean {
     return (this.#waits.get(name)?.outrunBy ?? null) !== null;
   }
