@@ -2,7 +2,7 @@
  * Claims tells which commits of a client would conflict with a transaction, so that it can wait for
  * them instead of failing.
  *
- * A group claims the keys that it writes, and their readers wait. A call that is slow or has lost
+ * A group claims the keys that it writes, and their readers wait. A call that is slow or starving
  * also claims what it reads, and then the writers wait. Otherwise a job that lists `inbox/` would
  * lose again and again against the requests of its own process.
  */
@@ -82,10 +82,6 @@ export class Claims<G extends object> {
     find(this.#writers, prefixes, found);
     if (readsNumbers) find(this.#writers, numbers, found);
     if (this.#readers.size > 0) find(this.#readers, [...puts, ...additions, ...changedPrefixes(footprint)], found);
-  }
-
-  findWriters(keys: readonly string[], found: Found<G>): void {
-    find(this.#writers, keys, found);
   }
 
   /** Returns the groups that have lost, and have read or listed a key that a call writes. */

@@ -24,7 +24,6 @@ import { Claims, type Footprint } from './claims.ts';
 import { Commit, type Conflict } from './commit.ts';
 import { FunctionClock } from './function-clock.ts';
 import { NumberSupport } from './number-support.ts';
-import { SharedWaits, type SharedWait } from './shared-waits.ts';
 import { Snapshot } from './snapshot.ts';
 import { isPut } from './writes.ts';
 
@@ -50,6 +49,8 @@ const MAX_CONTENDED = 1000;
 const MAX_WAIT_FOR_LOSER_MS = 1000;
 /** Time after a failed protection in which it is not repeated for a name: the default timeout. */
 const FUTILE_MS = 10_000;
+/** A losing call starves once it has only half of its time left, or only this many attempts. */
+const STARVING_ATTEMPTS = 8;
 /** The last protection of a call covers this many attempts, and at least this share of its time. */
 const LAST_ATTEMPTS = 4;
 const LAST_SHARE = 0.1;
@@ -72,11 +73,13 @@ interface Call extends TransactionCall {
   isTaken: boolean;
   isAnswered: boolean;
   conflicts: number;
+  /** Number of its conflicts when the call was found to be starving. */
+  starvedAt: number;
   /** Time of the last attempt that has lost, with its requests. */
   attemptMs: number;
   readonly result: Promise<unknown>;
-  /** The call has waited for a call that has lost. */
-  hasWaited: boolean;
+  /** False if the call has waited for a call that has lost, or must not do so. */
+  mayWaitForLoser: boolean;
   /** Key or prefix for which the call has waited, or had a conflict. */
   contended: string | undefined;
   /** All keys and prefixes for which it has waited. */
@@ -105,7 +108,6 @@ export class Transactor {
   readonly #clock: FunctionClock;
   readonly #numbers: NumberSupport;
   readonly #claims = new Claims<Group>();
-  readonly #waits: SharedWaits;
   /** Keys and ranges of the last conflicts, the oldest first, with the end of their contention. */
   readonly #contended = new Map<string, number>();
   /** Likewise, those for which a call has lost although the writers of this client waited. */
@@ -121,7 +123,6 @@ export class Transactor {
     this.#environment = caller.environment;
     this.#clock = new FunctionClock(caller.environment);
     this.#numbers = new NumberSupport(caller);
-    this.#waits = new SharedWaits(caller.environment);
   }
 
   run(request: TransactionCall): Promise<unknown> {
@@ -145,9 +146,11 @@ export class Transactor {
       isTaken: false,
       isAnswered: false,
       conflicts: 0,
+      starvedAt: Infinity,
       attemptMs: 0,
       result: promise,
-      hasWaited: false,
+      // A signal may have a short deadline, which the call cannot see.
+      mayWaitForLoser: signal === undefined,
       contended: undefined,
       awaited: new Set(),
       maxGroup: MAX_GROUP,
@@ -182,9 +185,9 @@ export class Transactor {
     if (call.isAnswered) return;
     if (attempt.isObsolete) return this.#dispatch([call]);
     if (attempt.writes.size === 0) return answerCommitted(call, null);
-    const wait = this.#waitForLoser(call);
-    if (wait !== null) {
-      await wait;
+    const loser = this.#loserBefore(call);
+    if (loser !== undefined) {
+      await this.#waitForLoser(call, loser);
       if (call.isAnswered) return;
     }
     const [blocker, other] = this.#blockersOf(call);
@@ -208,9 +211,9 @@ export class Transactor {
     let shared: Group | undefined;
     for (const call of calls) {
       if (call.isAnswered) continue;
-      const wait = this.#waitForLoser(call);
-      if (wait !== null) {
-        void wait.then(() => this.#dispatch([call]));
+      const loser = this.#loserBefore(call);
+      if (loser !== undefined) {
+        void this.#waitForLoser(call, loser).then(() => this.#dispatch([call]));
         continue;
       }
       const blocker = this.#blockersOf(call).find((group) => group !== shared || !admits(group, call));
@@ -225,53 +228,52 @@ export class Transactor {
     }
   }
 
-  /**
-   * Returns null if a writer need not wait for a call that has lost. A writer waits only once, keeps
-   * its attempt, and leaves itself time for further attempts. It never passes a waiting writer of
-   * the same key: it shares that wait, or ends it.
-   */
-  #waitForLoser(call: Call): Promise<void> | null {
-    if (call.hasWaited || call.conflicts > 0) return null;
-    const [earlier, ...others] = this.#waits.of(call.footprint.puts);
-    const wait = earlier ?? this.#waitBefore(call);
-    if (wait === undefined) return null;
-    for (const other of others) other.end();
-    call.hasWaited = true;
-    return wait.join(call.footprint.puts, this.#spareMs(call));
-  }
-
-  #waitBefore(call: Call): SharedWait | undefined {
+  /** Returns a group that has lost, and for which a writer has to wait. */
+  #loserBefore(call: Call): Group | undefined {
+    if (!call.mayWaitForLoser || call.conflicts > 0) return undefined;
     // A shorter wait only moves the write into a later attempt, which the loser may need.
     const neededMs = (loser: Call): number =>
       this.#isEnding(loser) ? loser.deadline - this.#environment.now() : loser.attemptMs;
-    const group = this.#claims
+    return this.#claims
       .losersOf(call.footprint)
       .find(
-        (each) =>
-          call.signal === undefined &&
-          !each.loser!.isAnswered &&
-          !this.#isNoted(this.#hopeless, each.loser!) &&
-          neededMs(each.loser!) <= this.#spareMs(call) &&
-          !this.#blockersOf(call).includes(each),
+        (group) =>
+          !group.loser!.isAnswered &&
+          !this.#isNoted(this.#hopeless, group.loser!) &&
+          neededMs(group.loser!) <= this.#spareMs(call) &&
+          !this.#blockersOf(call).includes(group),
       );
-    if (group === undefined) return undefined;
-    const loser = group.loser!;
-    if (!this.#isEnding(loser)) return this.#waits.for(group, (end) => group.onEnd.push(end));
-    return this.#waits.for(loser, (end) => {
-      void loser.result.then(end, (error: unknown) => {
+  }
+
+  /** A writer waits only once, keeps its attempt, and leaves itself time for further attempts. */
+  #waitForLoser(call: Call, { loser, onEnd }: Group): Promise<void> {
+    call.mayWaitForLoser = false;
+    return new Promise((resolve) => {
+      const cancel = this.#environment.after(this.#spareMs(call), resolve);
+      const end = (): void => (cancel(), resolve());
+      const onFailure = (error: unknown): void => {
         if (KvorumError.is(error, 'ERR_TIMEOUT')) this.#noteLoser(this.#hopeless, loser);
         end();
-      });
+      };
+      if (this.#isEnding(loser!)) loser!.result.then(end, onFailure);
+      else onEnd.push(end);
     });
   }
 
   /**
-   * A call is protected after its first conflicts, and again before its timeout. If either
-   * protection fails, other clients cause the conflicts. Later calls for that name then go without
-   * it, because the futile waits would add up for a writer in a loop.
+   * Waits slow down writers and change their order, so a call is protected only when it starves,
+   * and again before its timeout (ADR 0087). If either protection fails, other clients cause the
+   * conflicts. Later calls for that name then go without it, because futile waits would add up.
    */
   #isProtected(call: Call): boolean {
-    return this.#isEnding(call) || (call.conflicts < CONFLICTS_IN_A_ROW && !this.#isNoted(this.#futile, call));
+    const losses = call.conflicts - call.starvedAt;
+    return (
+      this.#isEnding(call) || (losses >= 0 && losses < CONFLICTS_IN_A_ROW - 1 && !this.#isNoted(this.#futile, call))
+    );
+  }
+
+  #isStarving({ attemptMs, deadline, timeoutMs }: Call): boolean {
+    return deadline - this.#environment.now() < Math.max(STARVING_ATTEMPTS * attemptMs, timeoutMs / 2);
   }
 
   #noteLoser(names: Map<string, number>, loser: Call | null): void {
@@ -288,24 +290,16 @@ export class Transactor {
     return deadline - this.#environment.now() < Math.max(LAST_ATTEMPTS * attemptMs, LAST_SHARE * timeoutMs);
   }
 
-  #spareMs({ deadline, last, signal }: Call): number {
-    // A signal may have a short deadline, which the call cannot see.
-    if (signal !== undefined) return 0;
+  #spareMs({ deadline, last }: Call): number {
     const spareMs = (deadline - this.#environment.now()) / 2 - last!.stopwatch.ms;
     return Math.max(0, Math.min(MAX_WAIT_FOR_LOSER_MS, spareMs));
   }
 
   #blockersOf(call: Call): Group[] {
     const groups: Group[] = [];
-    const found = (group: Group, name: string): void => {
+    this.#claims.findBlockers(call.footprint, this.#readsNumbers(call), (group, name) => {
       call.awaited.add(name);
       if (!groups.includes(group) && groups.push(group) === 1) call.contended = name;
-    };
-    this.#claims.findBlockers(call.footprint, this.#readsNumbers(call), found);
-    if (!call.hasWaited) return groups;
-    // Writers whose wait ends together keep their order.
-    this.#claims.findWriters(call.footprint.puts, (group, name) => {
-      if (group.calls.some(({ hasWaited }) => hasWaited)) found(group, name);
     });
     return groups;
   }
@@ -444,10 +438,13 @@ export class Transactor {
         call.conflicts = conflicts;
         call.attemptMs = call.last!.stopwatch.ms + 2 * (this.#environment.now() - sentAt);
         call.contended = changedName(call, changed) ?? call.contended;
+        // The protection ends with the group, so it begins at the first conflict of a group.
+        if (conflicts % CONFLICTS_IN_A_ROW === 1 && this.#isStarving(call))
+          call.starvedAt = Math.min(call.starvedAt, conflicts);
         this.#claim(group, call);
         putBack(call);
       }
-      if (conflicts === CONFLICTS_IN_A_ROW) this.#noteLoser(this.#futile, group.loser);
+      if (conflicts + 1 - CONFLICTS_IN_A_ROW === group.loser?.starvedAt) this.#noteLoser(this.#futile, group.loser);
       if (conflicts % CONFLICTS_IN_A_ROW !== 0 || splitOffLosers(group, conflict)) return snapshot;
       await this.#backOff(sentAt);
     } catch (error) {

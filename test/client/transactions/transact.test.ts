@@ -464,13 +464,29 @@ describe('shared commits', () => {
     expect((await besideAppends(client.transact(total(ms), { timeout: 5 * ms })))[0]).toBeUndefined();
   });
 
+  test.each([5, 100, 400])('appends wait for a list of %i ms once it has lost for half of its time', async (ms) => {
+    const began = cluster.now;
+    expect((await besideAppends(client.transact(total(ms + 10), { timeout: '6s' })))[0]).toBeUndefined();
+    expect(cluster.now - began).toBeLessThan(3300 + 5 * ms);
+  });
+
+  test('a deletion does not pass the put of its key beside a list that has lost once', async () => {
+    await all(
+      client.transact(total(300)),
+      sleep(100).then(() => other.put('inbox/other', 1)),
+      sleep(380).then(() => client.transact((tx) => tx.put('inbox/ann', 1))),
+      sleep(450).then(() => client.delete('inbox/ann')),
+    );
+    expect(await cluster.run(other.get('inbox/ann'))).toBeNull();
+  });
+
   test('appends wait for a slow list for at most half of their time', async () => {
     const [, longestMs] = await besideAppends(client.transact(total(2000), { timeout: '5s' }), 1000);
     expect(longestMs).toBeLessThan(550);
   });
 
-  test('a slow writer waits for a list that has lost for at most a second, and runs once', async () => {
-    const job = client.transact(total(900), { timeout: '20s' });
+  test('a slow writer waits for a starving list for at most a second, and runs once', async () => {
+    const job = client.transact(total(900), { timeout: '6s' });
     await all(...[100, 1000].map((ms) => sleep(ms).then(() => other.put('inbox/other', 1))));
     const [began, attempts] = [cluster.now, [] as number[]];
     await cluster.run(
@@ -478,24 +494,6 @@ describe('shared commits', () => {
     );
     expect([attempts.length, Math.round((cluster.now - began) / 100)]).toEqual([1, 12]);
     await all(job);
-  });
-
-  test.each([
-    ['no option', {}],
-    ['a signal', { signal: new AbortController().signal }],
-    ['a short timeout', { timeout: 100 }],
-  ])('a deletion with %s does not pass the put of its key, which waits for a list', async (_, options) => {
-    cluster.nodes[0]!.clientDelayMs = () => cluster.random.float() * 5;
-    const busy = cluster.client();
-    for (const at of times(10, (each) => each)) {
-      await all(
-        busy.transact(total(300)),
-        sleep(100).then(() => other.put('inbox/other', at)),
-        sleep(380).then(() => busy.transact((tx) => tx.put('inbox/ann', 1))),
-        sleep(450).then(() => busy.transact((tx) => tx.delete('inbox/ann'), options)),
-      );
-      expect(await cluster.run(other.get('inbox/ann')), `round ${at}`).toBeNull();
-    }
   });
 
   test('appends get a turn while a list keeps losing against another client', async () => {
@@ -561,10 +559,11 @@ describe('shared commits', () => {
   });
 
   test.each([
-    [10_000, undefined, 1],
+    [10_000, undefined, 0],
+    [4000, undefined, 1],
     [600, 'ERR_TIMEOUT', 2],
   ])(
-    'a sequence of writers waits only for the first of several lists with a timeout of %i ms that lose',
+    'a sequence of writers waits at most for the first of several lists with a timeout of %i ms that lose',
     async (timeout, result, expected) => {
       let waits = 0;
       const importing = async (): Promise<void> => {

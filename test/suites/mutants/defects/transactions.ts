@@ -438,8 +438,8 @@ export const transactions = inArea('transactions', [
     name: 'list-holds-writers-until-they-fail',
     file: TRANSACTOR,
     about: 'A writer waits for a call that has lost for a limited time.',
-    find: 'wait.join(call.footprint.puts, this.#spareMs(call))',
-    replace: 'wait.join(call.footprint.puts, 1e9)',
+    find: 'this.#environment.after(this.#spareMs(call), resolve)',
+    replace: 'this.#environment.after(1e9, resolve)',
   },
   {
     name: 'slow-loser-never-yields',
@@ -456,6 +456,13 @@ export const transactions = inArea('transactions', [
     replace: '',
   },
   {
+    name: 'loser-is-protected-before-it-starves',
+    file: TRANSACTOR,
+    about: 'No writer waits for a call that has more than half of its time left.',
+    find: ' && this.#isStarving(call)',
+    replace: '',
+  },
+  {
     name: 'loser-is-protected-without-need',
     file: TRANSACTOR,
     about: 'After a protection has failed, later calls for that name do not delay the writers.',
@@ -466,15 +473,8 @@ export const transactions = inArea('transactions', [
     name: 'queued-writers-overtake-a-loser',
     file: TRANSACTOR,
     about: 'Writers that were queued before a call lost wait for that call too.',
-    find: 'const wait = this.#waitForLoser(call);\n      if (wait !== null) {\n        void',
-    replace: 'const wait = null as Promise<void> | null;\n      if (wait !== null) {\n        void',
-  },
-  {
-    name: 'writer-passes-a-waiting-writer',
-    file: TRANSACTOR,
-    about: 'A writer shares the wait of an earlier writer of its key.',
-    find: 'earlier ?? this.#waitBefore(call)',
-    replace: 'this.#waitBefore(call)',
+    find: 'const loser = this.#loserBefore(call);\n      if (loser !== undefined) {\n        void',
+    replace: 'const loser = this.#loserBefore(call);\n      if (false) {\n        void',
   },
   {
     name: 'short-timeout-fails-a-shared-read',
