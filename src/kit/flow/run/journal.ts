@@ -55,6 +55,8 @@ export interface Message extends StoredMessage {
   readonly isEarly: boolean;
 }
 
+type WriteFields = Pick<JournalEntry, 'write' | 'undoWrite' | 'dueUndoHashes'>;
+
 /** Operations of one commit, and the function to call after it. */
 export interface JournalWrite {
   readonly operations: readonly Operation[];
@@ -144,7 +146,7 @@ export class Journal {
    * Name of a step → its fields `write` and `undoWrite`, which `set` adds to each version of its
    * entry. Null until a step writes.
    */
-  #writes: Map<string, Pick<JournalEntry, 'write' | 'undoWrite'>> | null = null;
+  #writes: Map<string, WriteFields> | null = null;
   #lastOrder = 0;
   #awaited: Set<string> | null = null;
   #lastStarted = 0;
@@ -305,7 +307,10 @@ export class Journal {
   /** Adds a write to those of its step, unless they are lost: only a repair may replace these. */
   addWrite(write: RunWrite): void {
     const earlier = this.#writes?.get(write.step)?.[write.isUndo === true ? 'undoWrite' : 'write'];
-    const { step, isUndo } = write;
+    const { step, isUndo, onceHashes = [] } = write;
+    const due = isUndo === true ? this.#writes?.get(step)?.dueUndoHashes : undefined;
+    if (due !== undefined)
+      this.#changeWrites(step, { dueUndoHashes: due.filter((hash) => !onceHashes.includes(hash)) });
     if (earlier === undefined) this.setWrite(write);
     else if (earlier.isLost !== true)
       this.setWrite({ ...mergeWrites(earlier, write), step, ...(isUndo && { isUndo }) });
@@ -317,11 +322,14 @@ export class Journal {
     else this.#changeWrites(step, isUndo === true ? { undoWrite: write } : { write });
   }
 
+  /** The undo has to make its lost transactions again. */
   forgetUndoWrite(step: string): void {
-    this.#changeWrites(step, { undoWrite: undefined });
+    const { dueUndoHashes = [], undoWrite } = this.#writes!.get(step)!;
+    const due = new Set([...dueUndoHashes, ...undoWrite!.onceHashes!]);
+    this.#changeWrites(step, { undoWrite: undefined, dueUndoHashes: [...due] });
   }
 
-  #changeWrites(step: string, fields: Pick<JournalEntry, 'write' | 'undoWrite'>): void {
+  #changeWrites(step: string, fields: WriteFields): void {
     this.#writes ??= new Map();
     this.#writes.set(step, { ...this.#writes.get(step), ...fields });
     const entry = this.entries.get(step);
@@ -720,8 +728,9 @@ export class Journal {
     this.#lastOrder = Math.max(this.#lastOrder, entry.order ?? 0);
     this.#lastStarted = Math.max(this.#lastStarted, entry.started ?? 0);
     if (entry.message !== undefined) this.#taken.add(entry.message);
-    const { write, undoWrite } = entry;
-    if ((write ?? undoWrite) !== undefined) (this.#writes ??= new Map()).set(name, { write, undoWrite });
+    const { write, undoWrite, dueUndoHashes } = entry;
+    if ((write ?? undoWrite ?? dueUndoHashes) !== undefined)
+      (this.#writes ??= new Map()).set(name, { write, undoWrite, dueUndoHashes });
   }
 
   #loadChildKey(part: string, value: string): void {

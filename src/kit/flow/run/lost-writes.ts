@@ -106,8 +106,7 @@ export class LostWrites implements LossFacts {
       const { undoEnd: _, ...entry } = journal.entries.get(write.step)!;
       // An undo that had not ended may still have to make further transactions.
       const lostUndoHashes = entry.undo === 'done' ? write.onceHashes : entry.lostUndoHashes;
-      const dueUndoHashes = [...new Set([...(entry.dueUndoHashes ?? []), ...write.onceHashes!])];
-      journal.set(write.step, { ...entry, undo: 'open', lostUndoHashes, dueUndoHashes });
+      journal.set(write.step, { ...entry, undo: 'open', lostUndoHashes });
       journal.forgetUndoWrite(write.step);
     }
   }

@@ -703,3 +703,22 @@ test.each(['ended', 'open'])('the retry of a lost undo that was %s fails without
   await world.cluster.advance('20s');
   expect(await books()).toEqual(['cancelled', 100, 0]);
 });
+
+test('the retry of an open undo may go on with a transaction without once', async () => {
+  const outside = { isDown: true };
+  const { world, started, cancel, retry, books } = await open(async (run, { shop }) => {
+    const refund = async ({ key }: { key: string }): Promise<void> => {
+      await add(shop, 30, key);
+      if (outside.isDown) throw new Error('down');
+      await shop.transact((tx) => tx.put('status', 'refunded'));
+    };
+    await run.step('debit', ({ key }) => add(shop, -30, key), { undo: refund });
+    await run.waitFor('end');
+  });
+  await cancel();
+  await world.restore(started);
+  outside.isDown = false;
+  await retry();
+  await world.cluster.advance('20s');
+  expect(await books()).toEqual(['cancelled', 100, 0]);
+});

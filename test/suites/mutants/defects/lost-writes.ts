@@ -245,7 +245,7 @@ export const lostWrites = inArea('kit', [
     name: 'lost-write-of-an-undo-stays-done',
     file: HOLD,
     about: 'A retry opens a lost undo again.',
-    find: "journal.set(write.step, { ...entry, undo: 'open', lostUndoHashes, dueUndoHashes });",
+    find: "journal.set(write.step, { ...entry, undo: 'open', lostUndoHashes });",
     replace: '',
   },
   {

@@ -140,17 +140,15 @@ export async function undoSteps(run: FailedRun): Promise<boolean> {
       markStuck(failure);
     };
     const call = (attempt: StepAttempt): unknown => undo!(undoAttempt(attempt, result()), name);
-    const { dueUndoHashes } = entry;
     // The undo may find a mark of its own outside the cluster, and return without its refund.
     const callForLost = async (attempt: StepAttempt): Promise<void> => {
       await call(attempt);
-      const made = journal.entries.get(name)!.undoWrite?.onceHashes ?? [];
-      if (dueUndoHashes!.every((hash) => made.includes(hash))) return;
+      if (journal.entries.get(name)!.dueUndoHashes!.length === 0) return;
       const message =
         'the undo has skipped a transaction that may be lost: check the keys, correct only what is missing, and settle the undo';
       throw new KvorumError('ERR_CAS_FAILED', message);
     };
-    const reverse = dueUndoHashes === undefined ? call : callForLost;
+    const reverse = entry.dueUndoHashes === undefined ? call : callForLost;
     const options = { ...common, untilSuccess: true, fields: entry, onFailure, storeFailure, progress };
     if ((await run.attempt(name, reverse, { ...options, purpose: 'undo' })) === null) return false;
     journal.set(name, { ...entry, undo: 'done', undoEnd: run.now(), ...(failures > 0 && { undoAttempts: failures }) });
