@@ -157,12 +157,14 @@ export class RunChildren {
     return [...this.#calls.values()].filter(({ asked, isSignalled }) => asked !== null && isSignalled);
   }
 
-  /** Whether all those children have signalled their end only after this revision. */
-  async haveEndedAfter(revision: number): Promise<boolean> {
-    for (const { keys } of this.#signalled) {
-      if (((await this.#owner.context.client.get(keys.signal))?.modRevision ?? 0) <= revision) return false;
+  /** Like `advance`, but only for those children, and not if they have ended after `revision`. */
+  async advanceUpTo(revision: number): Promise<boolean> {
+    const calls: OpenCall[] = [];
+    for (const call of this.#signalled) {
+      if (((await this.#owner.context.client.get(call.keys.signal))?.modRevision ?? 0) <= revision) calls.push(call);
     }
-    return true;
+    this.#isClosing = false;
+    return await this.#advanceDue(calls);
   }
 
   /** Puts a new call into the journal. `id`: see `ChildrenState.call`. Throws ERR_TOO_LARGE. */
@@ -208,10 +210,14 @@ export class RunChildren {
    * Does the next part of the work, and returns whether there was any. Rejects only if an invariant
    * is broken. `isClosing`: the function has ended, or the run has failed.
    */
-  async advance(isClosing = false): Promise<boolean> {
+  advance(isClosing = false): Promise<boolean> {
     this.#isClosing = isClosing;
+    return this.#advanceDue(this.#activeCalls());
+  }
+
+  async #advanceDue(active: readonly OpenCall[]): Promise<boolean> {
     const now = this.#run.now();
-    const calls = this.#activeCalls().filter((call) => this.#dueOf(call) <= now);
+    const calls = active.filter((call) => this.#dueOf(call) <= now);
     if (calls.length === 0) return false;
     await inParallel(calls, (call) =>
       this.#advanceCall(call).catch((error: unknown) => {

@@ -223,8 +223,10 @@ export class RunMachine {
     }
     if (facts.isInterrupted) return { type: 'handOver' };
     if (facts.failure !== null) {
-      // The undos may read variables that the function sets on its way to the error.
-      const isEarly = facts.failure === 'error' && !this.#hasReturned && !facts.replay.isStill;
+      // The undos may read variables that the function sets on its way to the error, and a branch
+      // behind a promise may still declare a missing undo.
+      const needsMore = facts.failure === 'error' || facts.undos === 'missing';
+      const isEarly = needsMore && !this.#hasReturned && !facts.replay.isStill;
       if (isEarly) return facts.isStopping ? { type: 'handOver' } : null;
       return this.#undo(facts);
     }

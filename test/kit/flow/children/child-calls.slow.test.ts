@@ -168,10 +168,12 @@ test.each(['veto', 'child'])('of a message and a child that end during a replay,
   const world = await PayrollWorld.begin(async (run, { cluster }) => {
     const veto = run.waitFor('veto').then(() => 'veto');
     await new Promise<void>((resolve) => void cluster.time.schedule(cacheMs, resolve));
+    void run.child(PAYOUT, 'bob', 'waits');
     return await Promise.race([veto, run.child(PAYOUT, 'ada', 'waits').then(() => 'child')]);
   });
-  cacheMs = 8000;
+  cacheMs = 9000;
   await world.deploy();
+  await world.go('bob');
   if (first === 'child') await world.go('ada');
   await world.app.run((hr) => hr.send(PAYROLL, 'june', 'veto'));
   if (first === 'veto') await world.go('ada');

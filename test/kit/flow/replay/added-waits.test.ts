@@ -469,3 +469,41 @@ test.each([{}, { added: 'run' }] as const)('after an outage, the earlier of two 
   await deploy(work);
   expect(bank.bookingsOf('1')).toEqual(['order', 'expire']);
 });
+
+test('two parallel added steps keep their place before a later promise', async () => {
+  const work: FlowCode['work'] = async ({ run, step, own, isFirstVersion }) => {
+    const added = (name: string, ms: number): Promise<unknown> => run.step(name, () => own(ms), { added: 'run' });
+    if (!isFirstVersion) await Promise.all([added('audit', 5), added('notify', 50)]);
+    await step('reserve');
+    await own(20);
+    await step('charge');
+    await run.waitFor('go');
+    await step('ship');
+  };
+  await deploy(work, { strict: 'exact' });
+  for (const message of ['wake', 'go']) {
+    await deploy(work, { strict: 'exact' });
+    await send(message);
+  }
+  expect(bank.bookingsOf('1')).toEqual(['reserve', 'charge', 'ship']);
+});
+
+test('a cancel waits for an added step behind a promise to declare its undo', async () => {
+  const work: FlowCode['work'] = async ({ run, step, own, isFirstVersion }) => {
+    const insure = async (): Promise<void> => {
+      await run.step('quote', () => own(500));
+      await own(300);
+      if (!isFirstVersion) await step('insure', { added: 'run', undo: true });
+    };
+    await Promise.race([run.step('screen', () => null), insure()]);
+    await step('charge', { undo: true });
+    await run.waitFor('go');
+  };
+  await deploy(work);
+  await deploy(work);
+  await send('wake');
+  await deploy(work);
+  await app!.run(({ orders, flows }) => orders.cancel(flows['checkout']!, '1'));
+  await cluster.advance('25s');
+  expect(bank.bookingsOf('1')).toEqual(['charge', 'insure', 'undo insure', 'undo charge']);
+});
