@@ -272,7 +272,8 @@ export class Transactor {
     );
   }
 
-  #isStarving({ attemptMs, deadline, timeoutMs }: Call): boolean {
+  #isStarving({ conflicts, attemptMs, deadline, timeoutMs }: Call): boolean {
+    if (conflicts <= CONFLICTS_IN_A_ROW) return false;
     return deadline - this.#environment.now() < Math.max(STARVING_ATTEMPTS * attemptMs, timeoutMs / 2);
   }
 
@@ -443,6 +444,11 @@ export class Transactor {
           call.starvedAt = Math.min(call.starvedAt, conflicts);
         this.#claim(group, call);
         putBack(call);
+      }
+      if (conflicts === group.loser?.starvedAt) {
+        // The commits that were sent before the protection would spoil an immediate retry.
+        await sleep(this.#environment, Math.min(MAX_BACKOFF_MS, 2 * (this.#environment.now() - sentAt)));
+        return new Snapshot(this.#caller);
       }
       if (conflicts + 1 - CONFLICTS_IN_A_ROW === group.loser?.starvedAt) this.#noteLoser(this.#futile, group.loser);
       if (conflicts % CONFLICTS_IN_A_ROW !== 0 || splitOffLosers(group, conflict)) return snapshot;

@@ -470,6 +470,17 @@ describe('shared commits', () => {
     expect(cluster.now - began).toBeLessThan(3300 + 5 * ms);
   });
 
+  test.each([700, 900])('a list of %i ms wins against loops of its client', async (ms) => {
+    cluster.nodes[0]!.clientDelayMs = () => 1 + cluster.random.float() * 2;
+    const busy = cluster.client();
+    const state = { isOver: false };
+    const loop = async (at: number): Promise<void> => {
+      for (; !state.isOver; await sleep(10)) await busy.transact((tx) => tx.put(`inbox/${at}`, 1));
+    };
+    const job = busy.transact(total(ms)).finally(() => (state.isOver = true));
+    expect(new Set(await all(job, ...times(4, loop)))).toEqual(new Set([undefined]));
+  });
+
   test('a deletion does not pass the put of its key beside a list that has lost once', async () => {
     await all(
       client.transact(total(300)),
@@ -486,8 +497,8 @@ describe('shared commits', () => {
   });
 
   test('a slow writer waits for a starving list for at most a second, and runs once', async () => {
-    const job = client.transact(total(900), { timeout: '6s' });
-    await all(...[100, 1000].map((ms) => sleep(ms).then(() => other.put('inbox/other', 1))));
+    const job = client.transact(total(900));
+    await all(...[100, 1000, 1900, 2800, 3700].map((ms) => sleep(ms).then(() => other.put('inbox/other', 1))));
     const [began, attempts] = [cluster.now, [] as number[]];
     await cluster.run(
       client.transact(async (tx) => (attempts.push(cluster.now), await sleep(200), tx.put('inbox/late', 1))),
@@ -561,7 +572,7 @@ describe('shared commits', () => {
   test.each([
     [10_000, undefined, 0],
     [4000, undefined, 1],
-    [600, 'ERR_TIMEOUT', 2],
+    [600, 'ERR_TIMEOUT', 1],
   ])(
     'a sequence of writers waits at most for the first of several lists with a timeout of %i ms that lose',
     async (timeout, result, expected) => {
