@@ -150,11 +150,13 @@ export class RunAttempts {
       };
       storeFailure?.({ attempts: last!.attempts, error: { name: type, message }, progress });
     };
-    const observed = failingSteps.observe(run.flow.name, () => {
+    const saveFailure = (): void => {
       if (run.hasLeft || control.isHanging) return;
       store();
       void run.save();
-    });
+    };
+    const observed = failingSteps.observe(run.flow.name, saveFailure);
+    let storedWrite: number | undefined;
     let { failures } = earlier;
     let wasInDoubt = doubt?.isOpen === true;
     const ownStart = environment.wallNow();
@@ -204,6 +206,11 @@ export class RunAttempts {
         onFailure?.(failure);
         // Part of the commit that makes the run stuck.
         if ((given.keyGuard ?? doubt)?.keyUse.hasReusedKey === true && !run.hasLeft) store();
+        // A restore can only be noticed if the journal has the write.
+        if (control.write?.revision !== storedWrite && this.#owner.history !== null && !failure.isLast) {
+          storedWrite = control.write?.revision;
+          saveFailure();
+        }
         if (doubt === undefined || failure.isLast || control.isEnded || run.hasLeft) return;
         if (doubt.isKeyless && failure.isAttempt) {
           // The next owner continues the count.

@@ -722,3 +722,20 @@ test('the retry of an open undo may go on with a transaction without once', asyn
   await world.cluster.advance('20s');
   expect(await books()).toEqual(['cancelled', 100, 0]);
 });
+
+test('a run is held if the cluster is lost just after a failed attempt of its undo has written', async () => {
+  const outside = { isRefunded: false };
+  const { world, started, books } = await open(async (run, { shop }) => {
+    const refund = async ({ key }: { key: string }): Promise<void> => {
+      if (!outside.isRefunded) await add(shop, 30, key);
+      outside.isRefunded = true;
+      throw new Error('down');
+    };
+    await run.step('debit', ({ key }) => add(shop, -30, key), { undo: refund });
+    await run.waitFor('end');
+  });
+  await world.call((shop) => shop.cancel(WITHDRAW, 'w1'));
+  await world.cluster.advance('1s');
+  await world.restore(started);
+  expect(await books()).toEqual(['held', 70, 0]);
+});
