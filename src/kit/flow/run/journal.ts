@@ -242,6 +242,10 @@ export class Journal {
     this.#change({ stuck: reason });
   }
 
+  addWrongSkips(names: readonly string[]): void {
+    this.#change({ wrongSkips: [...(this.#record.wrongSkips ?? []), ...names] });
+  }
+
   /** The run is neither held nor stuck any more. */
   resume(): void {
     const { stuck, ...record } = this.#record;

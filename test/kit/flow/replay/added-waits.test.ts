@@ -507,3 +507,24 @@ test('a cancel waits for an added step behind a promise to declare its undo', as
   await cluster.advance('25s');
   expect(bank.bookingsOf('1')).toEqual(['charge', 'insure', 'undo insure', 'undo charge']);
 });
+
+test('of two branches that stand at an added step, only the one that is past it skips it', async () => {
+  const work: FlowCode['work'] = async ({ run, step, own, isFirstVersion }) => {
+    const pay = async (): Promise<void> => {
+      if (isFirstVersion) await own(60_000);
+      else await step('check fraud', { added: 'skip' });
+      await step('pay');
+    };
+    const ship = async (): Promise<void> => {
+      if (!isFirstVersion) await step('weigh', { added: 'skip' });
+      await step('pack');
+      await run.waitFor('packed');
+    };
+    await Promise.all([pay(), ship()]);
+  };
+  await deploy(work);
+  await deploy(work);
+  await send('packed');
+  await cluster.advance('25s');
+  expect(bank.bookingsOf('1')).toEqual(['pack', 'check fraud', 'pay']);
+});
