@@ -1,6 +1,5 @@
 /** Puts promises and declared changes at random places of the given rows of a program. */
 import type { Random } from '../../../../../src/testing/index.ts';
-import { isCall } from './race-programs.ts';
 import type { RaceProgramNode, RaceProgramWriter, Row } from './race-programs.ts';
 
 /** `review`: an approval that all runs must await, and a step behind it. */
@@ -32,22 +31,6 @@ export function addChange(random: Random, rows: readonly Row[], writer: RaceProg
   if (steps.length === 0) return;
   const { row, at, node } = random.pick(steps);
   row[at] = change === 'rename' ? { ...node, renamedIn: version } : { ...node, until: version };
-}
-
-/**
- * Changes `added: 'run'` to `'skip'` wherever a promise may come next. Only a call that follows at
- * once tells a replay that it has needed the added result, so the next replay would guess. Returns
- * whether the row may begin with a promise.
- */
-export function skipBeforePromises(row: Row, isPromiseAfter = false): boolean {
-  let isNext = isPromiseAfter;
-  for (const [at, node] of [...row.entries()].toReversed()) {
-    if ('branches' in node) isNext = node.branches.map((branch) => skipBeforePromises(branch, isNext)).includes(true);
-    else if (isCall(node) && (node.since ?? node.until) !== undefined) {
-      if (isNext && node.added === 'run') row[at] = { ...node, added: 'skip' };
-    } else isNext = node.type === 'promise';
-  }
-  return isNext;
 }
 
 function insert(random: Random, rows: readonly Row[], ...nodes: readonly RaceProgramNode[]): void {

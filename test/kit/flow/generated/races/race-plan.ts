@@ -1,7 +1,7 @@
 /** Plans a world of races: its restarts, and its cases. A case is a changing flow and one run. */
 import { Random } from '../../../../../src/testing/index.ts';
 import { excused } from '../excuses.ts';
-import { addChange, addPromise, skipBeforePromises } from './race-edits.ts';
+import { addChange, addPromise } from './race-edits.ts';
 import { RaceProgramWriter, rowsOf, rowsOutsideRaces } from './race-programs.ts';
 import type { Row } from './race-programs.ts';
 import { storeFragileWinners } from './stored-winners.ts';
@@ -112,7 +112,6 @@ function planCase(random: Random, id: string, limits: CaseLimits): RaceCase {
   for (const version of random.chance(0.7) ? [2, 3] : []) {
     for (let left = random.between(1, 2); left > 0; left--) addChange(random, changedRows, writer, version);
   }
-  if (excused('Code changes without a version', !isExact)) skipBeforePromises(program);
   storeFragileWinners(program, hasRollback, isExact);
   return { id, program, startMinute: random.between(0, LAST_START_MINUTE) };
 }
