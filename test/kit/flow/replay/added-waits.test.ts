@@ -528,3 +528,24 @@ test('of two branches that stand at an added step, only the one that is past it 
   await cluster.advance('25s');
   expect(bank.bookingsOf('1')).toEqual(['pack', 'check fraud', 'pay']);
 });
+
+test('an added step before a promise is skipped before the loser of a race gets its result', async () => {
+  const work: FlowCode['work'] = async ({ run, step, own, isFirstVersion }) => {
+    const veto = async (): Promise<string> => {
+      if (!isFirstVersion) await step('audit', { added: 'skip' });
+      await own(200);
+      return await run.step('screen', () => 'refuse');
+    };
+    const approve = async (): Promise<string> => {
+      await run.step('load', () => own(50));
+      return await run.step('approve', () => own(500).then(() => 'pay'));
+    };
+    const winner = await Promise.race([veto(), approve()]);
+    await run.waitFor('go');
+    await step(winner);
+  };
+  await deploy(work);
+  await deploy(work);
+  await send('go');
+  expect(bank.bookingsOf('1')).toEqual(['refuse']);
+});
