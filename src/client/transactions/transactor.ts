@@ -445,8 +445,8 @@ export class Transactor {
         this.#claim(group, call);
         putBack(call);
       }
-      if (conflicts === group.loser?.starvedAt) {
-        // The commits that were sent before the protection would spoil an immediate retry.
+      if (conflicts === group.loser?.starvedAt && isSlow(group.loser) && this.#count > calls.length) {
+        // Commits that were sent before the protection would spoil the next of few long attempts.
         await sleep(this.#environment, Math.min(MAX_BACKOFF_MS, 2 * (this.#environment.now() - sentAt)));
         return new Snapshot(this.#caller);
       }

@@ -481,6 +481,18 @@ describe('shared commits', () => {
     expect(new Set(await all(job, ...times(4, loop)))).toEqual(new Set([undefined]));
   });
 
+  test('six distant clients each increment one key within 14 round trips', async () => {
+    cluster.nodes[0]!.clientDelayMs = () => 35 + cluster.random.float() * 2;
+    const clients = times(6, () => cluster.client());
+    await all(...clients.map((each) => each.get('warm')));
+    for (const round of times(5, (at) => at)) {
+      const results = await all(
+        ...clients.map((each) => each.transact((tx) => add(tx, `n${round}`), { timeout: '1s' })),
+      );
+      expect(results, `round ${round}`).not.toContain('ERR_TIMEOUT');
+    }
+  });
+
   test('a deletion does not pass the put of its key beside a list that has lost once', async () => {
     await all(
       client.transact(total(300)),
