@@ -45,6 +45,12 @@ test('a renamed step of an older version is named, although it holds no run', as
   expect(await reasonsOf(file, { work: inRow('charge', 'ship') })).toEqual([]);
 });
 
+test('a renamed step is named behind the added steps of parallel branches', async () => {
+  const work: FlowCode['work'] = ({ step }) =>
+    Promise.all(['pay', 'ship'].map((name) => step(`check ${name}`, { added: 'skip' }).then(() => step(name))));
+  expect(await reasonsOf(exportOf(CHARGED), { work })).toEqual([expect.stringContaining('charge')]);
+});
+
 test('code that throws before the point that the run has reached is named', async () => {
   const expected = [expect.stringContaining('the code throws (no total) before it asks for')];
   const failure = (): Promise<never> => Promise.reject(new TypeError('no total'));

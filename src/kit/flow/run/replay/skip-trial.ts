@@ -3,8 +3,8 @@
  *
  * Suppose that two branches stand still, and one or both at a call with `added: 'skip'`. The
  * journal does not know the branches, so the replay tries to skip one call. A call of the journal
- * proves that right. An unknown call shows that the run had not come so far. The replay then starts
- * again, and skips that call only as a last resort. Exact runs make no such trials.
+ * proves that right. If only an unknown call follows, the run had not come so far. The replay then
+ * starts again, and skips that call only as a last resort. Exact runs make no such trials.
  */
 
 export class SkipTrial {
@@ -13,6 +13,7 @@ export class SkipTrial {
   #skipped: string[] = [];
   /** Skips since that call for which the journal had no evidence. */
   #tentative: string[] = [];
+  #refuted: readonly string[] = [];
   /** Calls that were waiting at the last skip. They lie in other branches. */
   #beside: ReadonlySet<string> = new Set();
   #hadChoice = false;
@@ -27,6 +28,11 @@ export class SkipTrial {
   /** Skips that must be taken back unless they are proved. Nothing may act on them until then. */
   get tentative(): readonly string[] {
     return this.#tentative;
+  }
+
+  /** Skips that an unknown call has followed at once, and no call of the journal since. */
+  get refuted(): readonly string[] {
+    return this.#refuted;
   }
 
   isWrong(name: string): boolean {
@@ -59,13 +65,14 @@ export class SkipTrial {
   proved(): void {
     this.#skipped = [];
     this.#tentative = [];
+    this.#refuted = [];
   }
 
-  /** The function is quiet. Returns the wrong skips. `newCalls`: unknown calls without `added`. */
-  judge(newCalls: () => readonly string[]): readonly string[] {
+  /** The function is quiet. `newCalls`: its unknown calls without `added`. */
+  quiet(newCalls: () => readonly string[]): void {
     const isOpen = this.#isReacting && this.#hadChoice;
     this.#isReacting = false;
-    if (!isOpen || newCalls().every((name) => this.#beside.has(name))) return [];
-    return this.#skipped.filter((name) => !this.isWrong(name));
+    if (isOpen && newCalls().some((name) => !this.#beside.has(name)))
+      this.#refuted = this.#skipped.filter((name) => !this.isWrong(name));
   }
 }
