@@ -31,7 +31,8 @@ export class Claims<G extends object> {
   readonly #prefixLengths = new Set<number>();
   /** Newest group that adds to a key. Nothing waits for it. */
   readonly #adders = new Map<string, G>();
-  readonly #ofGroup = new Map<G, [Map<string, G>, string][]>();
+  /** The claims of each group. */
+  readonly groups = new Map<G, [Map<string, G>, string][]>();
 
   /** `readsNumbers`: the additions count as reads and puts. */
   claimWrites(group: G, footprint: Footprint, readsNumbers: boolean): void {
@@ -65,14 +66,14 @@ export class Claims<G extends object> {
   }
 
   release(group: G): void {
-    for (const [claims, name] of this.#ofGroup.get(group) ?? []) if (claims.get(name) === group) claims.delete(name);
-    this.#ofGroup.delete(group);
+    for (const [claims, name] of this.groups.get(group) ?? []) if (claims.get(name) === group) claims.delete(name);
+    this.groups.delete(group);
     if (this.#listers.size === 0) this.#prefixLengths.clear();
   }
 
   /** Whether other calls would wait for a group, because of a name that passes `test`. */
   blocks(group: G, test: (name: string) => boolean): boolean {
-    return this.#ofGroup.get(group)?.some(([claims, name]) => claims !== this.#adders && test(name)) === true;
+    return this.groups.get(group)?.some(([claims, name]) => claims !== this.#adders && test(name)) === true;
   }
 
   /** Finds the groups that write what a call reads, and the slow ones that read its writes. */
@@ -107,8 +108,8 @@ export class Claims<G extends object> {
   #take(claims: Map<string, G>, name: string, group: G): void {
     if (claims.get(name) === group) return;
     claims.set(name, group);
-    const own = this.#ofGroup.get(group);
-    if (own === undefined) this.#ofGroup.set(group, [[claims, name]]);
+    const own = this.groups.get(group);
+    if (own === undefined) this.groups.set(group, [[claims, name]]);
     else own.push([claims, name]);
   }
 }

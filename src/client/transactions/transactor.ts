@@ -252,7 +252,7 @@ export class Transactor {
       const cancel = this.#environment.after(this.#spareMs(call), resolve);
       const end = (): void => (cancel(), resolve());
       const onFailure = (error: unknown): void => {
-        if (KvorumError.is(error, 'ERR_TIMEOUT')) this.#noteLoser(this.#hopeless, loser);
+        if (KvorumError.is(error, 'ERR_TIMEOUT')) this.#noteLoser(this.#hopeless, loser!);
         end();
       };
       if (this.#isEnding(loser!)) loser!.result.then(end, onFailure);
@@ -273,18 +273,25 @@ export class Transactor {
   }
 
   #isStarving({ conflicts, attemptMs, deadline, timeoutMs }: Call): boolean {
-    if (conflicts <= CONFLICTS_IN_A_ROW) return false;
-    return deadline - this.#environment.now() < Math.max(STARVING_ATTEMPTS * attemptMs, timeoutMs / 2);
+    return conflicts > 1 && deadline - this.#environment.now() < Math.max(STARVING_ATTEMPTS * attemptMs, timeoutMs / 2);
   }
 
-  #noteLoser(names: Map<string, number>, loser: Call | null): void {
-    const name = loser?.contended ?? loser?.footprint.prefixes[0];
+  /** Whether another commit of this client is writing what the loser of a group has read. */
+  #isDisturbed(group: Group): boolean {
+    const claims = this.#claims;
+    return [...claims.groups.keys()].some(({ calls }) =>
+      calls.some((call) => call.isTaken && claims.losersOf(call.footprint).includes(group)),
+    );
+  }
+
+  #noteLoser(names: Map<string, number>, loser: Call): void {
+    const name = loser.contended ?? loser.footprint.prefixes[0];
     if (name !== undefined) this.#note(names, name, FUTILE_MS);
   }
 
   #isNoted(names: ReadonlyMap<string, number>, call: Call): boolean {
     const now = this.#environment.now();
-    return names.size > 0 && changedName(call, { has: (name) => now < (names.get(name) ?? now) }) !== undefined;
+    return changedName(call, { has: (name) => now < (names.get(name) ?? now) }) !== undefined;
   }
 
   #isEnding({ attemptMs, deadline, timeoutMs }: Call): boolean {
@@ -445,12 +452,13 @@ export class Transactor {
         this.#claim(group, call);
         putBack(call);
       }
-      if (conflicts === group.loser?.starvedAt && isSlow(group.loser) && this.#count > calls.length) {
+      const { loser } = group;
+      if (conflicts === loser?.starvedAt && isSlow(loser) && this.#isDisturbed(group)) {
         // Commits that were sent before the protection would spoil the next of few long attempts.
         await sleep(this.#environment, Math.min(MAX_BACKOFF_MS, 2 * (this.#environment.now() - sentAt)));
         return new Snapshot(this.#caller);
       }
-      if (conflicts + 1 - CONFLICTS_IN_A_ROW === group.loser?.starvedAt) this.#noteLoser(this.#futile, group.loser);
+      if (conflicts + 1 - CONFLICTS_IN_A_ROW === loser?.starvedAt) this.#noteLoser(this.#futile, loser);
       if (conflicts % CONFLICTS_IN_A_ROW !== 0 || splitOffLosers(group, conflict)) return snapshot;
       await this.#backOff(sentAt);
     } catch (error) {

@@ -466,7 +466,7 @@ export const transactions = inArea('transactions', [
     name: 'loser-is-protected-without-need',
     file: TRANSACTOR,
     about: 'After a protection has failed, later calls for that name do not delay the writers.',
-    find: 'this.#noteLoser(this.#futile, group.loser);',
+    find: 'this.#noteLoser(this.#futile, loser);',
     replace: ';',
   },
   {
