@@ -549,3 +549,22 @@ test('an added step before a promise is skipped before the loser of a race gets 
   await send('go');
   expect(bank.bookingsOf('1')).toEqual(['refuse']);
 });
+
+test('an added wait for a cancel does not win a race whose steps a deploy has swapped', async () => {
+  const work: FlowCode['work'] = async ({ run, step, isFirstVersion }) => {
+    const main = async (): Promise<string> => {
+      for (const name of isFirstVersion ? ['a', 'b'] : ['b', 'a']) await step(name);
+      return 'ship';
+    };
+    const cancel = isFirstVersion ? [] : [run.waitFor('cancel', { added: 'skip' }).then(() => 'refund')];
+    const winner = await Promise.race([main(), ...cancel]);
+    await step('mail');
+    await run.waitFor('go');
+    await step(winner);
+  };
+  await deploy(work);
+  await deploy(work);
+  await send('go');
+  await cluster.advance('35s');
+  expect(bank.bookingsOf('1')).toEqual(['a', 'b', 'mail', 'ship']);
+});

@@ -33,7 +33,7 @@ function replayed(stored: readonly number[], asked: readonly number[], now: numb
     const request = { message: null, name: undefined, duration: Math.max(0, ms), overdueMs: Math.max(0, -ms) };
     const call = replay.identifyWait(request, { inStep: undefined, isInner: false, from: now }, now);
     const note = (name: string, from: number | null): void => void (matches[i] = [Number(name.slice(6)) - 1, from]);
-    replay.asked(call.name);
+    replay.asked(call.name, 0);
     if (call.sleep === undefined) note(call.name, null);
     else replay.defer(call, (match) => typeof match === 'object' && note(match.storedAs, match.guessedFrom));
   }

@@ -92,7 +92,7 @@ export const kit = inArea('kit', [
     name: 'replay-is-always-complete',
     file: 'src/kit/flow/run/replay/replay.ts',
     about: 'A run neither waits nor ends before the code has asked for all steps of the journal.',
-    find: 'return this.#unasked.size === 0 && this.#owed.size === 0 && this.#conflict === null && this.missedWaits.size === 0;',
+    find: 'return this.#unasked.size === 0 && this.#owed.size === 0 && isSettled;',
     replace: 'return true;',
   },
   {

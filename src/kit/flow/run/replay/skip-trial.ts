@@ -6,16 +6,31 @@
  * proves that right. If only an unknown call follows, the run had not come so far. The replay then
  * starts again, and skips that call only as a last resort. Exact runs make no such trials.
  */
+import { isWaitName } from './wait-names.ts';
+
+/** Time in which the proof of a tentative skip must come. A later call is that of a slow branch. */
+const PROOF_MS = 1000;
+
+interface SkipFacts {
+  readonly now: number;
+  /** Names of all deferred calls. */
+  readonly waiting: readonly string[];
+  /** Calls for which a stored result waits. Empty if no guess could give a result instead. */
+  readonly blockers: readonly string[];
+  /** A missing call may follow the skipped call at once. */
+  readonly hasEvidence: boolean;
+}
 
 export class SkipTrial {
   readonly #wrong: readonly string[];
   /** Calls of one branch that were skipped since the function's last call of the journal. */
   #skipped: string[] = [];
-  /** Skips since that call for which the journal had no evidence. */
+  /** Skips that a guess might have made needless. */
   #tentative: string[] = [];
   #refuted: readonly string[] = [];
   /** Calls that were waiting at the last skip. They lie in other branches. */
   #beside: ReadonlySet<string> = new Set();
+  #last: SkipFacts | null = null;
   #hadChoice = false;
   /** The function has not been quiet since the last skip. */
   #isReacting = false;
@@ -30,7 +45,7 @@ export class SkipTrial {
     return this.#tentative;
   }
 
-  /** Skips that an unknown call has followed at once, and no call of the journal since. */
+  /** Skips that only an unknown call has followed, or whose proof is late. */
   get refuted(): readonly string[] {
     return this.#refuted;
   }
@@ -39,15 +54,9 @@ export class SkipTrial {
     return this.#wrong.includes(name);
   }
 
-  /**
-   * Returns the call to skip, out of `calls`. `waiting`: the names of all deferred calls.
-   * `canGuess`: the replay could give a result out of order instead.
-   */
-  choose<Call extends { readonly name: string }>(
-    calls: readonly Call[],
-    waiting: Iterable<string>,
-    { canGuess, hasEvidence }: { readonly canGuess: boolean; readonly hasEvidence: boolean },
-  ): Call {
+  /** Returns the call to skip. */
+  choose<Call extends { readonly name: string }>(calls: readonly Call[], facts: SkipFacts): Call {
+    const canGuess = facts.blockers.length > 0;
     let call = this.#skipped.length === 0 ? undefined : calls.find(({ name }) => !this.#beside.has(name));
     if (call === undefined) {
       call = calls.find(({ name }) => !this.isWrong(name)) ?? calls[0]!;
@@ -55,17 +64,21 @@ export class SkipTrial {
       this.#hadChoice = calls.length > 1 || canGuess;
     }
     this.#skipped.push(call.name);
-    if (canGuess && !hasEvidence) this.#tentative.push(call.name);
-    this.#beside = new Set(waiting);
+    // A skipped wait would win its race, and the calls behind that race follow any winner.
+    if (canGuess && (!facts.hasEvidence || isWaitName(call.name))) this.#tentative.push(call.name);
+    this.#last = facts;
+    this.#beside = new Set(facts.waiting);
     this.#isReacting = true;
     return call;
   }
 
-  /** The function has made a call of the journal, so the run is past the skipped calls. */
-  proved(): void {
+  /** The function has made a call of the journal. Only a missing call proves a tentative skip. */
+  found(name: string, now: number): void {
+    if (this.#last === null) return;
     this.#skipped = [];
-    this.#tentative = [];
-    this.#refuted = [];
+    if (this.#tentative.length === 0) this.#refuted = [];
+    else if (now - this.#last.now > PROOF_MS) this.#refuted = this.#tentative;
+    else if (this.#last.blockers.includes(name)) [this.#tentative, this.#refuted] = [[], []];
   }
 
   /** The function is quiet. `newCalls`: its unknown calls without `added`. */
