@@ -272,10 +272,6 @@ export class Transactor {
     );
   }
 
-  #isStarving({ conflicts, attemptMs, deadline, timeoutMs }: Call): boolean {
-    return conflicts > 1 && deadline - this.#environment.now() < Math.max(STARVING_ATTEMPTS * attemptMs, timeoutMs / 2);
-  }
-
   /** Whether another commit of this client is writing what the loser of a group has read. */
   #isDisturbed(group: Group): boolean {
     const claims = this.#claims;
@@ -294,8 +290,13 @@ export class Transactor {
     return changedName(call, { has: (name) => now < (names.get(name) ?? now) }) !== undefined;
   }
 
-  #isEnding({ attemptMs, deadline, timeoutMs }: Call): boolean {
-    return deadline - this.#environment.now() < Math.max(LAST_ATTEMPTS * attemptMs, LAST_SHARE * timeoutMs);
+  #isEnding(call: Call): boolean {
+    return this.#hasLessThan(call, LAST_ATTEMPTS, LAST_SHARE);
+  }
+
+  /** Whether a call has time for fewer attempts, or has less than this share of its time left. */
+  #hasLessThan({ attemptMs, deadline, timeoutMs }: Call, attempts: number, share: number): boolean {
+    return deadline - this.#environment.now() < Math.max(attempts * attemptMs, share * timeoutMs);
   }
 
   #spareMs({ deadline, last }: Call): number {
@@ -447,7 +448,7 @@ export class Transactor {
         call.attemptMs = call.last!.stopwatch.ms + 2 * (this.#environment.now() - sentAt);
         call.contended = changedName(call, changed) ?? call.contended;
         // The protection ends with the group, so it begins at the first conflict of a group.
-        if (conflicts % CONFLICTS_IN_A_ROW === 1 && this.#isStarving(call))
+        if (conflicts % CONFLICTS_IN_A_ROW === 1 && conflicts > 1 && this.#hasLessThan(call, STARVING_ATTEMPTS, 1 / 2))
           call.starvedAt = Math.min(call.starvedAt, conflicts);
         this.#claim(group, call);
         putBack(call);

@@ -459,7 +459,7 @@ export const transactions = inArea('transactions', [
     name: 'loser-is-protected-before-it-starves',
     file: TRANSACTOR,
     about: 'No writer waits for a call that has more than half of its time left.',
-    find: ' && this.#isStarving(call)',
+    find: ' && conflicts > 1 && this.#hasLessThan(call, STARVING_ATTEMPTS, 1 / 2)',
     replace: '',
   },
   {
