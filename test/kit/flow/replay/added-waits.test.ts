@@ -550,7 +550,10 @@ test('an added step before a promise is skipped before the loser of a race gets 
   expect(bank.bookingsOf('1')).toEqual(['refuse']);
 });
 
-test('an added wait for a cancel does not win a race whose steps a deploy has swapped', async () => {
+test.each([
+  ['continues', ['a', 'b', 'charge', 'ship']],
+  ['is cancelled', ['a', 'b', 'charge', 'undo charge']],
+])('an added wait does not win a race whose steps are swapped, if the run %s', async (end, expected) => {
   const work: FlowCode['work'] = async ({ run, step, isFirstVersion }) => {
     const main = async (): Promise<string> => {
       for (const name of isFirstVersion ? ['a', 'b'] : ['b', 'a']) await step(name);
@@ -558,13 +561,14 @@ test('an added wait for a cancel does not win a race whose steps a deploy has sw
     };
     const cancel = isFirstVersion ? [] : [run.waitFor('cancel', { added: 'skip' }).then(() => 'refund')];
     const winner = await Promise.race([main(), ...cancel]);
-    await step('mail');
+    await step('charge', { undo: winner === 'ship' });
     await run.waitFor('go');
     await step(winner);
   };
   await deploy(work);
   await deploy(work);
-  await send('go');
+  if (end === 'continues') await send('go');
+  else await app!.run(({ orders, flows }) => orders.cancel(flows['checkout']!, '1'));
   await cluster.advance('35s');
-  expect(bank.bookingsOf('1')).toEqual(['a', 'b', 'mail', 'ship']);
+  expect(bank.bookingsOf('1')).toEqual(expected);
 });
