@@ -551,16 +551,19 @@ test('an added step before a promise is skipped before the loser of a race gets 
 });
 
 test.each([
-  ['continues', ['a', 'b', 'charge', 'ship']],
-  ['is cancelled', ['a', 'b', 'charge', 'undo charge']],
-])('an added wait does not win a race whose steps are swapped, if the run %s', async (end, expected) => {
-  const work: FlowCode['work'] = async ({ run, step, isFirstVersion }) => {
+  ['wait', 'continues', ['a', 'b', 'charge', 'ship']],
+  ['wait', 'is cancelled', ['a', 'b', 'charge', 'undo charge']],
+  ['step', 'continues', ['a', 'b', 'charge', 'ship']],
+  ['step', 'is cancelled', ['a', 'b', 'charge', 'undo charge']],
+])('an added %s does not win a race whose steps are swapped, if the run %s', async (kind, end, expected) => {
+  const work: FlowCode['work'] = async ({ run, step, own, isFirstVersion }) => {
     const main = async (): Promise<string> => {
       for (const name of isFirstVersion ? ['a', 'b'] : ['b', 'a']) await step(name);
       return 'ship';
     };
-    const cancel = isFirstVersion ? [] : [run.waitFor('cancel', { added: 'skip' }).then(() => 'refund')];
-    const winner = await Promise.race([main(), ...cancel]);
+    const watch = (): Promise<unknown> =>
+      kind === 'wait' ? run.waitFor('veto', { added: 'skip' }) : run.step('watch', () => own(8000), { added: 'skip' });
+    const winner = await Promise.race([main(), ...(isFirstVersion ? [] : [watch().then(() => 'refund')])]);
     await step('charge', { undo: winner === 'ship' });
     await run.waitFor('go');
     await step(winner);

@@ -31,6 +31,7 @@ export class SkipTrial {
   /** Calls that were waiting at the last skip. They lie in other branches. */
   #beside: ReadonlySet<string> = new Set();
   #last: SkipFacts | null = null;
+  #isDoubtful = false;
   #hadChoice = false;
   /** The function has not been quiet since the last skip. */
   #isReacting = false;
@@ -40,7 +41,7 @@ export class SkipTrial {
     this.#wrong = wrong;
   }
 
-  /** Skips that must be taken back unless they are proved. Nothing may act on them until then. */
+  /** Skips that must be taken back unless they are proved. */
   get tentative(): readonly string[] {
     return this.#tentative;
   }
@@ -48,6 +49,16 @@ export class SkipTrial {
   /** Skips that only an unknown call has followed, or whose proof is late. */
   get refuted(): readonly string[] {
     return this.#refuted;
+  }
+
+  /** No added call may begin before the proof, because it could react to a skipped wait. */
+  get holdsSteps(): boolean {
+    return this.#isDoubtful && this.#tentative.length > 0;
+  }
+
+  /** The function gets the result of an added call, which may lie between a skip and its proof. */
+  given(now: number): void {
+    if (this.#last !== null) this.#last = { ...this.#last, now };
   }
 
   isWrong(name: string): boolean {
@@ -64,8 +75,12 @@ export class SkipTrial {
       this.#hadChoice = calls.length > 1 || canGuess;
     }
     this.#skipped.push(call.name);
-    // A skipped wait would win its race, and the calls behind that race follow any winner.
-    if (canGuess && (!facts.hasEvidence || isWaitName(call.name))) this.#tentative.push(call.name);
+    // A skipped call would win its race, and the calls behind that race follow any winner.
+    if (canGuess) {
+      const isHolding = this.holdsSteps;
+      this.#tentative.push(call.name);
+      this.#isDoubtful = isHolding || !facts.hasEvidence || isWaitName(call.name);
+    }
     this.#last = facts;
     this.#beside = new Set(facts.waiting);
     this.#isReacting = true;
