@@ -52,6 +52,10 @@ export class Tree {
       }
     }
     symlinkSync(join(ROOT, 'node_modules'), join(tree.path, 'node_modules'));
+    // Tests of earlier releases read their commits, and may not be skipped in CI.
+    const where = ['rev-parse', '--path-format=absolute', '--git-path', 'objects'];
+    execFileSync('git', ['init', '--quiet'], { cwd: tree.path });
+    writeFileSync(join(tree.path, '.git/objects/info/alternates'), execFileSync('git', where, { cwd: ROOT }));
     return tree;
   }
 
