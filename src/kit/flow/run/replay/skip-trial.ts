@@ -6,7 +6,6 @@
  * proves that right. If only an unknown call follows, the run had not come so far. The replay then
  * starts again, and skips that call only as a last resort. Exact runs make no such trials.
  */
-import { isWaitName } from './wait-names.ts';
 
 /** Time in which the proof of a tentative skip must come. A later call is that of a slow branch. */
 const PROOF_MS = 1000;
@@ -17,8 +16,6 @@ interface SkipFacts {
   readonly waiting: readonly string[];
   /** Calls for which a stored result waits. Empty if no guess could give a result instead. */
   readonly blockers: readonly string[];
-  /** A missing call may follow the skipped call at once. */
-  readonly hasEvidence: boolean;
 }
 
 export class SkipTrial {
@@ -31,7 +28,6 @@ export class SkipTrial {
   /** Calls that were waiting at the last skip. They lie in other branches. */
   #beside: ReadonlySet<string> = new Set();
   #last: SkipFacts | null = null;
-  #isDoubtful = false;
   #hadChoice = false;
   /** The function has not been quiet since the last skip. */
   #isReacting = false;
@@ -41,7 +37,7 @@ export class SkipTrial {
     this.#wrong = wrong;
   }
 
-  /** Skips that must be taken back unless they are proved. */
+  /** Skips that must be taken back unless they are proved. Nothing may act on them until then. */
   get tentative(): readonly string[] {
     return this.#tentative;
   }
@@ -49,16 +45,6 @@ export class SkipTrial {
   /** Skips that only an unknown call has followed, or whose proof is late. */
   get refuted(): readonly string[] {
     return this.#refuted;
-  }
-
-  /** No added call may begin before the proof, because it could react to a skipped wait. */
-  get holdsSteps(): boolean {
-    return this.#isDoubtful && this.#tentative.length > 0;
-  }
-
-  /** The function gets the result of an added call, which may lie between a skip and its proof. */
-  given(now: number): void {
-    if (this.#last !== null) this.#last = { ...this.#last, now };
   }
 
   isWrong(name: string): boolean {
@@ -76,11 +62,7 @@ export class SkipTrial {
     }
     this.#skipped.push(call.name);
     // A skipped call would win its race, and the calls behind that race follow any winner.
-    if (canGuess) {
-      const isHolding = this.holdsSteps;
-      this.#tentative.push(call.name);
-      this.#isDoubtful = isHolding || !facts.hasEvidence || isWaitName(call.name);
-    }
+    if (canGuess) this.#tentative.push(call.name);
     this.#last = facts;
     this.#beside = new Set(facts.waiting);
     this.#isReacting = true;
