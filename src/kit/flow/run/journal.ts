@@ -242,8 +242,8 @@ export class Journal {
     this.#change({ stuck: reason });
   }
 
-  addWrongSkips(names: readonly string[]): void {
-    this.#change({ wrongSkips: [...(this.#record.wrongSkips ?? []), ...names] });
+  noteTrials(failed: Pick<RunRecord, 'wrongSkips' | 'guessesFirst'>): void {
+    this.#change(failed);
   }
 
   /** The run is neither held nor stuck any more. */

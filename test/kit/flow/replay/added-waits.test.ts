@@ -576,3 +576,26 @@ test.each([
   await cluster.advance('35s');
   expect(bank.bookingsOf('1')).toEqual(expected);
 });
+
+test('a payment keeps its race against an elapsed deadline, if both branches get added steps', async () => {
+  const work: FlowCode['work'] = async ({ run, step, isFirstVersion }) => {
+    const pay = async (): Promise<string> => {
+      if (!isFirstVersion) await step('check', { added: 'skip' }).then(() => step('audit', { added: 'run' }));
+      await step('pay');
+      return 'ship';
+    };
+    const expire = async (): Promise<string> => {
+      await run.sleep('1s', { name: 'deadline' });
+      if (!isFirstVersion) await step('notify', { added: 'skip' });
+      return 'expire';
+    };
+    const winner = await Promise.race([pay(), expire()]);
+    await run.waitFor('go');
+    await step(winner);
+  };
+  await deploy(work);
+  await deploy(work);
+  await send('go');
+  await cluster.advance('45s');
+  expect(bank.bookingsOf('1').filter((name) => name === 'ship' || name === 'expire')).toEqual(['ship']);
+});

@@ -135,11 +135,10 @@ export class DryRuns {
     do await sleep(context.environment, LOOK_MS);
     while (isReplaying());
     run.leave();
-    // An owner would replay the run again. The list grows each time, so this ends.
-    if (run.replay.wrongSkips.length > 0) {
-      const wrongSkips = [...(exported.record.wrongSkips ?? []), ...run.replay.wrongSkips];
-      return await this.verdict(flow, { ...exported, record: { ...exported.record, wrongSkips } });
-    }
+    // An owner would replay the run again. Each failed trial excludes some skips, so this ends.
+    const { failedTrials } = run.replay;
+    if (failedTrials !== null)
+      return await this.verdict(flow, { ...exported, record: { ...exported.record, ...failedTrials } });
     if (journal.halt !== null) return steps.explain(journal.halt.reason);
     const [older] = run.replay.olderUnasked;
     if (older === undefined || steps.next === null || exported.entries[encodeURIComponent(steps.next)]) return warning;

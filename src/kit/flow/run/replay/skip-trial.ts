@@ -4,8 +4,13 @@
  * Suppose that two branches stand still, and one or both at a call with `added: 'skip'`. The
  * journal does not know the branches, so the replay tries to skip one call. A call of the journal
  * proves that right. If only an unknown call follows, the run had not come so far. The replay then
- * starts again, and skips that call only as a last resort. Exact runs make no such trials.
+ * starts again, and skips that call only as a last resort. If a skip stays without any proof, the
+ * next replay guesses first, like earlier releases. Exact runs make no such trials.
  */
+import type { RunRecord } from '../../records.ts';
+
+/** What the next replays must know of a trial that has failed. */
+export type FailedTrials = Pick<RunRecord, 'wrongSkips' | 'guessesFirst'>;
 
 /** Time in which the proof of a tentative skip must come. A later call is that of a slow branch. */
 const PROOF_MS = 1000;
@@ -19,22 +24,24 @@ interface SkipFacts {
 }
 
 export class SkipTrial {
-  readonly #wrong: readonly string[];
+  readonly #earlier: FailedTrials;
   /** Calls of one branch that were skipped since the function's last call of the journal. */
   #skipped: string[] = [];
   /** Skips that a guess might have made needless. */
   #tentative: string[] = [];
+  /** Skips that only an unknown call has followed. */
   #refuted: readonly string[] = [];
   /** Calls that were waiting at the last skip. They lie in other branches. */
   #beside: ReadonlySet<string> = new Set();
   #last: SkipFacts | null = null;
+  /** A call of the journal has come too late to prove the tentative skips. */
+  #isLate = false;
   #hadChoice = false;
   /** The function has not been quiet since the last skip. */
   #isReacting = false;
 
-  /** `wrong`: the wrong choices of earlier replays. */
-  constructor(wrong: readonly string[]) {
-    this.#wrong = wrong;
+  constructor(earlier: FailedTrials) {
+    this.#earlier = earlier;
   }
 
   /** Skips that must be taken back unless they are proved. Nothing may act on them until then. */
@@ -42,13 +49,19 @@ export class SkipTrial {
     return this.#tentative;
   }
 
-  /** Skips that only an unknown call has followed, or whose proof is late. */
-  get refuted(): readonly string[] {
-    return this.#refuted;
+  /** Whether this call may be skipped before the replay has guessed. */
+  mayTry(name: string): boolean {
+    return this.#earlier.guessesFirst !== true && !this.#isWrong(name);
   }
 
-  isWrong(name: string): boolean {
-    return this.#wrong.includes(name);
+  /** Returns null unless the trial has failed. `isOver`: no further call can be skipped. */
+  failure(isOver: boolean): FailedTrials | null {
+    if (this.#refuted.length > 0) return { wrongSkips: [...(this.#earlier.wrongSkips ?? []), ...this.#refuted] };
+    return this.#tentative.length > 0 && (isOver || this.#isLate) ? { guessesFirst: true } : null;
+  }
+
+  #isWrong(name: string): boolean {
+    return this.#earlier.wrongSkips?.includes(name) === true;
   }
 
   /** Returns the call to skip. */
@@ -56,7 +69,7 @@ export class SkipTrial {
     const canGuess = facts.blockers.length > 0;
     let call = this.#skipped.length === 0 ? undefined : calls.find(({ name }) => !this.#beside.has(name));
     if (call === undefined) {
-      call = calls.find(({ name }) => !this.isWrong(name)) ?? calls[0]!;
+      call = calls.find(({ name }) => !this.#isWrong(name)) ?? calls[0]!;
       this.#skipped = [];
       this.#hadChoice = calls.length > 1 || canGuess;
     }
@@ -74,8 +87,8 @@ export class SkipTrial {
     if (this.#last === null) return;
     this.#skipped = [];
     if (this.#tentative.length === 0) this.#refuted = [];
-    else if (now - this.#last.now > PROOF_MS) this.#refuted = this.#tentative;
-    else if (this.#last.blockers.includes(name)) [this.#tentative, this.#refuted] = [[], []];
+    else if (now - this.#last.now > PROOF_MS) this.#isLate = true;
+    else if (!this.#isLate && this.#last.blockers.includes(name)) [this.#tentative, this.#refuted] = [[], []];
   }
 
   /** The function is quiet. `newCalls`: its unknown calls without `added`. */
@@ -83,6 +96,6 @@ export class SkipTrial {
     const isOpen = this.#isReacting && this.#hadChoice;
     this.#isReacting = false;
     if (isOpen && newCalls().some((name) => !this.#beside.has(name)))
-      this.#refuted = this.#skipped.filter((name) => !this.isWrong(name));
+      this.#refuted = this.#skipped.filter((name) => !this.#isWrong(name));
   }
 }
