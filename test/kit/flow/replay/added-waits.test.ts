@@ -565,7 +565,7 @@ test.each([
       kind === 'wait' ? run.waitFor('veto', { added: 'skip' }) : run.step('watch', () => own(8000), { added: 'skip' });
     const winner = await Promise.race([main(), ...(isFirstVersion ? [] : [watch().then(() => 'refund')])]);
     if (winner === 'refund') await step('refund at once', { added: 'run' });
-    await step('charge', { undo: winner === 'ship' });
+    await step('charge', winner === 'ship' ? { undo: true } : {});
     await run.waitFor('go');
     await step(winner);
   };
