@@ -9,7 +9,7 @@
  */
 import type { RunRecord } from '../../records.ts';
 
-/** What the next replays must know of a trial that has failed. */
+/** Facts about failed trials, which the record of a run keeps for its next replays. */
 export type FailedTrials = Pick<RunRecord, 'wrongSkips' | 'guessesFirst'>;
 
 /** Time in which the proof of a tentative skip must come. A later call is that of a slow branch. */
