@@ -18,8 +18,8 @@ const REUSED_KEY_REMEDY =
   'give each transaction a key of its own, for example once: `${key}/${item}`';
 
 export const GUESSED_ORDER =
-  'The code has changed, or awaits a slow promise. A race may have got another winner. ' +
-  "With strict: 'exact', the run is held instead";
+  'The code has changed, or awaits a slow promise. A race may have got another winner, ' +
+  "or an added call may be skipped wrongly. With strict: 'exact', the run is held instead";
 
 const CAUSES = {
   unknown_outcome: {

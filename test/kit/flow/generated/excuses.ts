@@ -15,6 +15,7 @@ export const EXCUSES = [
   'The winner of a race is not stored',
   'The cell of a child is down',
   'A step without a key has `maxPause`',
+  'A replay guesses',
 ] as const;
 
 /** Returns `value`, by which the model or the generator makes use of an excuse. */

@@ -57,6 +57,7 @@ class Execution {
   readonly #decisions = new Map<string, Decision>();
   /** Wrong results. They do no harm unless the function acts on them, since the run may be held. */
   readonly #wrongResults: string[] = [];
+  readonly #wrongSkips: string[] = [];
 
   constructor(run: Run<null>, host: RaceHost) {
     this.#run = run;
@@ -170,6 +171,7 @@ class Execution {
     this.#log(`executes ${step}`);
     for (const decision of decisions) decision.hasEffect = true;
     for (const wrong of this.#wrongResults) this.#books.faults.add(wrong);
+    for (const wrong of this.#wrongSkips) this.#books.addWrongGuess(wrong);
   }
 
   #check(node: CallNode, result: unknown): void {
@@ -185,7 +187,7 @@ class Execution {
       if (excused('Code changes without a version', books.endsWithRemovedStep)) books.passed.add(id);
       if (books.passed.has(id)) return;
       if (this.#host.worker.hasReleasedKit) books.isSkippedByRelease = true;
-      else this.#wrongResults.push(`${id} is skipped, but the run was not past it`);
+      else this.#wrongSkips.push(`${id} is skipped, but the run was not past it`);
     } else if (type !== 'wait' && (result !== id || (type !== 'tx' && !books.isBooked(id)))) {
       this.#wrongResults.push(`${id} has returned ${JSON.stringify(result)} without its effect`);
     }

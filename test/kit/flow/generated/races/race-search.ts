@@ -34,6 +34,8 @@ export class RaceSearch {
       `${count(({ state }) => state === 'held')} held at the end`,
       `${count(({ state }) => state !== 'held' && state !== 'finished')} otherwise unfinished`,
     ];
+    if (this.#options.strict !== 'exact')
+      parts.push(`${count(({ hasGuessedWrongly }) => hasGuessedWrongly)} with a wrong guess after a warning`);
     if (this.#options.releasedKit !== undefined)
       parts.push(`${count(({ isSkippedByRelease }) => isSkippedByRelease)} with a call that the release has skipped`);
     return `${this.#verdicts.length} cases with races: ${parts.join(', ')}`;

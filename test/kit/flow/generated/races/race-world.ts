@@ -135,7 +135,7 @@ class RaceWorld {
         environment: {
           ...own,
           maxIdleBytes: evictsRuns ? 1 : undefined,
-          onDoubt: (cause, id) => this.#log(id, `doubt: ${cause}`),
+          onDoubt: (cause, id) => this.#warn(id, cause),
           // The looks of an idle relay would take most of the time of a simulation.
           after: (ms, task) => own.after(ms === RELAY_LOOK_MS ? 500 : ms, task),
         },
@@ -149,6 +149,11 @@ class RaceWorld {
     };
     this.#log(null, `version ${version} starts${hasReleasedKit ? ' with the released kit' : ''}`);
     this.#app = await this.#cluster.startProcess(main, { db: this.#db });
+  }
+
+  #warn(id: string, cause: string): void {
+    this.#log(id, `doubt: ${cause}`);
+    if (cause === 'guessed_order') this.#books.get(id)!.hasWarning = true;
   }
 
   #report(id: string, error: unknown): void {
