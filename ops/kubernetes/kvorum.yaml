@@ -22,8 +22,8 @@ spec:
   publishNotReadyAddresses: true
   selector: { app: kvorum }
   ports:
-    - { name: http, port: 7101, protocol: TCP, appProtocol: http }
-    - { name: peers, port: 7201, protocol: TCP, appProtocol: tcp }
+    - { name: http, port: 7101 }
+    - { name: peers, port: 7201, appProtocol: tcp }
 ---
 # For clients: one address that never changes, and only the pods that are ready.
 apiVersion: v1
@@ -33,7 +33,7 @@ metadata:
 spec:
   selector: { app: kvorum }
   ports:
-    - { name: http, port: 7101, protocol: TCP, appProtocol: http }
+    - { name: http, port: 7101 }
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -126,8 +126,8 @@ spec:
             - { name: KVORUM_SECRET_FILE, value: /secrets/secret }
             - { name: KVORUM_HTTP_TOKEN_FILE, value: /secrets/http-token }
           ports:
-            - { name: http, containerPort: 7101, protocol: TCP }
-            - { name: peers, containerPort: 7201, protocol: TCP }
+            - { name: http, containerPort: 7101 }
+            - { name: peers, containerPort: 7201 }
           livenessProbe:
             httpGet: { path: /livez, port: http, scheme: HTTP }
             periodSeconds: 10

@@ -150,6 +150,12 @@ test('both Services declare their address families, and the TLS port as HTTPS', 
   expect(variablesOf(resources)).toMatchObject({ KVORUM_LISTEN: '[::]:7201', KVORUM_HTTPS: '[::]:7143' });
 });
 
+test('no port of a Service or container names its protocol, so kustomize applies patches that name none', () => {
+  const resources = render(FULL).filter(({ kind }) => kind === 'Service' || kind === 'StatefulSet');
+  expect(resources).toHaveLength(3);
+  expect(JSON.stringify(resources)).not.toContain('"protocol"');
+});
+
 test('fields that Argo CD compares as a whole have the defaults of the API server', () => {
   const resources = render(FULL);
   const claim = { apiVersion: 'v1', kind: 'PersistentVolumeClaim', spec: { volumeMode: 'Filesystem' } };

@@ -75,7 +75,7 @@ test.for(['prometheus.yml', 'kubernetes.yml'])(
 test('Prometheus finds the HTTP port of the pods on Kubernetes', () => {
   const resources = parseAllDocuments(read('ops/kubernetes/kvorum.yaml')).map((document) => document.toJS() as Service);
   const { metadata, spec } = resources.find(({ kind }) => kind === 'Service')!;
-  expect(spec.ports).toContainEqual({ name: 'http', port: 7101, protocol: 'TCP', appProtocol: 'http' });
+  expect(spec.ports).toContainEqual({ name: 'http', port: 7101 });
   const { scrape_configs: jobs } = parse(read('ops/prometheus/kubernetes.yml')) as Scraping;
   expect(jobs[0]?.dns_sd_configs).toEqual([{ names: [`_http._tcp.${metadata.name}.default.svc.cluster.local`] }]);
 });

@@ -82,9 +82,9 @@ service:
   ipFamilies: []
   ipFamilyPolicy: ''
 
-# The chart adds the fields of the Pod Security Standard "restricted" to both contexts, unless you set
-# them. Choose the ids before the installation, because the data is private to its user. On OpenShift,
-# set both ids to null.
+# The chart adds the fields of the Pod Security Standard "restricted" to both contexts. A field that you
+# set replaces that of the chart as a whole, so your own `capabilities` need `drop: [ALL]`. Choose the ids
+# before the installation, because the data is private to its user. On OpenShift, set both ids to null.
 podSecurityContext:
   runAsUser: 1000
   fsGroup: 1000

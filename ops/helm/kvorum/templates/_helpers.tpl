@@ -27,6 +27,14 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- if .Values.tls.existingSecret }}7143{{ else }}7101{{ end -}}
 {{- end -}}
 
+{{/*
+Istio takes a port with the name http for plain HTTP, unless appProtocol says otherwise. No port
+names its default protocol, because kustomize would then ignore a patch that names none.
+*/}}
+{{- define "kvorum.servicePort" -}}
+{ name: http, port: {{ include "kvorum.port" . }}{{ if .Values.tls.existingSecret }}, appProtocol: https{{ end }} }
+{{- end -}}
+
 {{/* Fields of both Services. */}}
 {{- define "kvorum.ipFamilies" -}}
   {{- with (.Values.service).ipFamilies }}

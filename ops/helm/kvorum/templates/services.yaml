@@ -14,8 +14,8 @@ spec:
   selector: { app: {{ $name }} }
   {{- include "kvorum.ipFamilies" . }}
   ports:
-    - { name: http, port: {{ include "kvorum.port" . }}, protocol: TCP, appProtocol: {{ include "kvorum.scheme" . }} }
-    - { name: peers, port: 7201, protocol: TCP, appProtocol: tcp }
+    - {{ include "kvorum.servicePort" . }}
+    - { name: peers, port: 7201, appProtocol: tcp }
 ---
 # For clients: one address that never changes, and only the pods that are ready.
 apiVersion: v1
@@ -28,4 +28,4 @@ spec:
   selector: { app: {{ $name }} }
   {{- include "kvorum.ipFamilies" . }}
   ports:
-    - { name: http, port: {{ include "kvorum.port" . }}, protocol: TCP, appProtocol: {{ include "kvorum.scheme" . }} }
+    - {{ include "kvorum.servicePort" . }}

@@ -110,8 +110,8 @@ spec:
           {{- end }}
           env: {{- include "kvorum.variables" . | nindent 12 }}
           ports:
-            - { name: http, containerPort: {{ include "kvorum.port" . }}, protocol: TCP }
-            - { name: peers, containerPort: 7201, protocol: TCP }
+            - { name: http, containerPort: {{ include "kvorum.port" . }} }
+            - { name: peers, containerPort: 7201 }
           resources: {{ toJson .Values.resources }}
           securityContext: {{ include "kvorum.overlay" (list $defaults.containerSecurityContext .Values.containerSecurityContext) }}
           volumeMounts:
