@@ -34,7 +34,6 @@ import { EndWatch } from './membership/founding/end-watch.ts';
 import { MemberManager } from './membership/member-manager.ts';
 import { VoterLinks } from './membership/voter-links.ts';
 import { voteFields, voteOptionsOf } from './membership/votes/vote-frames.ts';
-import { MIN_VOTERS } from './membership/votes/vote-plan.ts';
 import { zoneIn } from './options/metadata.ts';
 import type { CopyReports } from './peers/copy-reports.ts';
 import { Messenger } from './peers/messenger.ts';
@@ -228,10 +227,6 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
     own: {
       ...voteOptionsOf(runtime.hello(null, voteFields(runtime.options, runtime.platform.isFounder === true))),
       hasResumed: options.hasResumed,
-      expectsVoters:
-        map.lineage !== undefined &&
-        !runtime.options.ephemeral &&
-        Object.keys(runtime.options.initialCluster).length >= MIN_VOTERS,
     },
     zoneOf: (id) => zoneIn(joined.discovery.gossip.member(id)?.metadata),
     removed: options.removed,

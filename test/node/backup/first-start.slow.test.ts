@@ -1,5 +1,5 @@
 /** One restore gives one cluster, whatever an operator restores and starts. */
-import { expect, onTestFinished, test } from 'vitest';
+import { describe, expect, onTestFinished, test } from 'vitest';
 import type { SimCluster, SimNode } from '../../../src/testing/index.ts';
 import { clusterOfToday, originOf, restoreDisk, save } from './simulated-backup.ts';
 
@@ -44,32 +44,40 @@ test.each(NAMES)('after a restore on %s, the others join it with unchanged optio
   await expectOneCluster(cluster);
 });
 
-test.each([0, 5000, 40_000])(
-  'with `voters`, members that join %i ms after a restore vote when they are ready',
-  async (ms) => {
-    const cluster = await afterDisaster(1, ['n1']);
-    for (const node of cluster.nodes) node.options = { ...node.options, voters: 5 };
-    start(cluster, 'n1');
-    await cluster.advance(ms);
-    start(cluster, 'n2', 'n3');
-    await cluster.until(
-      () => running(cluster).filter(({ node }) => node.readiness().ready).length === 3,
-      'all are ready',
-    );
-    expect(cluster.leader!.node.cluster().members.map(({ role }) => role)).toEqual(['voter', 'voter', 'voter']);
-  },
-);
+describe('with `voters`, when all members are ready after a restore on n1', () => {
+  async function ready(cluster: SimCluster, ...names: readonly string[]): Promise<void> {
+    start(cluster, ...names);
+    const isReady = (node: SimNode): boolean => node.state === 'running' && node.node.readiness().ready;
+    await cluster.until(() => cluster.nodes.every(isReady), 'all are ready');
+  }
 
-test('with `voters`, a restored member survives the early crash of the only other member', async () => {
-  const cluster = await afterDisaster(1, ['n1']);
-  for (const node of cluster.nodes) node.options = { ...node.options, voters: 5 };
-  start(cluster, 'n1', 'n2');
-  await cluster.until(
-    () => running(cluster).filter(({ node }) => node.readiness().ready).length === 2,
-    'both are ready',
-  );
-  cluster.node('n2').crash();
-  await expect(cluster.run(cluster.node('n1').call((node) => node.put('later', 'yes')))).resolves.toBeDefined();
+  async function restored(seed: number): Promise<SimCluster> {
+    const cluster = await afterDisaster(seed, ['n1']);
+    for (const node of cluster.nodes) node.options = { ...node.options, voters: 5 };
+    await ready(cluster, ...NAMES);
+    return cluster;
+  }
+
+  async function expectWrites(cluster: SimCluster): Promise<void> {
+    for (const node of running(cluster))
+      await expect(cluster.run(node.call((one) => one.put('later', 'yes', { timeoutMs: 2000 })))).resolves.toBeDefined();
+  }
+
+  test.each(['n1 n2 n3', 'n3 n2 n1', 'n2 n1 n3'])('a rollout in the order %s keeps a majority', async (order) => {
+    const cluster = await restored(1);
+    for (const name of order.split(' ')) {
+      await cluster.run(cluster.node(name).close());
+      await expectWrites(cluster);
+      await ready(cluster, name);
+    }
+    await expectOneCluster(cluster);
+  });
+
+  test('n1 survives the crash of both newcomers', async () => {
+    const cluster = await restored(2);
+    for (const name of ['n2', 'n3']) cluster.node(name).crash();
+    await expectWrites(cluster);
+  });
 });
 
 test.each([1, 2, 3, 4, 5, 6, 7, 8])('of several restored members, only one ever serves (seed %i)', async (seed) => {

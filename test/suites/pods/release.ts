@@ -50,12 +50,15 @@ export class Release {
     });
   }
 
-  /** Waits for three ready pods. A rollout treats that state as safe, so all three must vote. */
+  /**
+   * Waits for three ready pods. A rollout treats that state as safe, although only the restored
+   * member votes at first. So this stops that member at once, and the others must go on.
+   */
   async awaitRestoredMembers(): Promise<void> {
     const ready = '--for=jsonpath={.status.readyReplicas}=3';
     await this.namespace.kubectl('wait', ready, `--timeout=${PATIENCE_S}s`, 'statefulset/kvorum');
-    const voters = await this.#voters();
-    assert.equal(voters.length, 3, `all pods are ready, but the voters are: ${voters.join(', ')}`);
+    await this.namespace.kubectl('delete', 'pod/kvorum-0');
+    await this.namespace.shell('kvorum-1', 'kvorum put after-the-restore yes --timeout 2s');
     await this.awaitMembers(3);
   }
 

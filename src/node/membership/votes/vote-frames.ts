@@ -14,11 +14,6 @@ export interface VoteOptions {
   readonly isFounder: boolean;
   /** Its process has made the cluster from a final backup. */
   readonly hasResumed?: boolean;
-  /**
-   * Its cluster was restored or recovered, and its options name three or more first members with
-   * disks. Known only of the node itself.
-   */
-  readonly expectsVoters?: boolean;
   readonly isEphemeral: boolean;
   readonly version: string | null;
 }

@@ -132,10 +132,7 @@ function chooseVoters(members: Members, { wanted, isNew }: Goal, isLost: (member
     candidates.filter((one) => !isNew(one)),
   );
   const mayShrink = voters.some(leavesForGood);
-  // After a restore, ready members without a vote would let a rollout stop the only voter.
-  // A single newcomer still waits, since the crash of a second voter would end the majority.
-  const isAlone = voters.length === 1 && (voters[0]!.options?.expectsVoters !== true || candidates.length < 2);
-  const sole = mayShrink || isAlone ? soleVoterOf(next, isNew) : null;
+  const sole = mayShrink || voters.length === 1 ? soleVoterOf(next, isNew) : null;
   if (sole !== null) return next.filter((one) => one === sole || one.isLeader);
   fill(MIN_VOTERS, candidates);
   // Beside a single voter that stays, the vote of a lost one would end the majority.
