@@ -405,7 +405,7 @@ export abstract class BaseTransport<L extends BaseLink> implements Transport {
   /**
    * Reports a connection that was not admitted. Returns the result of the dial, if there was one.
    */
-  protected onFailed(failure: Failure, dialled: string | null, remoteHost: string): DialResult {
+  protected onFailed(failure: Failure, dialled: string | null, { host: remoteHost, id }: L): DialResult {
     switch (failure.type) {
       case 'refused': {
         // Only a peer that has proved the secret sends a Hello. Of others only the host is useful:
@@ -413,7 +413,7 @@ export abstract class BaseTransport<L extends BaseLink> implements Transport {
         const address = dialled ?? failure.hello?.address ?? remoteHost;
         const { code, message, by, hello } = failure;
         if (dialled !== null && by === 'them' && this.#hasNextForm(dialled, code)) return { type: 'refused' };
-        this.refuse(dialled === null ? 'in' : 'out', { address, code, message, by, hello });
+        this.refuse(dialled === null ? 'in' : 'out', { address, code, message, by, hello, id });
         return { type: 'refused' };
       }
       case 'malformed':

@@ -592,7 +592,7 @@ class MemoryTransport extends BaseTransport<MemoryLink> {
   failed(link: MemoryLink, failure: Failure): void {
     const dial = this.#dials.get(link);
     this.#dials.delete(link);
-    const result = this.onFailed(failure, dial?.address ?? null, link.host);
+    const result = this.onFailed(failure, dial?.address ?? null, link);
     dial?.done(result);
   }
 

@@ -169,6 +169,8 @@ export type PeerEvent =
        * Hello of the peer; null if admission ended before it (a wrong secret, an expired token).
        */
       readonly hello: Hello | null;
+      /** Id of the peer, if the connection has proved its key. */
+      readonly id?: NodeId;
     };
 
 /** Refusal of a peer that has dialled this node. */

@@ -3,7 +3,7 @@ import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
 import type { Finding } from '../../src/api/findings.ts';
-import { startNode, type EmbeddedNode } from '../../src/index.ts';
+import { startNode, type EmbeddedNode, type NodeOptions } from '../../src/index.ts';
 import { until } from '../integration/until.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
 import { inProcess } from './in-process.ts';
@@ -45,4 +45,26 @@ test('doctor reports an ignored secret, and a member that restarts with it names
 
   secret = [NEW, OLD];
   await until(() => refused.readiness().ready, { timeoutMs: 30_000, what: 'n2 is admitted again' });
+});
+
+test('a stranger with another secret at the address of a lost member is not taken for that member', async () => {
+  const directory = testDirectory();
+  const start = async (name: string, options: Partial<NodeOptions> = {}): Promise<EmbeddedNode> => {
+    const dataDir = path.join(directory, name);
+    const node = await startNode({ name, dataDir, secret: OLD, http: { port: 0 }, ...options });
+    onTestFinished(() => node.close());
+    return node;
+  };
+  const n1 = await start('n1');
+  const n2 = await start('n2', { join: [n1.address] });
+  await until(() => n2.cluster().members.filter(({ role }) => role === 'voter').length === 2, { what: 'n2 votes' });
+  await n2.close();
+  await start('stranger', { secret: NEW, listen: n2.address });
+  const metrics = async (): Promise<string> => await (await fetch(`${n1.url}/metrics`)).text();
+  await until(async () => /ERR_WRONG_SECRET"\} [1-9]/u.test(await metrics()), { what: 'n1 has met the stranger' });
+  await until(() => n1.cluster().members.some(({ health }) => health === 'unreachable'), { what: 'n2 is missed' });
+
+  const problems = JSON.stringify(await problemsAt(n1, 'leader', 'voters', 'secret', 'answers'));
+  expect(problems).toContain('Loss of the majority');
+  expect(problems).not.toContain('secret');
 });

@@ -99,13 +99,13 @@ export class MemberConnections {
     return this.#members.has(id);
   }
 
-  /** Names of the members without a link, at whose address the handshake fails for its secret. */
+  /** Names of the members without a link, whose handshake fails for their secret. */
   get withOtherSecret(): readonly string[] {
     const refused = this.table.rows.filter(
       ({ result, refusal }) => result === 'refused' && refusal?.code === 'ERR_WRONG_SECRET',
     );
     return [...this.#members.values()]
-      .filter(({ id, address }) => refused.some((row) => row.address === address) && !this.#options.transport.peer(id))
+      .filter(({ id }) => refused.some(({ refusal }) => refusal?.id === id) && !this.#options.transport.peer(id))
       .map(({ name }) => name);
   }
 

@@ -237,7 +237,7 @@ class Libp2pTransport extends BaseTransport<Link> implements LinkOwner {
   failed(link: Link, failure: Failure): void {
     const dial = this.#dials.get(link);
     this.#dials.delete(link);
-    const result = this.onFailed(failure, dial?.address ?? null, link.host);
+    const result = this.onFailed(failure, dial?.address ?? null, link);
     dial?.done(result);
   }
 
