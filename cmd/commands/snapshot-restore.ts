@@ -25,8 +25,7 @@ import {
   fromFile,
   tokensText,
 } from '../snapshot/snapshot-input.ts';
-import { COMPARED_SECRET_OPTION, warnOfOtherSecret } from '../snapshot/secret-warning.ts';
-import { readSecret } from './secret.ts';
+import { COMPARED_SECRET_OPTION, comparedSecret, warnOfOtherSecret } from '../snapshot/secret-warning.ts';
 
 /** 2^52, which leaves as many numbers for the new cluster. */
 const MAX_ABOVE = 2 ** 52;
@@ -107,7 +106,7 @@ export const restore: CommandDeclaration<typeof OPTIONS> = {
     ['kvorum snapshot restore s3://backups/kvorum --config /etc/kvorum.json', 'the newest backup'],
     ['kvorum snapshot restore etcd.db --data-dir /var/lib/kvorum', 'a file of `etcdctl snapshot save`'],
   ],
-  run: async ({ args: [given = ''], values }) => {
+  run: async ({ args: [given = ''], values, given: sources }) => {
     const { name, listen, above = null, endTokens } = values;
     const input = await (await import('../snapshot/snapshot-address.ts')).findSnapshot(given, values);
     const { address: file } = input;
@@ -134,7 +133,7 @@ export const restore: CommandDeclaration<typeof OPTIONS> = {
       input.read((bytes) => restoreSnapshot(bytes, options, realPlatform)),
     );
     await printAnswer(values, { dataDir, file, ...cluster }, shown(cluster, name));
-    if (!endTokens) await warnOfOtherSecret(cluster, () => readSecret(values.secretFile, process.env));
+    if (!endTokens) await warnOfOtherSecret(cluster, () => comparedSecret({ values, given: sources }));
     return EXIT.ok;
   },
 };

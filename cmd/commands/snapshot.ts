@@ -12,8 +12,7 @@ import { printable, printAnswer } from '../output/output.ts';
 import { flag, showMeasuredBytes } from '../parsing/parse.ts';
 import type { SnapshotOutput } from '../snapshot/snapshot-address.ts';
 import { BACKUP_TIME_OPTION, FILE, OUTPUT_OPTION, fromFile } from '../snapshot/snapshot-input.ts';
-import { COMPARED_SECRET_OPTION, warnOfOtherSecret } from '../snapshot/secret-warning.ts';
-import { readSecret } from './secret.ts';
+import { COMPARED_SECRET_OPTION, comparedSecret, warnOfOtherSecret } from '../snapshot/secret-warning.ts';
 import { get, ls } from './snapshot-keys.ts';
 import { list } from './snapshot-list.ts';
 import { restore } from './snapshot-restore.ts';
@@ -196,7 +195,7 @@ const verify: CommandDeclaration<typeof VERIFY_OPTIONS> = {
     ['kvorum snapshot verify s3://backups/kvorum', 'the newest backup'],
     ['age -d -i KEY backup.age | kvorum snapshot verify -', ''],
   ],
-  run: async ({ args: [given = ''], values }) => {
+  run: async ({ args: [given = ''], values, given: sources }) => {
     const input = await (await import('../snapshot/snapshot-address.ts')).findSnapshot(given, values);
     const { address: path } = input;
     const { withEtcdSnapshot } = await import('../snapshot/etcd-snapshot.ts');
@@ -209,7 +208,7 @@ const verify: CommandDeclaration<typeof VERIFY_OPTIONS> = {
     }
     const checked = await input.read(check);
     await printAnswer(values, { file: path, ...checked }, `${path} is complete: ${shown(checked)}\n`);
-    await warnOfOtherSecret(checked, () => readSecret(values.secretFile, process.env));
+    await warnOfOtherSecret(checked, () => comparedSecret({ values, given: sources }));
     return EXIT.ok;
   },
 };

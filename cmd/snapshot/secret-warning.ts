@@ -1,6 +1,10 @@
 /** Warns the operator who is about to start a restored cluster with another secret. */
+import { accessSync, constants, statSync } from 'node:fs';
+
 import { messageOf } from '../../src/errors.ts';
 import type { BackupSecret } from '../../src/node/backup/backup-secret.ts';
+import type { Invocation } from '../command.ts';
+import { readSecret } from '../commands/secret.ts';
 import { option, type Options } from '../parsing/options.ts';
 import { filePath } from '../parsing/parse.ts';
 
@@ -12,6 +16,27 @@ export const COMPARED_SECRET_OPTION = {
     fallback: undefined,
   }),
 } satisfies Options;
+
+/**
+ * Returns the secret to compare, or undefined. The file that a node's variables or config file name
+ * may be a pipe, or private to that node, so only the flag insists on its file.
+ */
+export function comparedSecret({
+  values: { secretFile },
+  given,
+}: Pick<Invocation<typeof COMPARED_SECRET_OPTION>, 'values' | 'given'>): string | undefined {
+  const isOptional = secretFile !== undefined && given.get('secretFile')?.startsWith('--secret-file') !== true;
+  return isOptional && !isReadableFile(secretFile) ? undefined : readSecret(secretFile, process.env);
+}
+
+function isReadableFile(file: string): boolean {
+  try {
+    accessSync(file, constants.R_OK);
+    return statSync(file).isFile();
+  } catch {
+    return false;
+  }
+}
 
 /** Never rejects, because a restore needs no secret, and its file may be installed later. */
 export async function warnOfOtherSecret(backup: BackupSecret, secret: () => string | undefined): Promise<void> {

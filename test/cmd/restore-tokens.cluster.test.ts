@@ -1,5 +1,5 @@
 /** Access tokens after `kvorum snapshot restore` and `kvorum recover`. */
-import { writeFileSync } from 'node:fs';
+import { mkdirSync, rmdirSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
@@ -93,7 +93,12 @@ test('a restore and a verification warn if the backup was made under another sec
   };
   const other = 'the secret of a new installation';
 
-  expect(await warnings('restore')).toContain('cannot compare the secret');
+  // The file of the variable is missing, and then no regular file.
+  expect(await warnings('verify')).toBe('');
+  expect(await warnings('restore', '--secret-file', file)).toContain('cannot compare the secret');
+  mkdirSync(file);
+  expect(await warnings('restore')).toBe('');
+  rmdirSync(file);
   writeFileSync(file, other, { mode: 0o600 });
   expect(await warnings('restore')).toContain('the backup was made under another secret');
   expect(await warnings('verify')).toContain('the backup was made under another secret');

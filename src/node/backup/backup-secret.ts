@@ -18,6 +18,7 @@ export function otherSecretWarning(backup: BackupSecret, secrets: readonly strin
     return null;
   return (
     'the backup was made under another secret, so a cluster with the present secret refuses the access tokens of ' +
-    'that time. To keep those tokens, start all members with the former secret; the restore need not be repeated'
+    'that time. Unless you have changed the secret on purpose, start all members with the former secret; ' +
+    'the restore need not be repeated'
   );
 }

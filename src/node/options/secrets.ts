@@ -108,7 +108,8 @@ export function secretCredential(given: string | readonly string[]): SecretCrede
 
 /**
  * Returns a number from 0 to 65,535 that is equal on all nodes with this secret. It tells the
- * secrets of a change apart, and is too short to confirm a guessed secret.
+ * secrets of a change apart. It does not help against a random secret, but it lets its reader try
+ * likely guesses of a secret that a person has chosen.
  */
 export function secretFingerprint(secret: string): number {
   return createHmac('sha256', secret).update('kvorum/fingerprint/1').digest().readUInt16BE();
