@@ -1,6 +1,6 @@
 /**
  * ConnectionRefusals counts refusals by code, and reports each (address, code, message, cluster of
- * the peer) once until it changes.
+ * the peer) once until it changes, or until a dial reaches another peer there.
  */
 import { MAX_REFUSALS_REMEMBERED } from './limits.ts';
 import type { PeerEvent } from './types.ts';
@@ -21,10 +21,11 @@ export class ConnectionRefusals {
    * of the two directions are remembered separately.
    */
   add(direction: 'in' | 'out', refusal: ConnectionRefusal): void {
-    const { address, code, message, hello } = refusal;
+    const { address, code, message, hello, id = '' } = refusal;
     this.count(code);
     const key = `${direction} ${address}`;
-    const reason = `${code} ${hello?.clusterId ?? ''} ${message}`;
+    // Any number of peers may dial from one host, so their ids would flood the log.
+    const reason = `${code} ${hello?.clusterId ?? ''} ${direction === 'out' ? id : ''} ${message}`;
     if (this.#last.get(key) === reason) return;
     this.#last.delete(key);
     this.#last.set(key, reason);

@@ -17,3 +17,14 @@ test('a refusal is reported once, and again when the peer belongs to another clu
   expect(reports).toMatchObject([{ hello: { clusterId: null } }, { hello: { clusterId: '7' } }]);
   expect(refusals.counts()).toEqual({ ERR_BOOTSTRAP_CONFLICT: 4 });
 });
+
+test.each([
+  ['out', ['1', '2']],
+  ['in', ['1']],
+] as const)('of two peers at one address, the direction %s reports %j', (direction, ids) => {
+  const reports: PeerEvent[] = [];
+  const refusals = new ConnectionRefusals((event) => reports.push(event));
+  for (const id of ['1', '1', '2', '2'])
+    refusals.add(direction, { address: 'b:1', code: 'ERR_WRONG_SECRET', message: 'no', by: 'us', hello: null, id });
+  expect(reports).toMatchObject(ids.map((id) => ({ id })));
+});
