@@ -6,13 +6,19 @@ import type { BackupSecret } from '../../src/node/backup/backup-secret.ts';
 import type { Invocation } from '../command.ts';
 import { readSecret } from '../commands/secret.ts';
 import { option, type Options } from '../parsing/options.ts';
-import { filePath } from '../parsing/parse.ts';
+import { filePath, type Parse, type ParseContext } from '../parsing/parse.ts';
+
+/** A config file with an empty `secretFile` must not stop a restore. */
+const optionalPath: Parse<string | undefined> = Object.assign(
+  (text: string, context: ParseContext) => (text.trim() === '' ? undefined : filePath(text, context)),
+  { files: true as const },
+);
 
 export const COMPARED_SECRET_OPTION = {
   secretFile: option({
     flags: '--secret-file <file>',
     description: 'warn if the backup was made under another secret than this one, or than KVORUM_SECRET',
-    parse: filePath,
+    parse: optionalPath,
     fallback: undefined,
   }),
 } satisfies Options;

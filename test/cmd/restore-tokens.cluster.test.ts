@@ -99,6 +99,7 @@ test('a restore and a verification warn if the backup was made under another sec
   mkdirSync(file);
   expect(await warnings('restore')).toBe('');
   rmdirSync(file);
+  expect(await warnings('verify', '--secret-file', '')).toBe('');
   writeFileSync(file, other, { mode: 0o600 });
   expect(await warnings('restore')).toContain('the backup was made under another secret');
   expect(await warnings('verify')).toContain('the backup was made under another secret');
