@@ -262,6 +262,10 @@ export abstract class BaseTransport<L extends BaseLink> implements Transport {
     current?.dismiss(code, message);
   }
 
+  refuserAt(address: string): NodeId | null {
+    return this.#refusals.refuserAt(address);
+  }
+
   stats(): TransportStats {
     const peers: PeerStats[] = [];
     for (const state of this.#peers.values()) {
@@ -413,7 +417,7 @@ export abstract class BaseTransport<L extends BaseLink> implements Transport {
         const address = dialled ?? failure.hello?.address ?? remoteHost;
         const { code, message, by, hello } = failure;
         if (dialled !== null && by === 'them' && this.#hasNextForm(dialled, code)) return { type: 'refused' };
-        this.refuse(dialled === null ? 'in' : 'out', { address, code, message, by, hello, id });
+        this.refuse(dialled === null ? 'in' : 'out', { address, code, message, by, hello }, id);
         return { type: 'refused' };
       }
       case 'malformed':
@@ -427,9 +431,9 @@ export abstract class BaseTransport<L extends BaseLink> implements Transport {
     }
   }
 
-  protected refuse(direction: 'in' | 'out', refusal: ConnectionRefusal): void {
+  protected refuse(direction: 'in' | 'out', refusal: ConnectionRefusal, id: NodeId | null = null): void {
     const text = refusal.by === 'us' ? refusal.message : `the peer refused this node: ${refusal.message}`;
-    this.#refusals.add(direction, { ...refusal, message: text });
+    this.#refusals.add(direction, { ...refusal, message: text }, id);
   }
 
   protected onMalformed(remote: string, reason: unknown): void {

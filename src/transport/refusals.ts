@@ -1,7 +1,8 @@
 /**
  * ConnectionRefusals counts refusals by code, and reports each (address, code, message, cluster of
- * the peer) once until it changes, or until a dial reaches another peer there.
+ * the peer) once until it changes.
  */
+import type { NodeId } from '../raft/types.ts';
 import { MAX_REFUSALS_REMEMBERED } from './limits.ts';
 import type { PeerEvent } from './types.ts';
 
@@ -10,7 +11,7 @@ export type ConnectionRefusal = Omit<Extract<PeerEvent, { type: 'refused' }>, 't
 export class ConnectionRefusals {
   readonly #report: (event: PeerEvent) => void;
   readonly #counts = new Map<string, number>();
-  readonly #last = new Map<string, string>();
+  readonly #last = new Map<string, { readonly reason: string; id: NodeId | null }>();
 
   constructor(report: (event: PeerEvent) => void) {
     this.#report = report;
@@ -18,22 +19,27 @@ export class ConnectionRefusals {
 
   /**
    * Counts a refusal and reports it if it is new. `direction`: `out` if this node dialled. Refusals
-   * of the two directions are remembered separately.
+   * of the two directions are remembered separately. Another peer with the same reason is not
+   * reported, because a load balancer would then cause a warning at each dial.
    */
-  add(direction: 'in' | 'out', refusal: ConnectionRefusal): void {
-    const { address, code, message, hello, id = '' } = refusal;
+  add(direction: 'in' | 'out', refusal: ConnectionRefusal, id: NodeId | null = null): void {
+    const { address, code, message, hello } = refusal;
     this.count(code);
     const key = `${direction} ${address}`;
-    // Any number of peers may dial from one host, so their ids would flood the log.
-    const reason = `${code} ${hello?.clusterId ?? ''} ${direction === 'out' ? id : ''} ${message}`;
-    if (this.#last.get(key) === reason) return;
+    const reason = `${code} ${hello?.clusterId ?? ''} ${message}`;
+    const last = this.#last.get(key);
+    if (last?.reason === reason) return void (last.id = id);
     this.#last.delete(key);
-    this.#last.set(key, reason);
+    this.#last.set(key, { reason, id });
     if (this.#last.size > MAX_REFUSALS_REMEMBERED) {
       const oldest = this.#last.keys().next().value;
       if (oldest !== undefined) this.#last.delete(oldest);
     }
     this.#report({ type: 'refused', ...refusal });
+  }
+
+  refuserAt(address: string): NodeId | null {
+    return this.#last.get(`out ${address}`)?.id ?? null;
   }
 
   count(code: string): void {

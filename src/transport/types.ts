@@ -169,8 +169,6 @@ export type PeerEvent =
        * Hello of the peer; null if admission ended before it (a wrong secret, an expired token).
        */
       readonly hello: Hello | null;
-      /** Id of the peer, if the connection has proved its key. */
-      readonly id?: NodeId;
     };
 
 /** Refusal of a peer that has dialled this node. */
@@ -279,6 +277,8 @@ export interface Transport {
   forget?(id: NodeId): void;
   /** Closes every connection to a removed or refused peer and sends it the reason. */
   drop(id: NodeId, code: string, message: string): void;
+  /** Returns the id of the peer that the last refused dial of this address has reached, or null. */
+  refuserAt(address: string): NodeId | null;
   stats(): TransportStats;
   close(): Promise<void>;
 }

@@ -536,7 +536,6 @@ export function transportConformance(name: string, makeHarness: () => Harness): 
           message: 'the peer refused this node: a is of another cluster',
           by: 'them',
           hello: b.hello,
-          id: b.id,
         },
       ]);
       expect(b.events).toMatchObject([

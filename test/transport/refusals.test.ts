@@ -18,13 +18,14 @@ test('a refusal is reported once, and again when the peer belongs to another clu
   expect(refusals.counts()).toEqual({ ERR_BOOTSTRAP_CONFLICT: 4 });
 });
 
-test.each([
-  ['out', ['1', '2']],
-  ['in', ['1']],
-] as const)('of two peers at one address, the direction %s reports %j', (direction, ids) => {
+test('peers that take turns at an address are reported once, and the last one is known', () => {
   const reports: PeerEvent[] = [];
   const refusals = new ConnectionRefusals((event) => reports.push(event));
-  for (const id of ['1', '1', '2', '2'])
-    refusals.add(direction, { address: 'b:1', code: 'ERR_WRONG_SECRET', message: 'no', by: 'us', hello: null, id });
-  expect(reports).toMatchObject(ids.map((id) => ({ id })));
+  for (const id of ['1', '2', '1']) {
+    refusals.add('out', { address: 'b:1', code: 'ERR_WRONG_SECRET', message: 'no', by: 'them', hello: null }, id);
+    expect(refusals.refuserAt('b:1')).toBe(id);
+  }
+  expect(reports).toHaveLength(1);
+  refusals.clear('out', 'b:1');
+  expect(refusals.refuserAt('b:1')).toBeNull();
 });

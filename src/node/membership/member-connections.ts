@@ -101,11 +101,12 @@ export class MemberConnections {
 
   /** Names of the members without a link, whose handshake fails for their secret. */
   get withOtherSecret(): readonly string[] {
-    const refused = this.table.rows.filter(
-      ({ result, refusal }) => result === 'refused' && refusal?.code === 'ERR_WRONG_SECRET',
-    );
+    const { transport } = this.#options;
+    const refusers = this.table.rows
+      .filter(({ result, refusal }) => result === 'refused' && refusal?.code === 'ERR_WRONG_SECRET')
+      .map(({ address }) => transport.refuserAt(address));
     return [...this.#members.values()]
-      .filter(({ id }) => refused.some(({ refusal }) => refusal?.id === id) && !this.#options.transport.peer(id))
+      .filter(({ id }) => refusers.includes(id) && !transport.peer(id))
       .map(({ name }) => name);
   }
 
