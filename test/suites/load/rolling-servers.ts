@@ -8,6 +8,7 @@
  */
 import { once } from 'node:events';
 import path from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 
 import { connect } from '../../../src/client/index.ts';
 import { Cluster, freePorts, STABLE } from '../../integration/cluster.ts';
@@ -17,6 +18,8 @@ import { spawnBound } from '../../support/processes/bound-child.ts';
 const SERVERS = 3;
 const REPLACEMENTS = 12;
 const CALLERS = 16;
+/** Time in which news reaches the picker. On loopback, it would often be faster than a signal. */
+const NEWS_MS = 100;
 const KVORUM = path.join(import.meta.dirname, '../../../cmd/kvorum.ts');
 const SERVER = `
   const server = require('node:http').createServer((_, response) => setTimeout(() => response.end('paid'), 5));
@@ -24,11 +27,22 @@ const SERVER = `
   process.once('SIGTERM', () => server.close());
 `;
 
+async function distantFetch(...request: Parameters<typeof fetch>): Promise<Response> {
+  const response = await fetch(...request);
+  const delay = new TransformStream<Uint8Array, Uint8Array>({
+    transform: async (bytes, next) => next.enqueue(await sleep(NEWS_MS, bytes)),
+  });
+  return new Response(response.body?.pipeThrough(delay), response);
+}
+
 await using stack = new AsyncDisposableStack();
 const cluster = stack.adopt(await Cluster.create({ nodes: 1, args: STABLE }), (each) => each.destroy());
 await cluster.startAll();
 const { url } = cluster.nodes[0]!;
-const picker = await stack.use(connect(url)).services.pick('payments').ready();
+const picker = await stack
+  .use(connect(url, { fetch: distantFetch }))
+  .services.pick('payments')
+  .ready();
 
 /** Resolves when the picker has the server. Returns the function that stops it. */
 async function startServer(): Promise<() => Promise<void>> {
