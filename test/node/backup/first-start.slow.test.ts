@@ -60,7 +60,9 @@ describe('with `voters`, when all members are ready after a restore on n1', () =
 
   async function expectWrites(cluster: SimCluster): Promise<void> {
     for (const node of running(cluster))
-      await expect(cluster.run(node.call((one) => one.put('later', 'yes', { timeoutMs: 2000 })))).resolves.toBeDefined();
+      await expect(
+        cluster.run(node.call((one) => one.put('later', 'yes', { timeoutMs: 2000 }))),
+      ).resolves.toBeDefined();
   }
 
   test.each(['n1 n2 n3', 'n3 n2 n1', 'n2 n1 n3'])('a rollout in the order %s keeps a majority', async (order) => {
