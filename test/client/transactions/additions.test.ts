@@ -128,6 +128,13 @@ describe('a cluster that can add', () => {
     expect(await stored('stock')).toBe(left);
   });
 
+  test('the bound of a second purchase counts the first one of its function', async () => {
+    await all(shop.other.put('stock', 2));
+    const takeTwo = async (tx: KeyTransaction): Promise<number> => Number(await take(tx)) + Number(await take(tx));
+    expect(await interrupted(takeTwo, () => shop.other.put('stock', 1))).toEqual([2, 1]);
+    expect(await stored('stock')).toBe(0);
+  });
+
   test.each<[string, (tx: KeyTransaction) => Promise<unknown>]>([
     ['get', (tx) => tx.get('stock')],
     ['list', (tx) => tx.list({ prefix: 'st' })],
