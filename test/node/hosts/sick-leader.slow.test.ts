@@ -293,6 +293,16 @@ describe('no false alarm', () => {
     expect([term(), warnings]).toEqual([before, []]);
   });
 
+  test('if all hosts starve in a rhythm that a follower sleeps through', async () => {
+    const { cluster, infect, term, warnings, write } = await hostCluster({ seed: 5 });
+    const leader = cluster.leader!;
+    const before = term();
+    await write(() => leader, 2000, 250);
+    for (const node of cluster.nodes) infect(node, 'starved', 0.5);
+    await write(() => leader, 20_000, 250);
+    expect([term(), warnings]).toEqual([before, []]);
+  });
+
   test('if the leader pauses now and then, or its followers restart', async () => {
     const { cluster, term, write } = await hostCluster();
     const leader = cluster.leader!;
