@@ -555,7 +555,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
   }
 
   #startTicks(joined: JoinedNode): void {
-    const { hosts, replica } = joined;
+    const { replica } = joined;
     followTrust(joined, this.#runtime, () => this.#closing === null && this.#failure === null);
     const tick = (): void => {
       this.#isRefilling &&= !replica.caughtUp;
@@ -564,11 +564,6 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     const fastTick = (): void => this.#parts.forEach((part) => part.fastTick?.());
     this.#loop.every(() => TICK_EVERY_MS, tick);
     this.#loop.every(() => (replica.softState.role === 'leader' ? KEEPER_EVERY_MS : TICK_EVERY_MS), fastTick);
-    // The wake-up is all that the monitor needs: the loop reports how late it was.
-    this.#loop.every(
-      () => hosts.maxSleepMs,
-      () => undefined,
-    );
   }
 
   /**

@@ -53,6 +53,8 @@ export class HostMeter {
   readonly #store: Pick<Store, 'stats'>;
   readonly #disk = new WorstTimes();
   readonly #pause = new WorstTimes();
+  /** Pauses that the timer of the probes has met. They raise only the upper bound of `#pause`. */
+  readonly #probePause = new WorstTimes();
   readonly #load = new WorstTimes();
   /**
    * Lateness of all timers, whether load or pause. A member that sleeps between ticks sees only the
@@ -78,6 +80,22 @@ export class HostMeter {
     const isBusy = this.#takeCpuMs() >= BUSY_SHARE * lateMs;
     (isBusy ? this.#load : this.#pause).record(lateMs);
     this.starvation.woke(isBusy ? 0 : lateMs, this.#env.now());
+  }
+
+  /**
+   * Returns a function for each call of a timer with this interval, which records its pauses. A
+   * follower sleeps for 200 ms, and can miss each pause of a regular rhythm. Without a faster
+   * timer, it would look fitter than a leader that has the same pauses.
+   */
+  pauseWatcher(intervalMs: number): () => void {
+    const read = (): readonly [ms: number, cpuMs: number] => [this.#env.now(), this.#env.cpuMs?.() ?? 0];
+    let last = read();
+    return () => {
+      const [lastMs, lastCpuMs] = last;
+      const [ms, cpuMs] = (last = read());
+      const lateMs = ms - lastMs - intervalMs;
+      if (lateMs >= LATE_MS && cpuMs - lastCpuMs < BUSY_SHARE * lateMs) this.#probePause.record(lateMs);
+    };
   }
 
   /**
@@ -143,6 +161,8 @@ export class HostMeter {
     this.#writtenBytes = bytesWritten;
     this.#load.endSecond();
     this.#late.endSecond();
+    this.#probePause.record(0);
+    this.#probePause.endSecond();
     this.#pause.record(0);
     let riseMs = 0;
     for (const times of [this.#disk, this.#pause]) if (times.endSecond()) riseMs = Math.max(riseMs, times.riseMs);
@@ -199,7 +219,9 @@ export class HostMeter {
     }
     // Only recent load can explain a present delay, so `high` covers six seconds, not 60.
     const load = { low: this.#load.spread.low, high: this.#load.recentHigh };
-    return { disk: this.#disk.spread, pause: this.#pause.spread, load, links };
+    const { low, high } = this.#pause.spread;
+    const pause = { low, high: Math.max(high, this.#probePause.spread.high) };
+    return { disk: this.#disk.spread, pause, load, links };
   }
 }
 
