@@ -193,3 +193,23 @@ describe('the frames', () => {
     );
   });
 });
+
+test.each([
+  ['a steady rhythm', '..pppp', 150],
+  ['a rhythm that has just ended', 'pppppp..', 150],
+  ['a rhythm that has ended three seconds ago', 'pppppp...', 0],
+  ['occasional pauses', 'p.p.p.p.p', 0],
+  ['steady work', 'wwwwww', 0],
+])('%s (%s) gives the timer of the probes a worst pause of %i ms', (_, seconds, high) => {
+  let [nowMs, cpuMs] = [0, 0];
+  const stats = { batches: 0, syncedBatches: 0, bytesWritten: 0, lastSyncMs: 0, maxSyncMs: 0, pendingWriteMs: 0 };
+  const meter = new HostMeter({ now: () => nowMs, cpuMs: () => cpuMs }, { stats: () => stats });
+  const watch = meter.pauseWatcher(50);
+  for (const second of seconds) {
+    nowMs += second === '.' ? 50 : 200;
+    if (second === 'w') cpuMs += 150;
+    watch();
+    meter.endSecond([], false);
+  }
+  expect(meter.report().pause).toEqual({ low: 0, high });
+});

@@ -53,7 +53,7 @@ export class HostMeter {
   readonly #store: Pick<Store, 'stats'>;
   readonly #disk = new WorstTimes();
   readonly #pause = new WorstTimes();
-  /** Pauses that the timer of the probes has met. They raise only the upper bound of `#pause`. */
+  /** Pauses that the timer of the probes has met. */
   readonly #probePause = new WorstTimes();
   readonly #load = new WorstTimes();
   /**
@@ -219,8 +219,9 @@ export class HostMeter {
     }
     // Only recent load can explain a present delay, so `high` covers six seconds, not 60.
     const load = { low: this.#load.spread.low, high: this.#load.recentHigh };
+    // The loop's own timer meets irregular pauses by chance, so only a steady rhythm is added.
     const { low, high } = this.#pause.spread;
-    const pause = { low, high: Math.max(high, this.#probePause.spread.high) };
+    const pause = { low, high: Math.max(high, this.#probePause.recentUsual) };
     return { disk: this.#disk.spread, pause, load, links };
   }
 }

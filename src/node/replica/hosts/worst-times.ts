@@ -63,6 +63,11 @@ export class WorstTimes {
     return this.#recent.at(-2) ?? 0;
   }
 
+  /** The value that four of the last six seconds reach. It rises before `low`, and falls later. */
+  get recentUsual(): number {
+    return this.#recent.at(-4) ?? 0;
+  }
+
   /** The second highest value before the last three seconds, which `riseMs` judges. */
   get earlierHigh(): number {
     return ascending(this.#seconds.slice(0, -RISING_SECONDS)).at(-2) ?? 0;
