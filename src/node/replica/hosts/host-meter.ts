@@ -219,7 +219,7 @@ export class HostMeter {
     }
     // Only recent load can explain a present delay, so `high` covers six seconds, not 60.
     const load = { low: this.#load.spread.low, high: this.#load.recentHigh };
-    // The loop's own timer meets irregular pauses by chance, so only a steady rhythm is added.
+    // Only frequent pauses are added. The loop's own timer meets the others by chance.
     const { low, high } = this.#pause.spread;
     const pause = { low, high: Math.max(high, this.#probePause.recentUsual) };
     return { disk: this.#disk.spread, pause, load, links };
