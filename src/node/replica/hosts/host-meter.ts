@@ -83,7 +83,7 @@ export class HostMeter {
   }
 
   /**
-   * Returns a function for each call of a timer with this interval, which records its pauses. A
+   * Returns a function that records pauses of the process if a timer calls it every `intervalMs`. A
    * follower sleeps for 200 ms, and can miss each pause of a regular rhythm. Without a faster
    * timer, it would look fitter than a leader that has the same pauses.
    */
