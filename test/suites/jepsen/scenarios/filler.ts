@@ -9,6 +9,8 @@ const BYTES = 8 * 1024;
 const WRITES = 400;
 const WIDTH = 8;
 const DEADLINE_MS = 5000;
+/** More than the step in which a log file grows. */
+const GROWING_BYTES = 300 * 1024;
 
 /** Writes some MB through this node. */
 export async function fill(stage: Stage, node: LabNode, writes = WRITES): Promise<void> {
@@ -24,4 +26,10 @@ export async function fill(stage: Stage, node: LabNode, writes = WRITES): Promis
     }
   };
   await Promise.all(Array.from({ length: WIDTH }, writer));
+}
+
+/** Repeats a write that always makes the log file longer. Its outcome does not matter. */
+export async function keepGrowing(node: LabNode, signal: AbortSignal): Promise<void> {
+  const [path, body] = [`/v1/kv/${FILLER_PREFIX}0`, 'f'.repeat(GROWING_BYTES)];
+  while (!signal.aborted) await callNode(node.url, { method: 'PUT', path, body, deadlineMs: DEADLINE_MS });
 }

@@ -2,10 +2,11 @@ import { acquireDisks, acquireShims, releaseDisks, releaseShims, requireShim } f
 import { hasDisk } from '../faults/loop-disk.ts';
 import { cutDisks, cutFiles } from '../faults/power-loss.ts';
 import { probeShim } from '../faults/shim.ts';
+import { keepGrowing } from './filler.ts';
 import type { Scenario } from './scenario.ts';
 
 const ROUNDS = 5;
-/** The shim tears only a write that makes its file grow, which one of about five rounds meets. */
+/** The power can also fail between two writes, so a round may tear nothing. */
 const MAX_TORN_ROUNDS = 40;
 
 export const powerLoss: Scenario = {
@@ -41,13 +42,16 @@ export const tornTail: Scenario = {
   dispose: releaseShims,
   async run(stage) {
     const { lab, chance } = stage;
-    // Large values and slow syncs, so that the power fails while a batch is being written.
     stage.startLoad({ workloads: ['register', 'append', 'put-get'], rate: 200 });
     let torn = 0;
     for (let round = 1; round <= (torn > 0 ? ROUNDS : MAX_TORN_ROUNDS); round++) {
+      // The shim tears only a write that makes its file grow, and only until that write is synced.
       for (const node of lab.nodes) (await requireShim(lab, node)).slowSyncs(5, 20);
-      await stage.acknowledgedMore(chance.between(10, 80));
+      const stop = new AbortController();
+      const growing = keepGrowing(await stage.leader(), stop.signal);
+      await stage.acknowledgedMore(chance.between(10, 80)).finally(() => stop.abort());
       const losses = await cutFiles(lab, lab.nodes, { tail: 'torn' });
+      await growing;
       const logs = losses.flatMap(({ torn: files }) => files.filter((file) => file.endsWith('.log')));
       torn += logs.length;
       stage.say(`round ${round}: all nodes lost power, ${logs.length} with a torn write-ahead file`);
