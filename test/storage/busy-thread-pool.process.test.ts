@@ -97,3 +97,21 @@ test('the thread reports errors of the disk with their codes, and its own end', 
   expect(thread.hasEnded).toBe(true);
   fs.closeSync(readOnly);
 });
+
+test('the thread frees the bytes of each write before it answers', async () => {
+  const thread = new WriteThread();
+  const descriptor = fs.openSync(join(directory, 'file'), 'w');
+  const batch = new Uint8Array(2 ** 20);
+  const before = process.memoryUsage().arrayBuffers;
+  let most = 0;
+  for (let count = 0; count < 20; count++) {
+    const error = await new Promise((resolve) =>
+      thread.write({ descriptor, position: 0, sync: false }, [batch], resolve),
+    );
+    expect(error).toBeNull();
+    most = Math.max(most, process.memoryUsage().arrayBuffers - before);
+  }
+  await thread.close();
+  fs.closeSync(descriptor);
+  expect(most).toBeLessThan(2 * batch.length);
+});

@@ -25,6 +25,7 @@ const SOURCE = `
 const { fdatasyncSync, writeSync } = require('node:fs');
 const { parentPort } = require('node:worker_threads');
 parentPort.on('message', ({ descriptor, position, bytes, sync }) => {
+  let failure = null;
   try {
     for (let done = 0; done < bytes.length;) {
       const count = writeSync(descriptor, bytes, done, bytes.length - done, position + done);
@@ -32,10 +33,12 @@ parentPort.on('message', ({ descriptor, position, bytes, sync }) => {
       done += count;
     }
     if (sync) fdatasyncSync(descriptor);
-    parentPort.postMessage(null);
   } catch (error) {
-    parentPort.postMessage({ message: error.message, code: error.code });
+    failure = { message: error.message, code: error.code };
   }
+  // This frees the bytes. The collector of this thread would wait until 64 MiB have piled up.
+  bytes.buffer.transfer(0);
+  parentPort.postMessage(failure);
 });`;
 
 export class WriteThread {
