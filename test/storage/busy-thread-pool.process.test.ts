@@ -98,7 +98,7 @@ test('the thread reports errors of the disk with their codes, and its own end', 
   fs.closeSync(readOnly);
 });
 
-test('the thread frees the bytes of each write before it answers', async () => {
+test('the thread keeps no batches that it has written', async () => {
   const thread = new WriteThread();
   const descriptor = fs.openSync(join(directory, 'file'), 'w');
   const batch = new Uint8Array(2 ** 20);

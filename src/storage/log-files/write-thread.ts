@@ -36,7 +36,7 @@ parentPort.on('message', ({ descriptor, position, bytes, sync }) => {
   } catch (error) {
     failure = { message: error.message, code: error.code };
   }
-  // This frees the bytes. The collector of this thread would wait until 64 MiB have piled up.
+  // Detaching the buffer frees it at once. V8 would collect it only when 64 MiB have piled up.
   bytes.buffer.transfer(0);
   parentPort.postMessage(failure);
 });`;

@@ -9,7 +9,7 @@ const BYTES = 8 * 1024;
 const WRITES = 400;
 const WIDTH = 8;
 const DEADLINE_MS = 5000;
-/** More than the step in which a log file grows. */
+/** Size of a value that always extends the log file, because it exceeds the file's growth step. */
 const GROWING_BYTES = 300 * 1024;
 
 /** Writes some MB through this node. */
@@ -28,7 +28,7 @@ export async function fill(stage: Stage, node: LabNode, writes = WRITES): Promis
   await Promise.all(Array.from({ length: WIDTH }, writer));
 }
 
-/** Repeats a write that always makes the log file longer. Its outcome does not matter. */
+/** Repeats a write that always makes the log file longer. Its results are ignored. */
 export async function keepGrowing(node: LabNode, signal: AbortSignal): Promise<void> {
   const [path, body] = [`/v1/kv/${FILLER_PREFIX}0`, 'f'.repeat(GROWING_BYTES)];
   while (!signal.aborted) await callNode(node.url, { method: 'PUT', path, body, deadlineMs: DEADLINE_MS });

@@ -46,6 +46,7 @@ export const tornTail: Scenario = {
     let torn = 0;
     for (let round = 1; round <= (torn > 0 ? ROUNDS : MAX_TORN_ROUNDS); round++) {
       // The shim tears only a write that makes its file grow, and only until that write is synced.
+      // So the syncs are slow, and the log keeps growing.
       for (const node of lab.nodes) (await requireShim(lab, node)).slowSyncs(5, 20);
       const stop = new AbortController();
       const growing = keepGrowing(await stage.leader(), stop.signal);

@@ -50,7 +50,8 @@ export const watchResumed: Scenario = {
     const compactions = { made: 0 };
     const compacting = keepCompacting(stage, record, compactions, stop.signal);
     // On a fast machine, the faults would otherwise be over before there is anything to compact.
-    stage.needs(await stage.comes(() => compactions.made > 0, END_TIMEOUT_MS), 'history was compacted');
+    await stage.until(() => compactions.made > 0, 'a first compaction', END_TIMEOUT_MS);
+    compactions.made = 0;
 
     for (let round = 1; round <= ROUNDS; round++) {
       const leader = await stage.leader();
@@ -81,6 +82,7 @@ export const watchResumed: Scenario = {
     );
     for (const end of ends)
       if (end.status === 'rejected') stage.must(false, `no watch ends with an error: ${String(end.reason)}`);
+    stage.needs(compactions.made > 0, 'history was compacted during the faults');
     const wrong = record.check();
     const events = followers.reduce((sum, { batches }) => sum + batches.length, 0);
     stage.must(
