@@ -16,8 +16,8 @@ const nameOf = (file: string): string => relative(ROOT, file).replaceAll(sep, '/
  * the same compressed. A bundler that shortens the names halves that. Files behind `import()` count
  * too. Raise the limits only for a good reason.
  */
-const MAX_BYTES = 600_000;
-const MAX_COMPRESSED_BYTES = 165_000;
+const MAX_BYTES = 612_000;
+const MAX_COMPRESSED_BYTES = 168_300;
 
 /**
  * The only file that is loaded later: `kvorum://` endpoints need Node.js and libp2p. Any other

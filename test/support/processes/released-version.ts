@@ -22,6 +22,7 @@ export const RELEASES = [
   { commit: 'b5c3880', version: '0.6.0' },
   { commit: '5960ebb', version: '0.7.0' },
   { commit: '857dea3', version: '0.8.0' },
+  { commit: '5805204', version: '0.9.0' },
 ] as const;
 
 /** Commits of the releases that have `kvorum/kit`, the oldest first. */
