@@ -16,7 +16,10 @@ import { releaseOrExpire, undoUnanswered } from '../locks/lease.ts';
 import type { Entities, EntityOptions } from '../updates/entity-types.ts';
 import { InstanceEntities } from '../updates/instance-entities.ts';
 import { AcquireGate } from './acquire-gate.ts';
-import type { AdmittedRequest } from './admissions.ts';
+import { AdaptivePolicy } from './drain/adaptive/adaptive-policy.ts';
+import { AdmissionNotice } from './drain/admission-notice.ts';
+import type { AdmittedRequest } from './drain/admissions.ts';
+import { plainDrains, type DrainPolicy } from './drain/drain-policy.ts';
 import { admittingShards, asCallOf, isCallOf, isWorkOn } from './enclosing-call.ts';
 import { Forwarder } from './forward/forwarder.ts';
 import type { InstanceHealth } from './instance-health.ts';
@@ -28,11 +31,9 @@ import { NotOwnerError } from './not-owner.ts';
 import type { ShardCheck } from './options.ts';
 import { OwnedShards } from './owned-shards.ts';
 import type { Ownership, OwnershipOptions } from './ownership.ts';
-import { RecentDurations } from './recent-durations.ts';
 import { checkFunction, checkKey } from './runtime-options.ts';
 import type { Shard, ShardFunctions } from './shard.ts';
 import { SpaceClash } from './space-clash.ts';
-import { StreamKinds } from './stream-kinds.ts';
 import { TrialShards } from './trial-shards.ts';
 import { Withdrawal } from './withdrawal.ts';
 
@@ -96,11 +97,8 @@ export interface ShardInstance extends AsyncDisposable {
    * lease, the drain timeout or a commit without an answer ends the ownership earlier.
    *
    * If the caller hangs up, the handler has three quarters of the drain timeout to end the
-   * response. For a limited time, a handoff also waits for an event stream (`text/event-stream`)
-   * that may be an answer. It then closes event streams and WebSockets, so that the browser
-   * reconnects. While a handoff waits for a stream or for a caller that has hung up, the owner
-   * admits other requests in the first half of the drain timeout, unless it has work of its own to
-   * finish, such as a `worker`.
+   * response. A handoff closes event streams (`text/event-stream`) and WebSockets, so that the
+   * browser reconnects. The option `waitForStreams` says how long it waits for them first.
    *
    * A request makes one hop, and is repeated only if it had no effect. The owner authenticates it
    * again, and finds the caller's address in `X-Forwarded-For`. If a peer with a private address,
@@ -129,13 +127,13 @@ export interface ShardInstance extends AsyncDisposable {
   /**
    * Leaves the space. Hands over each shard as soon as its running calls have ended, and does not
    * wait for the next owners. Takes at most the drain timeout, or the TTL of the lease if the
-   * cluster cannot be reached. Work that begins while a drain waits for a stream or admits requests
-   * (see `forward`) has that time from its own start. May be repeated. Locks on the lease drain
-   * first, as in `Lease.close`.
+   * cluster cannot be reached. Without the option `waitForStreams`, work that begins while a drain
+   * waits for a stream or admits requests has that time from its own start. May be repeated. Locks
+   * on the lease drain first, as in `Lease.close`.
    *
    * Close your server afterwards. An instance that uses `forward` waits a further second, in which
-   * the others learn that it has left. It then closes the event streams that it passes on. As in a
-   * handoff, a stream that has begun recently gets some more time.
+   * the others learn that it has left. It then closes the event streams that it passes on, after
+   * the same wait as in a handoff.
    */
   close(): Promise<void>;
   /**
@@ -151,6 +149,7 @@ export interface InstanceOptions extends ShardFunctions {
   readonly check?: ShardCheck | undefined;
   readonly isOneAtATime?: boolean;
   readonly forwardSecret?: string | undefined;
+  readonly waitForStreamsMs?: number | undefined;
   readonly onClock?: ((reading: ClockReading) => void) | undefined;
 }
 
@@ -180,8 +179,7 @@ export class InstanceHandle implements ShardInstance {
   readonly #trials: TrialShards;
   readonly #clash: SpaceClash;
   readonly #turns: KeyTurns | null;
-  readonly #streamKinds = new StreamKinds();
-  readonly #watch = { isWatched: false };
+  readonly #drains: DrainPolicy;
   #entities: InstanceEntities | null = null;
   #hasWarnedOfEntities = false;
   #forwarder: Forwarder | null = null;
@@ -227,6 +225,10 @@ export class InstanceHandle implements ShardInstance {
     this.#clash = new SpaceClash(context, this, options.onClock !== undefined);
     const { environment, options: client } = context.caller;
     this.#turns = options.isOneAtATime === true ? new KeyTurns(environment, client.timeoutMs) : null;
+    this.#drains =
+      options.waitForStreamsMs === undefined
+        ? new AdaptivePolicy(environment, client.timeoutMs, this.#feed.drainingOwners)
+        : plainDrains(environment, options.waitForStreamsMs);
     this.#unsubscribe = this.#feed.subscribe(() => this.#follow());
     context.trackWorker(this);
   }
@@ -286,12 +288,12 @@ export class InstanceHandle implements ShardInstance {
       space: this.#feed.space,
       secret: this.#options.forwardSecret,
       lease: () => this.lease,
-      streamKinds: this.#streamKinds,
+      drains: this.#drains,
       drainTimeoutMs: () => this.#lease?.drainTimeoutMs ?? 0,
       admit: (own, admitted) => this.#admit(own, admitted),
       refusalOf: (other) => this.#notOwner(shardOfKey(other, this.#shardCount)),
     });
-    this.#feed.usesForward = true;
+    this.#feed.drainingOwners.usesForward = true;
     return this.#forwarder.forward(key, request, response);
   }
 
@@ -333,6 +335,14 @@ export class InstanceHandle implements ShardInstance {
     const { onAcquire, onError, health } = this.#options;
     const { environment } = this.#context.caller;
     const { answer, sentAt } = await this.#ask(request, run);
+    const notice = new AdmissionNotice(this.#context, {
+      space: request.space,
+      lease: answer.lease,
+      draining: () => this.#shards.draining,
+      isLeaseAlive: () => lease.isAlive,
+    });
+    // No sender calls the draining owner of a service of the kit, which alone asks for the clock.
+    const hasSenders = request.address !== undefined && this.#options.onClock === undefined;
     const options: OwnershipOptions = {
       environment,
       onAcquire,
@@ -340,12 +350,8 @@ export class InstanceHandle implements ShardInstance {
       space: request.space,
       scope: this.#context.scope,
       drainTimeoutMs: answer.drainTimeoutMs,
-      timeoutMs: this.#context.caller.options.timeoutMs,
-      watch: this.#watch,
-      requestDurations: new RecentDurations(environment),
-      streamKinds: this.#streamKinds,
-      hasRouted: () => this.#feed.hasRouted,
-      callDurations: new RecentDurations(environment),
+      drains: this.#drains,
+      onDrain: () => (hasSenders ? notice.follow() : undefined),
       meter: this.#meter,
       gate: this.#gate,
       isLeaseAlive: () => lease.isAlive,

@@ -9,6 +9,7 @@ import { KvorumError } from '../../errors.ts';
 import type { Closable, ClientContext } from '../client-context.ts';
 import { awaitsToken } from '../calls/late-token.ts';
 import { DEFAULT_IDLE_MS, follow } from '../calls/subscription.ts';
+import { DrainingOwners } from './drain/adaptive/draining-owners.ts';
 import { LocalMap } from './local-map.ts';
 import type { Holding } from './local-map.ts';
 import type { ShardInstanceInfo, ShardMap, ShardUpdate } from './messages.ts';
@@ -35,10 +36,7 @@ const FEEDS = new WeakMap<ClientContext, Map<string, MapFeed>>();
 
 export class MapFeed implements Closable {
   readonly space: string;
-  /** True once this client has seen that the instances use `forward`, so a drain may serve. */
-  usesForward = false;
-  /** True once this client has called `route`. */
-  hasRouted = false;
+  readonly drainingOwners: DrainingOwners;
   readonly #context: ClientContext;
   readonly #copy = new LocalMap();
   readonly #ended = new AbortController();
@@ -54,6 +52,7 @@ export class MapFeed implements Closable {
   private constructor(context: ClientContext, space: string) {
     this.#context = context;
     this.space = space;
+    this.drainingOwners = new DrainingOwners(context, this);
   }
 
   static of(context: ClientContext, space: string): MapFeed {
@@ -121,11 +120,19 @@ export class MapFeed implements Closable {
     return this.#error ?? new KvorumError('ERR_TIMEOUT', `no shard map of ${JSON.stringify(this.space)} has arrived`);
   }
 
+  /** Reads the newest map. */
+  async read(): Promise<void> {
+    const map = await this.#context.caller.run('read', { signal: this.#ended.signal }, (transport, attempt) =>
+      transport.shardsGet(this.space, attempt),
+    );
+    this.#apply({ ...map, since: null, left: [] });
+  }
+
   /** Reads the newest map in the background: the node behind the stream may lag. */
   refresh(): void {
     if (this.#isRefreshing) return;
     this.#isRefreshing = true;
-    this.#read()
+    this.read()
       .catch((error: unknown) => {
         // Waiting calls continue: the stream may still deliver the map.
         this.#error = asKvorumError(error);
@@ -224,13 +231,6 @@ export class MapFeed implements Closable {
     if (!this.#copy.apply(update)) return;
     for (const listener of Array.from(this.#listeners)) listener();
     for (const waiter of Array.from(this.#waiters)) waiter.look(this.map!);
-  }
-
-  async #read(): Promise<void> {
-    const map = await this.#context.caller.run('read', { signal: this.#ended.signal }, (transport, attempt) =>
-      transport.shardsGet(this.space, attempt),
-    );
-    this.#apply({ ...map, since: null, left: [] });
   }
 
   #touch(): void {

@@ -63,6 +63,16 @@ interface JoinSettings extends Omit<CallOptions, 'once'> {
   readonly ttl?: Duration | undefined;
   /** Longest time for the release of a shard. Default: that of the space. */
   readonly drainTimeout?: Duration | undefined;
+  /**
+   * Longest time for which a handoff waits for the open event streams and WebSockets of `forward`,
+   * before it closes them. Give 0 if your streams are subscriptions, or the time of your longest
+   * streamed answer. The wait is part of `drainTimeout`. New requests wait for the next owner
+   * meanwhile, so keep it well below the `timeout` of their clients.
+   *
+   * Default: the instance guesses from earlier streams how long to wait. It may serve new requests
+   * meanwhile, each with a `drainTimeout` of its own.
+   */
+  readonly waitForStreams?: Duration | undefined;
   /** Number of shards of a new space: a power of two from 16 to 16,384. Default 256. */
   readonly shards?: number | undefined;
   /**

@@ -33,6 +33,11 @@ export class OwnedShards {
     return [...this.#ownerships.values()].filter(({ isDraining }) => !isDraining);
   }
 
+  /** Ownerships that drain, and are not released yet. */
+  get draining(): readonly Ownership[] {
+    return [...this.#ownerships.values()].filter(({ isDraining, isHeld }) => isDraining && isHeld);
+  }
+
   /** Applies the grants and drains of the cluster. Returns whether a shard has begun to drain. */
   update({ owned, draining }: Holding, lease: InstanceLease, options: OwnershipOptions): boolean {
     const listed = new Set<number>();

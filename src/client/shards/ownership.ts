@@ -3,14 +3,9 @@
  *
  * 1. acquiring: an earlier ownership ends here, then `onAcquire` runs until it succeeds.
  * 2. open: calls are accepted.
- * 3. draining: running calls and requests finish (see admissions.ts), then the function returned by
+ * 3. draining: running calls and requests finish (see drain/), then the function returned by
  *    `onAcquire` runs.
  * 4. ended: the shard is released.
- *
- * Work that begins late, because the drain has waited for a stream or admitted a request, has the
- * whole drain timeout too. Otherwise a payment could lose its shard between the charge and its
- * record, although it would have had time at the next owner. The cluster's timer starts with the
- * acknowledgement of the drain, so that is postponed for as long as such work may begin.
  *
  * The loss of the lease leads from each step to the last one. Functions that run by then still
  * finish, with `signal` aborted. Invariant: each successful `onAcquire` has exactly one end.
@@ -23,11 +18,11 @@ import { KvorumError } from '../../errors.ts';
 import type { RateMeter } from '../calls/rate-meter.ts';
 import { safePart } from '../locks/keep-alive.ts';
 import type { AcquireGate } from './acquire-gate.ts';
-import { Admissions, streamWaitMs, type AdmissionOptions, type AdmittedRequest } from './admissions.ts';
+import { Admissions, type AdmissionOptions, type AdmittedRequest } from './drain/admissions.ts';
+import type { DrainPolicy, DrainRules } from './drain/drain-policy.ts';
 import type { ShardOwnership } from './messages.ts';
 import { afterEffect } from './not-owner.ts';
 import { invalid } from './options.ts';
-import type { RecentDurations } from './recent-durations.ts';
 import { isStop, MAX_FAILING_MS } from './shard.ts';
 import type { EndOfWork, Shard, ShardFunctions, ShardStep } from './shard.ts';
 
@@ -42,19 +37,11 @@ export interface OwnershipOptions extends ShardFunctions, AdmissionOptions {
   isLeaseAlive(): boolean;
   /** Shared by all ownerships of the instance. */
   readonly gate: AcquireGate;
-  /**
-   * True once a worker or other code of the instance has read a signal `draining`. It may store its
-   * last work at the abort, so the work of a later request would be lost.
-   */
-  readonly watch: { isWatched: boolean };
-  /** Whether the client has called `route` in this space. */
-  hasRouted(): boolean;
-  /** Timeout of the client: how long a request waits for an owner. */
-  readonly timeoutMs: number;
+  readonly drains: DrainPolicy;
   /** Measures the load of the shards. */
   readonly meter: RateMeter;
-  /** Durations of the calls that ran alongside an admitted request. */
-  readonly callDurations: RecentDurations;
+  /** Called when a drain begins. */
+  onDrain(): void;
   /** Keeps the cluster from starting its drain timer, until the returned function is called. */
   postponeTimer(): () => void;
   /** Reports to the cluster that the work on the shard has stopped. Called at most once. */
@@ -64,14 +51,6 @@ export interface OwnershipOptions extends ShardFunctions, AdmissionOptions {
 }
 
 const BACKOFF = { baseMs: 100, maxMs: 10_000 };
-/** Part of the drain timeout in which requests are admitted. Most of them end within the rest. */
-const ADMITTING_PART = 0.5;
-/**
- * Part of the drain timeout for streams, if the function returned by `onAcquire` needs the rest.
- */
-const STREAM_PART = 0.25;
-/** Time that streams leave to the last calls, unless that is more than 5 % of the drain timeout. */
-const LAST_CALLS_MS = 250;
 /** Interval at which a drain that has passed its deadline looks whether late work still runs. */
 const OVERTIME_POLL_MS = 20;
 
@@ -93,15 +72,12 @@ export class Ownership implements Shard {
   #error: KvorumError | null = null;
   /** Deadline of the work that ran when the drain began. */
   #deadline = Infinity;
-  /** Deadline of work that begins now. Grows only while the cluster's timer is postponed. */
-  #lateDeadline = Infinity;
-  readonly #lateWork = new Set<{ readonly deadline: number }>();
-  #startClusterTimer: (() => void) | null = null;
   #cancelDeadline: () => void = () => undefined;
   #isDistrusted = false;
   /** True after `release`: the owner itself wants to stop. */
   #isUnwanted = false;
   #hasUsersEnd = false;
+  readonly #rules: DrainRules;
   readonly #admissions: Admissions;
   #calls = 0;
   #onIdle: (() => void) | null = null;
@@ -109,12 +85,16 @@ export class Ownership implements Shard {
   /** `earlier`: end of the previous ownership of the shard in this instance, null for none. */
   constructor(options: OwnershipOptions, { shard, token }: ShardOwnership, earlier: Promise<void> | null) {
     this.#options = options;
-    this.#admissions = new Admissions(options, {
-      admitMs: () => (this.#mayAdmit ? this.#until(ADMITTING_PART * options.drainTimeoutMs) : 0),
-      leftMs: () => this.#timeForRequests(),
-      streamMs: (method) => this.#timeForStream(method),
-      prolong: () => this.#prolong(),
+    this.#rules = options.drains.rulesFor({
+      number: shard,
+      token,
+      drainTimeoutMs: options.drainTimeoutMs,
+      hasRequests: () => this.hasRequests,
+      hasUsersEnd: () => this.#hasUsersEnd,
+      isGivingUp: () => this.#isUnwanted || this.#isDistrusted,
+      postponeTimer: () => options.postponeTimer(),
     });
+    this.#admissions = new Admissions(options, this.#rules);
     this.space = options.space;
     this.scope = options.scope;
     this.number = shard;
@@ -123,7 +103,7 @@ export class Ownership implements Shard {
   }
 
   get draining(): AbortSignal {
-    this.#options.watch.isWatched = true;
+    this.#options.drains.onWatched();
     return this.#draining.signal;
   }
 
@@ -158,7 +138,7 @@ export class Ownership implements Shard {
 
   /** Like `isOpen`, but also while a handler runs that the drain has admitted. */
   get isListed(): boolean {
-    return this.isOpen || this.#admissions.hasLate;
+    return this.isOpen || this.#rules.hasLate;
   }
 
   /** Like `isOpen`, but also during a drain that waits for an admitted request. */
@@ -192,9 +172,14 @@ export class Ownership implements Shard {
     return this.#admissions.hasHandlers;
   }
 
-  /** Whether a request with this method, or with any method, is admitted now. */
+  /** Whether the drain may admit a further request. */
+  get isAdmitting(): boolean {
+    return this.#rules.isAdmitting;
+  }
+
+  /** Whether a request with this method, or with every method, is admitted now. */
   admits(method?: string): boolean {
-    return this.isOpen || this.#admissions.admitsInDrain(method);
+    return this.isOpen || this.#rules.admits(method);
   }
 
   /** Like `admits`. A drain admits no stream, which it would have to cut off or to wait for. */
@@ -205,14 +190,10 @@ export class Ownership implements Shard {
   /** Makes a drain wait for the handler of a request. Only while `admits` is true. */
   admit(request: AdmittedRequest, admitting: Set<object>): void {
     request.ended.throwIfAborted();
-    this.#prolong();
-    const end = this.#beginWork();
+    const end = this.#beginWork(request);
     admitting.add(this);
     this.#admissions.add(request, () => {
-      if (!this.#admissions.isAwaited) {
-        admitting.delete(this);
-        this.#endPostponement();
-      }
+      if (!this.#admissions.isAwaited) admitting.delete(this);
       end();
     });
   }
@@ -234,16 +215,13 @@ export class Ownership implements Shard {
 
   /** Runs `call`, which a drain waits for. Only while `isServing`. */
   async run<T>(call: (shard: Ownership) => T | Promise<T>): Promise<T> {
-    const end = this.#beginWork();
-    const { environment, meter, callDurations } = this.#options;
-    meter.count(this.number, 1);
-    const since = this.hasRequests ? environment.now() : null;
+    const end = this.#beginWork(null);
+    this.#options.meter.count(this.number, 1);
     try {
       return await call(this);
     } catch (error) {
       throw afterEffect(error);
     } finally {
-      if (since !== null) callDurations.add('call', environment.now() - since);
       end();
     }
   }
@@ -253,8 +231,8 @@ export class Ownership implements Shard {
     if (this.#draining.signal.aborted) return;
     const { environment, drainTimeoutMs } = this.#options;
     this.#deadline = leaseNow(environment) + safePart(drainTimeoutMs);
-    this.#lateDeadline = this.#deadline;
-    if (this.#admissions.isAwaited) this.#startClusterTimer = this.#options.postponeTimer();
+    this.#rules.begin(this.#deadline);
+    this.#options.onDrain();
     this.#checkDeadlineAt(this.#deadline);
     this.#stopWork();
   }
@@ -272,66 +250,14 @@ export class Ownership implements Shard {
     this.#stopWork();
   }
 
-  /** Counts a call or a request. Returns the function that ends it. */
-  #beginWork(): () => void {
-    const work = { deadline: this.#lateDeadline };
-    const isLate = work.deadline > this.#deadline;
-    if (isLate) this.#lateWork.add(work);
+  /** Counts a request, or a call (null). Returns the function that ends it. */
+  #beginWork(request: AdmittedRequest | null): () => void {
+    const end = this.#rules.track(request);
     this.#calls++;
     return () => {
-      if (isLate) this.#lateWork.delete(work);
+      end();
       if (--this.#calls === 0) this.#onIdle?.();
     };
-  }
-
-  #prolong(): void {
-    if (this.#startClusterTimer === null) return;
-    const { environment, drainTimeoutMs } = this.#options;
-    this.#lateDeadline = Math.min(leaseNow(environment), this.#deadline) + safePart(drainTimeoutMs);
-  }
-
-  #endPostponement(): void {
-    this.#startClusterTimer?.();
-    this.#startClusterTimer = null;
-  }
-
-  /** The user's code finishes work in a drain, which a late request would put off or miss. */
-  get #hasOwnWork(): boolean {
-    return this.#hasUsersEnd || this.#options.watch.isWatched;
-  }
-
-  /** An admitted request that calls another owner could wait for a drain that waits for it. */
-  get #mayAdmit(): boolean {
-    return !this.#hasOwnWork && !this.#options.hasRouted();
-  }
-
-  /** Returns the time until the drain has lasted `ms`. */
-  #until(ms: number): number {
-    const { environment, drainTimeoutMs } = this.#options;
-    return this.#deadline - safePart(drainTimeoutMs) + ms - leaseNow(environment);
-  }
-
-  /** Returns the time that the drain has left for streams and new requests. */
-  #timeForRequests(): number {
-    if (this.#isUnwanted || this.#isDistrusted) return -Infinity;
-    const { environment, drainTimeoutMs, callDurations } = this.#options;
-    // Calls are accepted for as long as the drain waits for a stream.
-    const callsMs = Math.min(LAST_CALLS_MS, drainTimeoutMs / 20) + 2 * callDurations.longest();
-    return this.#deadline - leaseNow(environment) - Math.min(callsMs, drainTimeoutMs / 4);
-  }
-
-  #timeForStream(method: string): number {
-    const { drainTimeoutMs, timeoutMs } = this.#options;
-    const leftMs = this.#timeForRequests();
-    // The stream of a GET is usually endless, so it must not use up the time of the user's work.
-    if (method === 'GET')
-      return this.#mayAdmit ? Math.min(leftMs, this.#until(streamWaitMs(drainTimeoutMs, timeoutMs))) : 0;
-    if (this.#mayAdmit) return leftMs;
-    // Nothing is admitted meanwhile, and the waiting requests must not time out.
-    return Math.min(
-      leftMs,
-      this.#until(Math.min(timeoutMs / 2, this.#hasUsersEnd ? STREAM_PART * drainTimeoutMs : Infinity)),
-    );
   }
 
   #stopWork(): void {
@@ -345,23 +271,16 @@ export class Ownership implements Shard {
   #checkDeadlineAt(time: number): void {
     const { environment } = this.#options;
     this.#cancelDeadline = runAt(environment, time, () => {
-      this.#endPostponement();
       this.#checkDeadline();
-      if (this.isHeld) this.#checkDeadlineAt(Math.min(this.#lateDeadline, leaseNow(environment) + OVERTIME_POLL_MS));
+      if (!this.isHeld) return;
+      this.#checkDeadlineAt(Math.min(this.#rules.overtime(), leaseNow(environment) + OVERTIME_POLL_MS));
     });
-  }
-
-  /** Whether all running work has passed its deadline. Without calls, the work is being ended. */
-  #isOverdue(now: number): boolean {
-    if (now < this.#deadline) return false;
-    if (this.#calls === 0) return now >= this.#lateDeadline;
-    for (const { deadline } of this.#lateWork) if (now < deadline) return false;
-    return true;
   }
 
   #checkDeadline(): void {
     if (this.#error !== null) return;
-    if (this.#isOverdue(leaseNow(this.#options.environment)))
+    const now = leaseNow(this.#options.environment);
+    if (now >= this.#deadline && now >= this.#rules.overtime())
       this.#release('was not released within its drain timeout');
     else if (!this.#options.isLeaseAlive()) this.lose('was lost with the lease of the instance');
   }

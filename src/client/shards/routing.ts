@@ -43,12 +43,6 @@ const LAG_MS = 500;
 /** Interval at which a waiting call looks whether it blocks the drain of its caller. */
 const DRAIN_LOOK_MS = 250;
 
-/** Time for which calls only wait for a handoff. Most handoffs end sooner, and admit nothing. */
-const SHORT_DRAIN_MS = 1000;
-
-/** When a call has first met the drain of an ownership, by map and shard. */
-const drains = new WeakMap<MapFeed, Map<number, { readonly token: number; readonly at: number }>>();
-
 /** Remaining time below which the owner is not called again. */
 const MIN_CALL_MS = 10;
 
@@ -60,6 +54,8 @@ export class Lookup {
   readonly signal: AbortSignal | undefined;
   readonly #context: ClientContext;
   readonly #deadline: number;
+  /** Token of the last draining ownership that this look-up has found. It gets no second call. */
+  #calledToken: number | null = null;
 
   constructor(context: ClientContext, space: string, key: string, options: LookupOptions) {
     const { timeoutMs = context.caller.options.timeoutMs, signal } = runOptions(options);
@@ -88,12 +84,13 @@ export class Lookup {
   }
 
   /**
-   * Like `owner(true)`, but in a long drain also finds the draining owner. It may admit the
-   * request: see admissions.ts.
+   * Like `owner(true)`, but in a long drain also finds the draining owner, if that admits
+   * requests.
    */
   async ownerForRequest(cause: unknown): Promise<ShardOwner> {
     while (this.leftMs > DRAIN_LOOK_MS) {
-      const owner = await this.until((map) => this.#ownerIn(map, true) ?? this.#callableIn(map), DRAIN_LOOK_MS);
+      const admitting = this.isDraining ? await this.#admittingOwner() : null;
+      const owner = admitting ?? (await this.until((map) => this.#ownerIn(map, true), DRAIN_LOOK_MS));
       if (owner !== null) return owner;
     }
     return this.owner(true, cause);
@@ -104,7 +101,10 @@ export class Lookup {
    * up if the wait may be a deadlock: see enclosing-call.ts.
    */
   async ownerForCall(cause: unknown): Promise<ShardOwner> {
+    const { drainingOwners } = this.feed;
     while (this.leftMs > DRAIN_LOOK_MS) {
+      const own = this.#drainingOwner();
+      if (own !== null && drainingOwners.ownDrainOf(own) !== undefined) return own;
       const { map, space } = this.feed;
       const shard = shardOfKey(this.key, map?.shards ?? 1);
       // The map does not show the drain that `shard.release()` has begun.
@@ -118,8 +118,8 @@ export class Lookup {
       }
       const owner = await this.until((each) => this.#ownerIn(each, true), DRAIN_LOOK_MS);
       if (owner !== null) return owner;
-      if (!this.feed.usesForward || this.feed.map === null || isInClosedDrain(this.#context.root)) continue;
-      const draining = this.#callableIn(this.feed.map);
+      if (!drainingOwners.usesForward || isInClosedDrain(this.#context.root)) continue;
+      const draining = await this.#admittingOwner();
       if (draining !== null) return draining;
     }
     return this.owner(true, cause);
@@ -142,17 +142,22 @@ export class Lookup {
 
   /** Whether the map shows that the shard is being handed off. */
   get isDraining(): boolean {
-    const { map } = this.feed;
-    return map !== null && this.#ownerIn(map, true) === null && this.#ownerIn(map, false) !== null;
+    return this.#drainingOwner() !== null;
   }
 
-  #callableIn(map: ShardMap): ShardOwner | null {
-    const owner = this.#ownerIn(map, false);
-    if (owner === null || owner.address === null) return null;
-    const now = this.#context.caller.environment.now();
-    const met = drains.get(this.feed) ?? drains.set(this.feed, new Map()).get(this.feed)!;
-    if (met.get(owner.shard)?.token !== owner.token) met.set(owner.shard, { token: owner.token, at: now });
-    return now - met.get(owner.shard)!.at >= SHORT_DRAIN_MS ? owner : null;
+  #drainingOwner(): ShardOwner | null {
+    const { map } = this.feed;
+    return map === null || this.#ownerIn(map, true) !== null ? null : this.#ownerIn(map, false);
+  }
+
+  async #admittingOwner(): Promise<ShardOwner | null> {
+    const owner = this.#drainingOwner();
+    if (owner === null || owner.address === null || owner.token === this.#calledToken) return null;
+    if (!(await this.feed.drainingOwners.admits(owner))) return null;
+    // The drain may have ended meanwhile.
+    if (this.#drainingOwner()?.token !== owner.token || this.signal?.aborted === true) return null;
+    this.#calledToken = owner.token;
+    return owner;
   }
 
   noOwner(cause?: unknown): KvorumError {
@@ -196,7 +201,8 @@ export async function routeCall<T>(
 ): Promise<T> {
   checkFunction('call', call);
   const lookup = new Lookup(context, space, key, options);
-  lookup.feed.hasRouted = true;
+  const { drainingOwners } = lookup.feed;
+  drainingOwners.hasRouted = true;
   const { environment } = context.caller;
   const { signal, timeoutMs } = lookup;
   const controller = new AbortController();
@@ -221,10 +227,11 @@ export async function routeCall<T>(
       if (address === null) throw withoutAddress(space, owner.instance);
       const to = { space, shard: owner.shard, address };
       let version = 0;
+      const endOwnCall = drainingOwners.ownDrainOf(owner)?.expectOwnCall();
       try {
         const result = await Promise.race([attempt({ ...owner, address, signal: controller.signal }), aborted.promise]);
         const refusal = refusalInResult(result, to);
-        lookup.feed.usesForward ||= isAdmitted(result);
+        drainingOwners.usesForward ||= isAdmitted(result);
         if (refusal === null) return result;
         discard(result);
         ({ version } = refusal);
@@ -234,6 +241,8 @@ export async function routeCall<T>(
         if (controller.signal.aborted || (refusal === null && !isNotConnected(error, to))) throw afterEffect(error);
         version = refusal?.version ?? 0;
         cause = error;
+      } finally {
+        endOwnCall?.();
       }
       await nextOwner(lookup, owner, version, backoff.next());
       if (lookup.leftMs < MIN_CALL_MS) throw lookup.noOwner(cause);

@@ -1,4 +1,5 @@
 /** The larger part of sharding in the client: instances, shard maps and routing. */
+import { durationMs } from '../../base/duration-option.ts';
 import { KvorumError } from '../../errors.ts';
 import type { ClientContext } from '../client-context.ts';
 import { runOptions } from '../calls/run-options.ts';
@@ -25,7 +26,7 @@ export async function joinSpace(
   const request = joinRequest(space, options, environment);
   // A service of the kit warns when it registers its address.
   if (options.onClock === undefined) warnOfWildcard(space, request.address ?? '');
-  const { timeout, signal } = options;
+  const { timeout, signal, waitForStreams } = options;
   const run = runOptions({ ...(timeout !== undefined && { timeout }), ...(signal !== undefined && { signal }) });
   const instance = new InstanceHandle(context, {
     request,
@@ -34,6 +35,7 @@ export async function joinSpace(
     check: options.check,
     isOneAtATime: Boolean(options.oneAtATime),
     forwardSecret: checkForwardSecret(options.forwardSecret),
+    waitForStreamsMs: waitForStreams === undefined ? undefined : durationMs('waitForStreams', waitForStreams),
     onClock: options.onClock,
   });
   await instance.join(run);

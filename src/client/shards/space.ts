@@ -79,9 +79,9 @@ export class ShardSpace {
    * rejects with ERR_NO_OWNER while the caller still has its shard, after four fifths of the drain
    * timeout. So does a route in a request of `forward`.
    *
-   * An owner behind `forward` may serve requests during a long handoff. A route calls such an owner
-   * if this client uses `forward` in the space, or if an earlier `call` has resolved with a
-   * response from behind `forward`. Otherwise it waits for the next owner.
+   * An owner behind `forward` may announce that it serves requests during a long handoff. A route
+   * calls such an owner once, if this client uses `forward` in the space, or if an earlier `call`
+   * has resolved with a response from behind `forward`. Otherwise it waits for the next owner.
    *
    * @example
    * const response = await client.shards('orders').route(id, ({ address, signal }) =>
@@ -193,6 +193,7 @@ checkCalls(ShardSpace.prototype, {
       onError: 1,
       oneAtATime: 1,
       forwardSecret: 1,
+      waitForStreams: 1,
       onClock: 1,
     },
   ],

@@ -1,142 +1,17 @@
 /** Tests on simulated time how a drain treats the requests that `forward` has admitted. */
-import { EventEmitter } from 'node:events';
 import { beforeEach, expect, test, vi } from 'vitest';
 
-import { shardOfKey } from '../../../src/base/key-hash.ts';
 import { ADMITTED_HEADER } from '../../../src/client/shards/not-owner.ts';
 import * as fc from '../../support/property.ts';
 import { IS_THOROUGH } from '../../support/seed.ts';
-import { sharding, SHARDS } from './fake-cluster.ts';
-
-const SHARD = shardOfKey('42', SHARDS);
-/** Default timeout of a client. */
-const TIMEOUT_MS = 10_000;
+import { sharding } from './fake-cluster.ts';
+import { outcomes, owner, SHARD, TIMEOUT_MS, type Outcome, type Plan } from './forwarding-owner.ts';
 
 // Each instance warns that it cannot pass on a WebSocket.
 beforeEach(() => {
   const warn = vi.spyOn(process, 'emitWarning').mockReturnValue();
   return () => warn.mockRestore();
 });
-
-/** Has what `forward` uses of a `ServerResponse`. */
-class FakeResponse extends EventEmitter {
-  writableEnded = false;
-  writableFinished = false;
-  destroyed = false;
-  readonly #headers = new Map<string, string>();
-  getHeader = (name: string): unknown => this.#headers.get(name);
-  setHeader = (name: string, value: string): unknown => this.#headers.set(name, value);
-  writeHead = (): void => undefined;
-  end(): void {
-    this.writableEnded = true;
-    this.writableFinished = !this.destroyed;
-    if (!this.destroyed) this.emit('finish');
-  }
-  destroy(): void {
-    this.destroyed = true;
-    this.emit('close');
-  }
-}
-
-interface Plan {
-  /** Time after which the handler makes its last call, and ends the response. */
-  readonly ms: number;
-  readonly method?: string;
-  readonly kind?: 'plain' | 'events' | 'websocket';
-  readonly hangsUpMs?: number | null;
-}
-
-/** `refused`: the sender would try again. `failed`: the last call of the handler was refused. */
-type Outcome = 'refused' | 'running' | 'served' | 'failed';
-
-/**
- * An owner of the key 42. `endMs`: duration of the function that `onAcquire` returns. `answersGet`:
- * it has answered a GET with a stream before.
- */
-async function owner(drainTimeout = 10_000, endMs: number | null = null, answersGet = true) {
-  const { client, time, cluster } = sharding();
-  const next = cluster.join({ name: 'next', address: 'next:80' });
-  const after = (ms: number): Promise<void> => new Promise((resolve) => time.after(ms, resolve));
-  const state = { isEnding: false, hasEnded: false };
-  const errors: unknown[] = [];
-  const instance = await time.until(
-    client.shards('orders').join({
-      drainTimeout,
-      address: 'owner:80',
-      onError: (error) => errors.push(error),
-      onAcquire: (own) => {
-        if (endMs === null) return undefined;
-        return async () => {
-          state.isEnding = true;
-          await after(endMs);
-          own.guard();
-          state.hasEnded = true;
-        };
-      },
-    }),
-  );
-  cluster.grant(SHARD, instance.lease);
-  await time.pass(1);
-  const shard = instance.owned[0]!;
-  cluster.onGrant = () => {
-    if (!shard.signal.aborted) errors.push('two owners');
-  };
-  const call = (ms: number): Promise<Outcome> =>
-    instance
-      .run('42', async () => {
-        if (state.isEnding) errors.push('a call after the end of the work');
-        if (ms > 0) await after(ms);
-        if (shard.signal.aborted) errors.push('a call has lost its shard');
-      })
-      .then(
-        () => 'served',
-        () => 'failed',
-      );
-  const send = ({ ms, kind = 'plain', method = kind === 'websocket' ? 'GET' : 'POST', hangsUpMs = null }: Plan) => {
-    const response = new FakeResponse();
-    const sent = { at: time.now(), outcome: 'running' as Outcome, response };
-    // The marker of a hop makes `forward` refuse, and not look for another owner.
-    const headers = { 'kvorum-forwarded': '1', ...(kind === 'websocket' && { upgrade: 'websocket' }) };
-    const stream = { pipe: () => undefined, resume: () => undefined };
-    const request = {
-      ...stream,
-      method,
-      headers,
-      rawHeaders: [],
-      httpVersionMajor: 1,
-      socket: { destroy: () => undefined },
-    };
-    const serve = async (): Promise<Outcome> => {
-      if (await instance.forward('42', request, response as never)) return 'refused';
-      if (kind === 'events') response.setHeader('content-type', 'text/event-stream');
-      if (hangsUpMs !== null) time.after(hangsUpMs, () => response.destroy());
-      if (ms === Infinity) return 'running';
-      await after(ms);
-      const outcome = await call(0);
-      response.end();
-      return outcome;
-    };
-    void serve().then((outcome) => (sent.outcome = outcome));
-    return sent;
-  };
-  /** Sends a request at each interval, until the shard has moved or for `forMs`. */
-  const flow = async (plan: Plan, everyMs: number, forMs = Infinity) => {
-    const sent = [];
-    for (let ms = 0; ms < forMs && !shard.signal.aborted; ms += everyMs) {
-      sent.push(send(plan));
-      await time.pass(everyMs);
-    }
-    return sent;
-  };
-  if (answersGet) send({ ms: 0, kind: 'events', method: 'GET' });
-  await time.pass(0);
-  const isInGoodOrder = (): boolean => String(shard.signal.reason).endsWith('was released');
-  const rebalance = (): void => cluster.drain(SHARD, next);
-  return { client, time, cluster, instance, shard, state, errors, call, send, flow, rebalance, isInGoodOrder };
-}
-
-const outcomes = (sent: readonly { readonly outcome: Outcome }[]): Outcome[] =>
-  sent.map(({ outcome }) => outcome).filter((outcome, at, all) => outcome !== all[at - 1]);
 
 test('a drain cuts off no request that ends in time, serves the others meanwhile, and ends in good order', async () => {
   // Times are in thousandths of the drain timeout.
@@ -508,4 +383,73 @@ test('a route that blocks the drain of its caller gives up in time, also behind 
     return [error, shard.signal.aborted];
   });
   expect(await time.until(transfer)).toMatchObject([{ code: 'ERR_NO_OWNER' }, false]);
+});
+
+test('with waitForStreams, a drain admits nothing, has one deadline, and waits that long for streams', async () => {
+  // Times are in thousandths of the drain timeout.
+  const part = fc.integer({ min: 0, max: 900 });
+  const cases = fc.record({
+    drainMs: fc.constantFrom(1000, 10_000, 30_000),
+    waitPart: fc.oneof(fc.constantFrom(0, 5000), part),
+    isClosed: fc.boolean(),
+    hasAnswered: fc.boolean(),
+    agePart: fc.constantFrom(0, 70_000),
+    handlerPart: part,
+    streams: fc.array(fc.record({ method: fc.constantFrom('GET', 'POST'), part: fc.option(part) }), { maxLength: 3 }),
+  });
+  const property = fc.asyncProperty(cases, async ({ drainMs, waitPart, agePart, handlerPart, streams, ...flags }) => {
+    const unit = drainMs / 1000;
+    const made = await owner(drainMs, null, flags.hasAnswered, waitPart * unit);
+    const { time, send } = made;
+    const ageMs = Math.min(agePart * unit, 70_000);
+    const msOf = (streamPart: number | null): number => (streamPart ?? Infinity) * unit;
+    const sent = streams.map((each) => send({ ms: ageMs + msOf(each.part), kind: 'events', method: each.method }));
+    await time.pass(Math.max(0, ageMs - 1));
+    const handler = send({ ms: handlerPart * unit + 1 });
+    await time.pass(0);
+    const began = time.now();
+    if (flags.isClosed) void made.instance.close();
+    else made.rebalance();
+    await time.pass(0);
+    const during = await made.flow({ ms: 0 }, 25 * unit);
+    await time.pass(drainMs);
+
+    const waitMs = Math.min(waitPart * unit, 0.99 * drainMs - Math.min(250, drainMs / 20));
+    const streamsMs = Math.min(waitMs, Math.max(0, ...streams.map((each) => msOf(each.part))));
+    const lateMs = made.cluster.ends[0]!.at - began - Math.max(handlerPart * unit, streamsMs);
+    expect([made.errors, made.isInGoodOrder(), handler.outcome]).toEqual([[], true, 'served']);
+    expect(during.filter(({ outcome }) => outcome !== 'refused')).toEqual([]);
+    // The drain looks at its streams every 20 ms.
+    expect([lateMs >= 0, lateMs <= 21]).toEqual([true, true]);
+    for (const [at, each] of streams.entries()) {
+      if (each.part === null) expect(sent[at]!.response.destroyed).toBe(true);
+      else if (msOf(each.part) + 1 < waitMs) expect(sent[at]!.outcome).toBe('served');
+    }
+  });
+  await fc.assert(property, { numRuns: IS_THOROUGH ? 1000 : 60 });
+});
+
+test('with waitForStreams, a call that begins late gets no time beyond the drain timeout', async () => {
+  const { send, call, rebalance, time, cluster } = await owner(10_000, null, true, 5000);
+  send({ ms: Infinity, kind: 'events' });
+  await time.pass(0);
+  rebalance();
+  await time.pass(4000);
+  void call(9000);
+  await time.pass(6000);
+  expect(cluster.ends).toMatchObject([{ how: 'released' }]);
+});
+
+test('with waitForStreams, a released shard waits for no stream', async () => {
+  const { send, time, shard, isInGoodOrder } = await owner(10_000, null, true, 5000);
+  const { response } = send({ ms: Infinity, kind: 'events' });
+  await time.pass(0);
+  shard.release();
+  await time.pass(0);
+  expect([isInGoodOrder(), response.destroyed]).toEqual([true, true]);
+});
+
+test('a waitForStreams that is no duration is refused by its name', async () => {
+  const joined = sharding().client.shards('orders').join({ waitForStreams: 'soon' });
+  await expect(joined).rejects.toMatchObject({ code: 'ERR_INVALID_ARGUMENT', details: { option: 'waitForStreams' } });
 });

@@ -39,7 +39,13 @@ export interface Handoff {
   readonly at: number;
 }
 
+interface LeasedKey {
+  readonly value: Uint8Array;
+  readonly lease: string;
+}
+
 export class FakeCluster {
+  readonly keys = new Map<string, LeasedKey>();
   /** Every end of an ownership. */
   readonly ends: Handoff[] = [];
   readonly streams: FakeStream<ShardUpdate>[] = [];
@@ -70,7 +76,12 @@ export class FakeCluster {
     node.always('shardsJoin', ({ request }) => this.#join(request as ShardsJoinRequest));
     node.always('shardsSync', ({ request }) => this.#sync(request as ShardsSyncRequest));
     node.always('shardsLeave', ({ request }) => this.leave(request as ShardsLeaveRequest));
-    node.always('get', () => ({ entry: null }));
+    node.always('get', ({ request }) => ({ entry: this.keys.get((request as { key: string }).key) ?? null }));
+    node.always('put', ({ request }) => {
+      const entry = request as LeasedKey & { key: string };
+      this.keys.set(entry.key, entry);
+      return {};
+    });
     node.always('shardsGet', () => this.map);
     node.always('leaseRevoke', ({ request }) => {
       const { lease } = request as { lease: string };
@@ -179,6 +190,7 @@ export class FakeCluster {
     this.#members.get(lease)?.cancelExpiry();
     this.#members.delete(lease);
     this.#left.push(lease);
+    for (const [key, entry] of this.keys) if (entry.lease === lease) this.keys.delete(key);
   }
 
   #join(request: ShardsJoinRequest): unknown {

@@ -1,7 +1,7 @@
 /** Tells from a request of `node:http` what its handler is doing, and whether it can make a hop. */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 
-import type { AdmittedRequest } from '../admissions.ts';
+import type { AdmittedRequest } from '../drain/admissions.ts';
 import type { Exchange } from './owner-hop.ts';
 
 export function admittedRequest({ request, response, ended }: Exchange): AdmittedRequest {

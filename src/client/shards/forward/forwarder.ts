@@ -12,10 +12,10 @@ import { warn } from '../../../base/warning.ts';
 import { invalidOption, KvorumError, messageOf } from '../../../errors.ts';
 import type { ClientContext } from '../../client-context.ts';
 import { checkId } from '../../updates/instance-entities.ts';
-import type { AdmittedRequest } from '../admissions.ts';
+import type { AdmittedRequest } from '../drain/admissions.ts';
+import type { DrainPolicy } from '../drain/drain-policy.ts';
 import { ADMITTED_HEADER, hintIn, OWNER_HEADER, ownerHeader, type NotOwnerError } from '../not-owner.ts';
 import { Lookup, nextOwner, ROUTE_BACKOFF, withoutAddress } from '../routing.ts';
-import { maxStreamAgeMs, type StreamKinds } from '../stream-kinds.ts';
 import { admittedRequest, isEventStream, obstacleOf } from './admitted-request.ts';
 import { CALLER_HEADER, restoreCaller, signCaller } from './signed-caller.ts';
 import { sendToOwner, type Exchange, type Refusal } from './owner-hop.ts';
@@ -33,7 +33,7 @@ export interface ForwardingInstance {
   readonly space: string;
   /** The option `forwardSecret`. */
   readonly secret: string | undefined;
-  readonly streamKinds: StreamKinds;
+  readonly drains: DrainPolicy;
   lease(): string;
   drainTimeoutMs(): number;
   /** Keeps the key's shard for the handler. Resolves with false if it is not owned. */
@@ -89,19 +89,15 @@ export class Forwarder {
   }
 
   /**
-   * Closes the event streams that pass through this instance, which would keep its server open. A
-   * young stream may be an answer, and gets about as long as in a drain that `began` then. A
-   * supervisor may kill the process when the whole drain timeout has passed.
+   * Closes the event streams that pass through this instance, which would keep its server open.
+   * `began`: the start of `close`, from which the drain policy may give a stream more time.
    */
   closeStreams(began: number, drainTimeoutMs: number): void {
     const { environment } = this.#context.caller;
     for (const [response, { method, since }] of this.#routed) {
-      const endsAt = Math.min(
-        since + maxStreamAgeMs(method, drainTimeoutMs),
-        began + drainTimeoutMs * (method === 'GET' ? 0.5 : 0.9),
-      );
+      const endsAt = began + this.#instance.drains.passedStreamMs(method, began - since, drainTimeoutMs);
       const close = (): void => void (this.#routed.has(response) && isEventStream(response) && response.destroy());
-      if (endsAt <= environment.now() || !this.#instance.streamKinds.mayBeAnswer(method)) close();
+      if (endsAt <= environment.now()) close();
       else environment.after(endsAt - environment.now(), close, true);
     }
   }
@@ -144,7 +140,7 @@ export class Forwarder {
         if (lookup.leftMs < lookup.timeoutMs / 2) lookup = newLookup();
       }
       const cause: unknown = refusal?.cause;
-      const owner = await (canHop ? lookup.ownerForRequest(cause) : lookup.owner(true, cause));
+      const owner = await (canHop && !asksForStream ? lookup.ownerForRequest(cause) : lookup.owner(true, cause));
       const { address } = owner;
       if (body === null && owner.lease === this.#instance.lease()) {
         if (await admit()) return false;

@@ -1,5 +1,5 @@
 /** RecentDurations tells how long requests and calls have taken at this instance of late. */
-import type { ClientEnvironment } from '../../base/environment.ts';
+import type { ClientEnvironment } from '../../../../base/environment.ts';
 
 /** A duration counts for one to two periods, so that an outlier does not shape all later drains. */
 const PERIOD_MS = 60_000;
