@@ -421,6 +421,11 @@ export interface ClusterInfo {
    * scale to zero, so access tokens name it. Absent if the cluster has not resumed.
    */
   readonly lineId?: string;
+  /**
+   * True if the cluster has its state from another cluster, by a restore, recovery, resumption or
+   * import. False if it began empty. Absent on nodes before 0.10.0, and before the node has joined.
+   */
+  readonly isRestored?: boolean;
   /** Name of the responding node. */
   readonly name: string;
   /** Name of the leader, null if the responding node knows none. */

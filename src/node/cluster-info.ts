@@ -21,6 +21,7 @@ export interface MemberSources {
   readonly name: string;
   readonly clusterId: string;
   readonly line: { readonly id: string; readonly resumptions: number };
+  readonly isRestored: boolean;
   readonly pid: number;
   /** Highest feature level that this node supports. */
   readonly supportedLevel: number;
@@ -55,11 +56,12 @@ const UNKNOWN = { version: null, featureLevel: null, protocols: null } as const;
 
 /** `agents`: ids of the only agents to list. */
 export function describeCluster(sources: MemberSources, agents?: readonly string[]): ClusterInfo {
-  const { clusterId, line, name, replica } = sources;
+  const { clusterId, line, isRestored, name, replica } = sources;
   const { wantedVoters } = replica.machine.memberMap;
   return {
     clusterId,
     ...(line.resumptions > 0 && { lineId: line.id }),
+    isRestored,
     name,
     leader: replica.machine.members.find(({ id }) => id === replica.softState.leader)?.name ?? null,
     term: replica.term,

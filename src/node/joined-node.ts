@@ -57,6 +57,8 @@ import { VoterView } from './replica/voter-view.ts';
 export interface JoinedNode {
   readonly clusterId: string;
   readonly line: LinePosition;
+  /** See `ClusterInfo.isRestored`. */
+  readonly isRestored: boolean;
   readonly replica: Replica;
   readonly comparison: ReplicaComparison;
   readonly repairer: Repairer;
@@ -236,6 +238,7 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
     hosts,
     clusterId: map.clusterId,
     line: lineOf(map),
+    isRestored: map.lineage !== undefined,
     replica,
     services,
     repairer,

@@ -397,12 +397,12 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
   /** Sources of the list of members; null until this node is a member. */
   #sources(): MemberSources | null {
     if (this.#joined === null) return null;
-    const { clusterId, line, replica, discovery, inspector, hosts } = this.#joined;
+    const { clusterId, line, isRestored, replica, discovery, inspector, hosts } = this.#joined;
     const { id, name } = this;
     const { addresses, env, http, https, supportedLevel, transport } = this.#runtime;
     const from = { address: addresses.advertised, http: http || null, https, transport, lastSeen: this.#lastHellos };
     const own = { id, name, nowMs: env.now(), pid: this.#platform.pid, supportedLevel };
-    return { clusterId, line, replica, discovery, inspector, hosts, ...from, ...own };
+    return { clusterId, line, isRestored, replica, discovery, inspector, hosts, ...from, ...own };
   }
 
   head(): AnswerHead {

@@ -83,6 +83,12 @@ export const Cluster = Type.Object({
       description: 'Id of the cluster before its first resumption; absent without one',
     }),
   ),
+  isRestored: Type.Optional(
+    Type.Boolean({
+      description:
+        'True after a restore, recovery, resumption or import; false if the cluster began empty. Absent until the node has joined',
+    }),
+  ),
   name: Type.String({ description: 'Name of the node that answers' }),
   leader: nullable(Type.String({ description: 'Name of the leader that this node knows' })),
   term: Type.Integer(),
