@@ -41,6 +41,8 @@ export class OpenRequests {
   noEffect: { readonly error: unknown } | null = null;
   /** A transaction of the step may have been committed. */
   hasTransacted = false;
+  /** The step has got a permit, or has called the kit to change something: see `noteWork`. */
+  hasWorked = false;
   /** A second transaction with the key of the step throws. */
   refusesReusedKey = false;
   /** Error of such a transaction in the current attempt. */
@@ -139,6 +141,15 @@ export function noteNoEffect(error: unknown): void {
 export function noteTransaction(): void {
   const requests = storage.getStore()?.requests;
   if (requests !== undefined) requests.hasTransacted = true;
+}
+
+/**
+ * Notes that the running step does more than wait for its turn. A permit counts too, because the
+ * step spends it on a request that the kit may not see.
+ */
+export function noteWork(): void {
+  const requests = storage.getStore()?.requests;
+  if (requests !== undefined) requests.hasWorked = true;
 }
 
 /** Throws if the running step belongs to an exact run. Its second transaction has had no effect. */

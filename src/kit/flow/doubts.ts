@@ -21,6 +21,11 @@ export const GUESSED_ORDER =
   'The code has changed, or awaits a slow promise. A race may have got another winner, ' +
   "or an added call may be skipped wrongly. With strict: 'exact', the run is held instead";
 
+/** Sequel of a guessed order, if a cancelled run ends before its replay has reached a step. */
+export const OMITTED_UNDO =
+  'The run is cancelled, and ends without any undo that a deploy has added to this step. ' +
+  "With strict: 'exact', the run is held until the code has reached the step";
+
 const CAUSES = {
   unknown_outcome: {
     fact: 'has no result, but may have taken effect',

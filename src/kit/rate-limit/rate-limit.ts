@@ -7,7 +7,7 @@ import { invalidOption, KvorumError } from '../../errors.ts';
 import { inBackground } from '../background-context.ts';
 import { checkOptions } from '../options.ts';
 import type { KitContext } from '../types.ts';
-import { currentStep } from '../calls/open-requests.ts';
+import { currentStep, noteWork } from '../calls/open-requests.ts';
 import { RateWindow } from './rate-window.ts';
 import type { StoredWindow } from './rate-window.ts';
 
@@ -103,14 +103,18 @@ export class RateLimit {
     const timeoutMs = durationMs('timeout', timeout);
     signal?.throwIfAborted();
     await this.#wait(true, timeoutMs, signal);
+    noteWork();
   }
 
   /** Resolves with true if there is a permit now. Does not wait for the next interval. */
-  tryAcquire(): Promise<boolean> {
+  async tryAcquire(): Promise<boolean> {
     if (!this.#hasPermit() && (this.#waiting.size > 0 || this.#isPausing)) {
-      return this.#failure === null ? Promise.resolve(false) : Promise.reject(this.#failure);
+      if (this.#failure !== null) throw this.#failure;
+      return false;
     }
-    return this.#wait(false, Infinity, undefined);
+    const isGranted = await this.#wait(false, Infinity, undefined);
+    if (isGranted) noteWork();
+    return isGranted;
   }
 
   /** @internal */

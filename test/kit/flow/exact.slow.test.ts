@@ -207,3 +207,26 @@ test('other values of strict are refused', () => {
     "strict of the flow a must be true or 'exact'",
   );
 });
+
+test('the hold after a rollback says how to roll back, and the run continues with the added step', async () => {
+  const world = await LedgerWorld.create();
+  const code =
+    (hasCheck: boolean): Code =>
+    (orders) =>
+      orders.flow('checkout', async (run) => {
+        if (hasCheck) await run.step('check', world.effect('checked'), { added: 'skip' });
+        await run.waitFor('wake');
+      });
+  await world.up(code(true), EXACT);
+  await world.start();
+  await world.down();
+  await world.up(code(false), EXACT);
+  await world.wake();
+  await world.cluster.advance('15s');
+  const advice = 'To roll back the deploy that has added check, keep that call in the code';
+  expect(await world.order()).toMatchObject({ state: 'held', reason: expect.stringContaining(advice) });
+  await world.down();
+  await world.up(code(true), EXACT);
+  await world.cluster.advance('5s');
+  expect([await stateOf(world), world.effects]).toEqual(['finished', ['checked']]);
+});

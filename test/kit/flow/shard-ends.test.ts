@@ -29,7 +29,7 @@ test.each([1, 2, 3])(
         for (const entry of operations as unknown as Entry[]) cluster.set(entry.key, entry);
         highestEnded = Math.max(highestEnded, number);
       };
-      const ended = ends.end({ copy: '', number }, commit);
+      const ended = ends.end({ number }, commit);
       commits.push(() => (resolve(), ended));
       if (commits.length === 5) await commits.splice(random.between(0, 4), 1)[0]!();
       expect(nextOwner().last).toBeGreaterThanOrEqual(highestEnded);

@@ -31,7 +31,7 @@ import { messageKey } from '../run/waits/early-messages.ts';
 import { selectCopies, selectParts } from './copies-table.ts';
 import type { StoredCopy } from './copies-table.ts';
 import { markCopy, markEnded } from './find-lost-writes.ts';
-import { confirmGrant } from './marks.ts';
+import { confirmGrant, hasBegunEmpty } from './marks.ts';
 import { copiesByRun, listRuns } from './shard-list.ts';
 import { isAhead, isOfEarlierRelease, parseStamp, STAMP_PART, stampText } from './version-stamp.ts';
 import type { Parts } from './version-stamp.ts';
@@ -72,21 +72,38 @@ export async function putBackShard(owner: CopyOwner, history: RunHistory): Promi
 
 /**
  * Marks the lost writes of the shard's runs that have ended since the snapshot. `rows`: of all
- * shards, the oldest first. Resolves with true if it has found any.
+ * shards, the oldest first. Resolves with what it has done about such writes.
+ *
+ * A cluster that began empty has lost no part of a history, but all keys, for example when a
+ * developer resets it. Ended runs then stay ended. An end number stores that decision in this
+ * cluster, so its snapshots have the decision, and the snapshots of the former cluster do not.
  */
-export async function putBackEnded(owner: CopyOwner, rows: readonly WrittenRow[]): Promise<boolean> {
+export async function putBackEnded(
+  owner: CopyOwner,
+  rows: readonly WrittenRow[],
+): Promise<'none lost' | 'held' | 'left ended'> {
   const { context, ends, shard } = owner;
   // The last commit of a run stores an end number, so the cluster has seen no end of these runs.
   const ended = rows.filter(({ id, stamp }) => stamp > ends.last && shardOf(id) === shard.number);
   const newest = new Map(ended.map((row) => [context.keys.run(row.flow, row.id), row]));
-  const marks = await inParallel([...newest], async ([key, row]) => {
+  const found = await inParallel([...newest], async ([key, row]) => {
     const mark = await markEnded(context, row);
-    if (mark === null) return [];
-    owner.distrust(key);
-    return [wakeUp(owner, row), mark];
+    return mark === null ? [] : [{ key, row, mark }];
   });
-  await write(owner, marks.flat());
-  return marks.flat().length > 0;
+  const lost = found.flat();
+  if (lost.length === 0) return 'none lost';
+  // A shard with an end number has a history here, which an old copy of the disks has taken back.
+  if (ends.last === 0 && (await hasBegunEmpty(owner))) {
+    const number = ended.reduce((last, { stamp }) => Math.max(last, stamp), 0);
+    await ends.end({ number }, (operations) => write(owner, operations));
+    return 'left ended';
+  }
+  for (const { key } of lost) owner.distrust(key);
+  await write(
+    owner,
+    lost.flatMap(({ row, mark }) => [wakeUp(owner, row), mark]),
+  );
+  return 'held';
 }
 
 /**

@@ -61,6 +61,7 @@ export class Restores {
   /** Lowest end number of the shards that wait for `#readWritten`. */
   #lowestEnd = Infinity;
   #hasReportedCut = false;
+  #hasWarnedOfKeys = false;
   /** kit_runs has no index of shards, so they share a read. */
   readonly #readWritten = shared(() => {
     const since = this.#lowestEnd - SKEW_MS;
@@ -144,13 +145,23 @@ export class Restores {
       return { rows: [], isComplete: true };
     });
     if (rows.length === 0) return;
-    const hasLosses = await this.#comparisons.run(owner.stopping, () => putBackEnded(owner, rows));
-    if (!hasLosses || isComplete || this.#hasReportedCut) return;
+    const outcome = await this.#comparisons.run(owner.stopping, () => putBackEnded(owner, rows));
+    if (outcome === 'left ended') this.#warnOfKeys();
+    if (outcome !== 'held' || isComplete || this.#hasReportedCut) return;
     this.#hasReportedCut = true;
     const message =
       `a restore has taken back transactions of runs that have ended, and only the last ${MAX_ENDED} ends were ` +
       'checked. Check the older rows of kit_runs since the snapshot whose details have a lastWrite';
     this.#context.report(new KvorumError('ERR_COMMIT_LOST', message), { part: 'table kit_runs' });
+  }
+
+  #warnOfKeys(): void {
+    if (this.#hasWarnedOfKeys) return;
+    this.#hasWarnedOfKeys = true;
+    const message =
+      `service ${this.#context.service}: the cluster began empty, so the keys that the ended runs of kit_runs have ` +
+      'written with transact are gone. These runs stay ended. If you need the keys, stop the service and restore a backup';
+    process.emitWarning(message, { type: 'KvorumWarning', code: 'KVORUM_LOST_KEYS' });
   }
 
   #renewLater(): void {

@@ -11,7 +11,8 @@
  * newer than the snapshot, and comes back unless a store has its end.
  *
  * Invariant: a run with a stamp <= `last` was started before an end that the cluster has. If the
- * cluster lacks such a run, the run has ended. For the exception, see `isInDoubt`.
+ * cluster lacks such a run, the run has ended. For the exception, see `isInDoubt`. A new
+ * cluster also stores an end number for the runs that have ended before it: see `putBackEnded`.
  */
 import { put } from '../../../client/index.ts';
 import type { Entry, Operation } from '../../../client/index.ts';
@@ -65,7 +66,10 @@ export class ShardEnds {
   }
 
   /** Calls `commit` with the operations for the last commit of a run with this stamp. */
-  async end<T>(stamp: VersionStamp | null, commit: (operations: readonly Operation[]) => Promise<T>): Promise<T> {
+  async end<T>(
+    stamp: Pick<VersionStamp, 'number'> | null,
+    commit: (operations: readonly Operation[]) => Promise<T>,
+  ): Promise<T> {
     if (stamp === null && !this.#isKept) return await commit([]);
     let index = 0;
     while (this.#usedKeys.has(index)) index++;

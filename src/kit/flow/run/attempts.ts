@@ -20,7 +20,7 @@ import type { Trace } from '../../calls/call-context.ts';
 import { retryAfterMs } from '../../http/http-exchange.ts';
 import { ObservedAttempt } from './observed-attempt.ts';
 import { OpenRequests } from '../../calls/open-requests.ts';
-import { isRefusal } from '../../calls/refusals.ts';
+import { isRefusal, isWaitForTurn } from '../../calls/refusals.ts';
 import { inSpan } from '../../calls/spans.ts';
 import type { SpanOptions } from '../../calls/spans.ts';
 import type { StepScope, StepWrite } from '../../calls/step-scope.ts';
@@ -209,8 +209,12 @@ export async function attempt(
   /** An attempt may take effect later in a way that `requests` does not show. */
   let isUncertain = isRepetition;
   const reads = { isKeyRead: false, isSignalRead: false };
+  /** A rate limit or queue has ended an attempt of a guarded step. */
+  let hasWaited = false;
   // A function that reads the key probably gives it to another client, whose requests are unknown.
-  const isCertain = (): boolean => !isUncertain && !reads.isKeyRead;
+  // A refused attempt has had no effect if it has only waited. A branch of it may still do more.
+  const isCertain = (): boolean =>
+    !isUncertain && !reads.isKeyRead && !(hasWaited && (requests.hasSent || requests.hasWorked));
   const isAborted = (): boolean =>
     signal.aborted && (reads.isSignalRead || options.isSignalUsed() || requests.hasUnanswered);
   const isKeyUsed = (): boolean => reads.isKeyRead || requests.hasSent;
@@ -339,7 +343,10 @@ export async function attempt(
         continue;
       }
       lastError = error;
-      if (!requests.hasThrown(error)) isUncertain = true;
+      if (!requests.hasThrown(error)) {
+        if (guard !== undefined && isWaitForTurn(error)) hasWaited = true;
+        else isUncertain = true;
+      }
       const isRefused = (NonRetryableError.is(error) || (doubt !== undefined && isDeclined(error))) && !untilSuccess;
       if (isRefused) refusals++;
       // The step may have paid before it met the outage, and no key makes a repetition safe.

@@ -6,6 +6,7 @@ import { KvorumError } from '../../../errors.ts';
 import { wakeChildren } from '../children/run-children.ts';
 import { catchUp } from '../copies/catch-up.ts';
 import { isWriteLost } from '../copies/find-lost-writes.ts';
+import { hasBegunEmpty } from '../copies/marks.ts';
 import { startForMessages } from '../loops/idle-loops.ts';
 import type { FinishedRun } from '../records.ts';
 import { Journal } from './journal.ts';
@@ -21,6 +22,11 @@ export interface LoadedRun {
   readonly messagesRead: MessagesRead;
   /** No step of the run can have begun before the read. */
   readonly isFirst: boolean;
+  /**
+   * The first attempts of this exact run repeat nothing, although it is not `isFirst`. Its journal
+   * says "not begun", and the cluster was never restored, so that holds even without copies.
+   */
+  readonly isUnbegun?: boolean;
   /** The run is older than this owner, or its start may be a repetition. */
   readonly mayBeRestored: boolean;
   /** End that the database or the journal has recorded for the run. */
@@ -79,7 +85,7 @@ async function lookUp(
   { flow, id }: Resident,
   journal: Journal,
   trustedAfter: number,
-): Promise<Pick<LoadedRun, 'isFirst' | 'mayBeRestored' | 'recorded'> | null> {
+): Promise<Pick<LoadedRun, 'isFirst' | 'isUnbegun' | 'mayBeRestored' | 'recorded'> | null> {
   const { history, stopping } = owner;
   const name = { flow: flow.name, id };
   const isOwn = owner.isFirst({ flow, id, journal });
@@ -88,11 +94,18 @@ async function lookUp(
   const recorded = mayBeRestored && history !== null ? await history.endOf(name, journal, stopping) : null;
   // The comparison after a restore reads no tombstones. The row of another start proves no loss.
   const write = recorded?.row?.revision === journal.createRevision ? recorded.lastWrite : undefined;
-  if (write !== undefined && journal.end === null && (await isWriteLost(owner.context, journal, write)))
-    journal.setWrite({ ...write, isLost: true });
+  const isLost = write !== undefined && journal.end === null && (await isWriteLost(owner.context, journal, write));
+  // A new cluster gives the same revisions again, for example to a start that the outbox repeats.
+  if (isLost && !(await hasBegunEmpty(owner))) journal.setWrite({ ...write, isLost: true });
   if (recorded !== null) await wakeChildren(owner, journal);
   else if (history !== null && !(await catchUp(owner, history, name, journal, !isOwn))) return null;
   const isNew = recorded === null && history !== null && !flow.isLoop;
   const earlier = isNew ? await history.finishedIds.endOf(name, journal, stopping) : null;
-  return { isFirst, mayBeRestored, recorded: recorded ?? earlier ?? journal.end };
+  const mayBeUnbegun = !isFirst && flow.strict === 'exact' && isUnbegun(journal);
+  return {
+    isFirst,
+    isUnbegun: mayBeUnbegun && (await hasBegunEmpty(owner)),
+    mayBeRestored,
+    recorded: recorded ?? earlier ?? journal.end,
+  };
 }

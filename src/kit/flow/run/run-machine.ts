@@ -70,6 +70,11 @@ export interface RunFacts {
   readonly failure: 'error' | 'cancel' | null;
   /** `missing`: the code lacks an undo that is left to do. Read only if the run has failed. */
   readonly undos: 'none' | 'declared' | 'missing';
+  /**
+   * A step that the run has begun, and that an incomplete replay has not reached. Only the code
+   * knows whether it has an undo by now. Null if there is none. Read only if the run has failed.
+   */
+  readonly unreachedStep: string | null;
   readonly hasOpenStep: boolean;
   /** All open steps are between two attempts. */
   readonly isBackingOff: boolean;
@@ -208,10 +213,15 @@ export class RunMachine {
   /**
    * A failed run must be able to end even if the code never fits its journal again. So a mismatch
    * holds it only if it has undos to run, and the function lacks results that they may read.
+   *
+   * A cancelled exact run is also held until the replay has reached its steps: a deploy may have
+   * added a refund, and the function may only be slow. An operator can declare them as removed.
    */
   #replayFailed(facts: RunFacts): RunEffect | null {
     const { mismatch, owesResults } = facts.replay;
     if (mismatch === null || facts.hasOpenStep) return null;
+    const step = facts.failure === 'cancel' && facts.replay.isExact ? facts.unreachedStep : null;
+    if (step !== null) return this.#hold(unreachedReason(step, mismatch));
     return owesResults && facts.undos === 'declared' ? this.#hold(mismatch) : this.#undo(facts);
   }
 
@@ -252,4 +262,13 @@ export class RunMachine {
     this.#phase = 'held';
     return { type: 'hold', reason };
   }
+}
+
+/** A cancelled exact run waits for the call of `step`. `mismatch`: why its replay stands still. */
+function unreachedReason(step: string, mismatch: string): string {
+  const name = decodeURIComponent(step);
+  return (
+    `${mismatch}. The run is cancelled, and ends when the code has reached the step ${name}, which may have an undo. ` +
+    `If the code no longer has that step, use kvorum kit continue --removed ${name}`
+  );
 }

@@ -9,6 +9,7 @@ import { service } from '../../../../src/kit/index.ts';
 import type { Flow, RunDescription, Service, ServiceOptions } from '../../../../src/kit/index.ts';
 import { originOfFile } from '../../../../src/node/backup/backup-check.ts';
 import { createClusterFrom } from '../../../../src/node/backup/new-cluster.ts';
+import type { NewClusterOptions } from '../../../../src/node/backup/new-cluster.ts';
 import { GROUP } from '../../../../src/node/backup/restore.ts';
 import { MemoryDisk, openMemoryStore } from '../../../../src/storage/memory/memory-store.ts';
 import { SnapshotReader } from '../../../../src/storage/snapshot-file/snapshot-reader.ts';
@@ -117,16 +118,14 @@ export class WalletWorld {
   }
 
   /** Kills the service and the node, and starts both again on a snapshot. */
-  async restore(file: Buffer, waitMs = 5000): Promise<void> {
+  async restore(file: Buffer, waitMs = 5000, madeBy: NewClusterOptions['madeBy'] = 'restore'): Promise<void> {
     const { cluster } = this;
     const node = cluster.node('n1');
-    this.crash();
-    node.crash();
-    const disk = new MemoryDisk({ schedule: (task) => void cluster.time.schedule(0, task), now: () => cluster.now });
-    const write = async (): Promise<void> => {
+    const write = async (disk: MemoryDisk): Promise<void> => {
       const store = await openMemoryStore({ disk });
       await createClusterFrom(store, originOfFile(await SnapshotReader.open(Readable.from([file]))), {
         group: GROUP,
+        madeBy,
         name: node.name,
         address: node.address,
         // Revisions follow the clock only from 2026 on, and the simulated clock is earlier.
@@ -137,7 +136,21 @@ export class WalletWorld {
       });
       await store.close();
     };
-    await cluster.run(write());
+    await this.#replaceDisk(write, waitMs);
+  }
+
+  /** Kills the service and the node, and starts both again with an empty cluster. */
+  reset(): Promise<void> {
+    return this.#replaceDisk(() => Promise.resolve(), 20_000);
+  }
+
+  async #replaceDisk(write: (disk: MemoryDisk) => Promise<void>, waitMs: number): Promise<void> {
+    const { cluster } = this;
+    const node = cluster.node('n1');
+    this.crash();
+    node.crash();
+    const disk = new MemoryDisk({ schedule: (task) => void cluster.time.schedule(0, task), now: () => cluster.now });
+    await cluster.run(write(disk));
     node.copyFrom({ disk });
     await cluster.start();
     await this.start(waitMs);

@@ -26,6 +26,7 @@ const DECISIONS = enumerate<Omit<Decision, 'effect'>>({
   outcome: ['none', 'returned', 'bug'],
   failure: [null, 'error', 'cancel'],
   undos: ['none', 'declared', 'missing'],
+  unreachedStep: [null, 'charge'],
   hasOpenStep: BOTH,
   isBackingOff: BOTH,
   hasOpenWait: BOTH,
@@ -50,6 +51,11 @@ test.each<[RunEffect['type'], string, (facts: Decision) => boolean]>([
     (f) => f.failure !== null && f.undos !== 'missing' && !f.hasOpenStep,
   ],
   ['undo', 'all stored results, unless nothing is undone', (f) => !f.replay.owesResults || f.undos === 'none'],
+  [
+    'undo',
+    'a replay that has reached all steps, if an exact run is cancelled',
+    (f) => f.replay.isComplete || f.unreachedStep === null || !f.replay.isExact || f.failure !== 'cancel',
+  ],
   ['undo', 'no open child', (f) => !f.hasOpenChildren],
   ['conclude', 'no open child, unless it stores a failure', (f) => !f.hasOpenChildren || f.hasThrown],
   [
