@@ -49,6 +49,7 @@ test('tokens outlast any number of restores on all members, until one ends them'
     );
 
   const first = await start('first');
+  expect(first.cluster().isRestored).toBe(false);
   await first.put('a', '1');
   await accessOf(first).apply({ enforce: true, principals: { root: { roles: ['admin'] } } });
   const revoked = (await accessOf(first).createToken('root')).token;
@@ -62,6 +63,7 @@ test('tokens outlast any number of restores on all members, until one ends them'
   expect(await statuses(joined)).toEqual([403, 200, 200]);
   const client = connect([`kvorum://${joined.address}`], { token: tokens[1] });
   expect((await client.get('a'))?.value).toBe('1');
+  expect([await client.cluster(), joined.cluster()].map(({ isRestored }) => isRestored)).toEqual([true, true]);
   await client.close();
 
   const isVoter = (): boolean => joined.cluster().members.every(({ role }) => role === 'voter');
@@ -70,6 +72,7 @@ test('tokens outlast any number of restores on all members, until one ends them'
   await joined.close();
   await kvorum('recover', '--data-dir', path.join(directory, 'joined'), '--lost', 'second', '--yes', joined.clusterId);
   const recovered = await start('joined');
+  expect(recovered.cluster().isRestored).toBe(true);
   expect(await statuses(recovered)).toEqual([403, 200, 200]);
 
   expect(await restore(recovered, 'third', '--end-tokens')).toContain('all access tokens have ended');

@@ -42,7 +42,7 @@ test('after a start that is aborted, the next one resumes with its locks', { tim
 
   const node = await start({ ...resuming, http: { port: 0 } });
   await expect(node.locks.acquire('payouts', { ttlMs: 5000 })).rejects.toMatchObject({ code: 'ERR_LOCK_HELD' });
-  expect(node.cluster()).toMatchObject({ lineId: first.clusterId });
+  expect(node.cluster()).toMatchObject({ lineId: first.clusterId, isRestored: true });
 
   // A token that is made with the secret names the line too, so it survives all resumptions.
   writeFileSync(secretFile, secret, { mode: 0o600 });

@@ -127,3 +127,27 @@ test.each([
   await world.cluster.advance('25s');
   expect((await world.run())?.state).toBe(state);
 });
+
+test('a cancel repeats a step that has paid with a permit after a refusal, so its undo gets the result', async () => {
+  const world = await LedgerWorld.create();
+  const undone: unknown[] = [];
+  let quota!: RateLimit;
+  await world.up((orders) => {
+    quota = orders.rateLimit('bank', { limit: 1, interval: '15s' });
+    const pay = async (): Promise<string> => {
+      await quota.acquire();
+      await mails.acquire({ timeout: '1m' });
+      return 'payment';
+    };
+    const mails = orders.rateLimit('mails', { limit: 1, interval: '40s' });
+    return orders.flow('checkout', (run) => run.step('pay', pay, { undo: ({ result }) => void undone.push(result) }));
+  }, EXACT);
+  await world.call(({ orders }) =>
+    Promise.all([quota.acquire(), orders.rateLimit('mails', { limit: 1, interval: '40s' }).acquire()]),
+  );
+  await world.start();
+  await world.cluster.advance('20s');
+  await world.cancel();
+  await world.cluster.advance('1m');
+  expect([(await world.order()).state, undone]).toEqual(['cancelled', ['payment']]);
+});

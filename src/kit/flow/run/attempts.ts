@@ -211,10 +211,10 @@ export async function attempt(
   const reads = { isKeyRead: false, isSignalRead: false };
   /** A rate limit or queue has ended an attempt of a guarded step. */
   let hasWaited = false;
+  // Such an attempt has had no effect as long as the step has done nothing but wait.
+  const hasWorkedToo = (): boolean => hasWaited && (requests.hasSent || requests.hasWorked);
   // A function that reads the key probably gives it to another client, whose requests are unknown.
-  // A refused attempt has had no effect if it has only waited. A branch of it may still do more.
-  const isCertain = (): boolean =>
-    !isUncertain && !reads.isKeyRead && !(hasWaited && (requests.hasSent || requests.hasWorked));
+  const isCertain = (): boolean => !isUncertain && !reads.isKeyRead && !hasWorkedToo();
   const isAborted = (): boolean =>
     signal.aborted && (reads.isSignalRead || options.isSignalUsed() || requests.hasUnanswered);
   const isKeyUsed = (): boolean => reads.isKeyRead || requests.hasSent;
@@ -231,7 +231,7 @@ export async function attempt(
       isConflict: requests.isConflict(error),
       isInconclusive: requests.isInconclusive && requests.hasThrown(error),
       rulesOutEffect: requests.rulesOutEffect(error),
-      wasCertain,
+      wasCertain: wasCertain && !hasWorkedToo(),
       isCertain: isCertain(),
       hasOverrun: overruns.has(key),
       isWatched: doubt !== undefined,

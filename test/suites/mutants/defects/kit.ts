@@ -21,8 +21,8 @@ export const kit = inArea('kit', [
     name: 'refusal-hides-earlier-work',
     file: 'src/kit/flow/run/attempts.ts',
     about: 'A refusal by a rate limit leaves a step certain only if the step has done nothing else.',
-    find: '!(hasWaited && (requests.hasSent || requests.hasWorked))',
-    replace: '(hasWaited || true)',
+    find: 'hasWaited && (requests.hasSent || requests.hasWorked)',
+    replace: 'hasWaited && false',
   },
   {
     name: 'permit-is-no-work',
