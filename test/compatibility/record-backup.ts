@@ -19,6 +19,7 @@ import { until } from '../integration/until.ts';
 import { freePorts } from '../support/processes/ports.ts';
 import { releasedVersion } from '../support/processes/released-version.ts';
 import { countVisit, instanceOptions, openStore } from './backup-contents.ts';
+import { BEFORE_BOX_OFFICE, fillBoxOffice } from './exact-contents.ts';
 
 const FIXTURES = path.join(import.meta.dirname, 'fixtures/backups');
 
@@ -38,10 +39,13 @@ try {
   const node = await startNode(instanceOptions(home, 'second', listen));
   const cluster = node.client();
   await countVisit(cluster);
-  await fillStore((await load('src/kit/index.ts')) as typeof kit, cluster);
+  const version = (await load('src/kit/index.ts')) as typeof kit;
+  await fillStore(version, cluster);
+  if (!BEFORE_BOX_OFFICE.has(commit)) await fillBoxOffice(version, { cluster });
+  const { featureLevel } = node.cluster();
   await cluster.close();
   await node.close();
-  const recorded = { recordedMs: Date.now(), lineId: first.clusterId, token };
+  const recorded = { recordedMs: Date.now(), lineId: first.clusterId, token, featureLevel };
   mkdirSync(FIXTURES, { recursive: true });
   execFileSync('tar', ['-czf', path.join(FIXTURES, `${commit}.tar.gz`), '-C', home, 'backups']);
   writeFileSync(path.join(FIXTURES, `${commit}.json`), `${JSON.stringify(recorded, null, 2)}\n`);

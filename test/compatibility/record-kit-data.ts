@@ -19,6 +19,7 @@ import type * as index from '../../src/index.ts';
 import type * as kit from '../../src/kit/index.ts';
 import { until } from '../integration/until.ts';
 import { releasedVersion } from '../support/processes/released-version.ts';
+import { BEFORE_BOX_OFFICE, fillBoxOffice } from './exact-contents.ts';
 import { BEFORE_BANK, BEFORE_PAYROLL, OPEN_WAGES, openBank, openPayroll, openShop } from './kit-contents.ts';
 
 const FIXTURES = path.join(import.meta.dirname, 'fixtures/kit');
@@ -37,6 +38,10 @@ try {
   const version = (await load('src/kit/index.ts')) as typeof kit;
   if (!BEFORE_PAYROLL.has(commit)) await fillPayroll(version, cluster, running);
   if (!BEFORE_BANK.has(commit)) await fillBank(version, cluster, running);
+  if (!BEFORE_BOX_OFFICE.has(commit)) {
+    using database = new DatabaseSync(path.join(running, 'office.db'));
+    await fillBoxOffice(version, { cluster, db: version.sqlite(database) });
+  }
   const shop = openShop(version, cluster, running);
   const { orders, accounting, checkout, executed } = shop;
   await Promise.all([orders.start(), accounting.start()]);

@@ -11,6 +11,8 @@ import { fakeWallClock } from '../support/fake-timers.ts';
 import { freePorts } from '../support/processes/ports.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
 import { countVisit, instanceOptions, openStore } from './backup-contents.ts';
+import { BEFORE_BOX_OFFICE } from './exact-contents.ts';
+import { expectBoxOfficeContinues } from './expect-box-office.ts';
 
 const FIXTURES = path.join(import.meta.dirname, 'fixtures/backups');
 const COMMITS = globSync('*.tar.gz', { cwd: FIXTURES }).map((file) => file.replace('.tar.gz', ''));
@@ -18,10 +20,11 @@ const COMMITS = globSync('*.tar.gz', { cwd: FIXTURES }).map((file) => file.repla
 async function resume(commit: string) {
   const home = testDirectory();
   execFileSync('tar', ['-xzf', path.join(FIXTURES, `${commit}.tar.gz`), '-C', home]);
-  const { recordedMs, lineId, token } = JSON.parse(readFileSync(path.join(FIXTURES, `${commit}.json`), 'utf8')) as {
+  const { recordedMs, ...recorded } = JSON.parse(readFileSync(path.join(FIXTURES, `${commit}.json`), 'utf8')) as {
     recordedMs: number;
     lineId: string;
     token: number;
+    featureLevel: number;
   };
   // Idempotency keys of steps expire by the wall clock.
   onTestFinished(fakeWallClock({ now: recordedMs, shouldAdvanceTime: true }));
@@ -29,14 +32,14 @@ async function resume(commit: string) {
   onTestFinished(async () => await node.close());
   const cluster = node.client();
   onTestFinished(async () => await cluster.close());
-  return { node, cluster, lineId, token };
+  return { node, cluster, ...recorded };
 }
 
 test.each(COMMITS)(
   'locks, records of `once` and runs in a final backup of version %s continue with this version',
   async (commit) => {
-    const { node, cluster, lineId, token } = await resume(commit);
-    expect(node.cluster()).toMatchObject({ lineId, featureLevel: 8 });
+    const { node, cluster, lineId, token, featureLevel } = await resume(commit);
+    expect(node.cluster()).toMatchObject({ lineId, featureLevel });
     expect((await cluster.locks.get('payouts')).holders).toMatchObject([{ token }]);
     expect(await countVisit(cluster)).toBe(1);
 
@@ -66,6 +69,15 @@ test.each(COMMITS)(
     onTestFinished(async () => await store.close());
     await store.start();
     await expect.poll(async () => (await store.run(payment, 'keyless'))?.state, { timeout: 30_000 }).toBe('finished');
+  },
+  60_000,
+);
+
+test.each(COMMITS.filter((commit) => !BEFORE_BOX_OFFICE.has(commit)))(
+  'additions, requests of `once`, exact runs and their queue in a final backup of version %s continue',
+  async (commit) => {
+    const { cluster } = await resume(commit);
+    await expectBoxOfficeContinues({ cluster });
   },
   60_000,
 );

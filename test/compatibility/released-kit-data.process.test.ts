@@ -2,6 +2,7 @@
 import { execFileSync } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
 import { expect, onTestFinished, test } from 'vitest';
 
 import type { Client } from '../../src/client/index.ts';
@@ -10,6 +11,8 @@ import * as kit from '../../src/kit/index.ts';
 import { KIT_RELEASES } from '../support/processes/released-version.ts';
 import { IS_THOROUGH } from '../support/seed.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
+import { BEFORE_BOX_OFFICE, openBoxOffice } from './exact-contents.ts';
+import { expectBoxOfficeContinues } from './expect-box-office.ts';
 import { BEFORE_BANK, BEFORE_PAYROLL, OPEN_WAGES, openBank, openPayroll, openShop } from './kit-contents.ts';
 import { fakeWallClock } from '../support/fake-timers.ts';
 
@@ -19,10 +22,14 @@ const RECORDED = KIT_RELEASES.filter((commit) => existsSync(path.join(FIXTURES, 
 /** Returns the oldest and the last release after `earlier`, or all of them in a thorough run. */
 function releasesExcept(earlier: ReadonlySet<string> = new Set()): string[] {
   const commits = RECORDED.filter((commit) => !earlier.has(commit));
-  return IS_THOROUGH ? commits : [commits[0]!, commits.at(-1)!];
+  return IS_THOROUGH ? commits : [...new Set([commits[0]!, commits.at(-1)!])];
 }
 
-async function startRecorded(commit: string): Promise<{ cluster: Client; home: string; recordedMs: number }> {
+/** `folder`: that of the node's data. Any other than `node` gives an empty cluster. */
+async function startRecorded(
+  commit: string,
+  folder = 'node',
+): Promise<{ cluster: Client; home: string; recordedMs: number }> {
   const home = testDirectory();
   execFileSync('tar', ['-xzf', path.join(FIXTURES, `${commit}.tar.gz`), '-C', home]);
   const { recordedMs } = JSON.parse(readFileSync(path.join(FIXTURES, `${commit}.json`), 'utf8')) as {
@@ -31,11 +38,17 @@ async function startRecorded(commit: string): Promise<{ cluster: Client; home: s
   // Waits, results and rows of the outbox expire by the wall clock.
   onTestFinished(fakeWallClock({ now: recordedMs, shouldAdvanceTime: true }));
 
-  const node = await startNode({ dataDir: path.join(home, 'node') });
+  const node = await startNode({ dataDir: path.join(home, folder) });
   onTestFinished(async () => await node.close());
   const cluster = node.client();
   onTestFinished(async () => await cluster.close());
   return { cluster, home, recordedMs };
+}
+
+function officeDatabase(home: string): ReturnType<typeof kit.sqlite> {
+  const database = new DatabaseSync(path.join(home, 'office.db'));
+  onTestFinished(() => database.close());
+  return kit.sqlite(database);
 }
 
 test.each(releasesExcept())(
@@ -91,6 +104,31 @@ test.each(releasesExcept(BEFORE_BANK))(
     await expect.poll(() => executed, { timeout: 30_000 }).toContain('second pay');
     expect(executed[0]).toBe('first pay');
     expect(executed.toSorted()).toEqual(['first pay', 'second part 0', 'second part 1', 'second pay']);
+  },
+  60_000,
+);
+
+test.each(releasesExcept(BEFORE_BOX_OFFICE))(
+  'additions, requests of `once`, exact runs and their queue of version %s continue with this version',
+  async (commit) => {
+    const { cluster, home } = await startRecorded(commit);
+    await expectBoxOfficeContinues({ cluster, db: officeDatabase(home) });
+  },
+  60_000,
+);
+
+test.each(releasesExcept(BEFORE_BOX_OFFICE))(
+  'an open run of version %s is held if the cluster lacks the write that its journal records',
+  async (commit) => {
+    const { cluster, home } = await startRecorded(commit, 'empty');
+    const { office, sale, executed } = openBoxOffice(kit, { cluster, db: officeDatabase(home) });
+    onTestFinished(async () => await office.close());
+    await office.start();
+
+    await expect
+      .poll(async () => (await office.run(sale, 'first'))?.reason, { timeout: 30_000 })
+      .toContain('a restore may have taken back the transactions of the step "charge"');
+    expect(executed).toEqual([]);
   },
   60_000,
 );
