@@ -30,7 +30,7 @@ export function openBoxOffice({ oneAtATime, service }: typeof kit, options: kit.
     const quotes = [step('slow quote', () => sleep(400, 'slow')), step('fast quote', () => 'fast')];
     const winner = await Promise.race(quotes);
     await Promise.all(quotes);
-    return `${winner}, ${String((await run.waitFor('paid')).data)}`;
+    return `${winner}, ${String((await run.waitFor('paid'))?.data)}`;
   });
   const sales = oneAtATime('sales', sale);
   office.flow(sales, sales.loop);

@@ -12,7 +12,7 @@ import { service } from '../../../src/kit/index.ts';
 export async function run(dataDir: string): Promise<void> {
   const node = await startNode({ dataDir, http: { port: 0 } });
   const client = connect(node.url!);
-  const values = client.with(json<unknown>());
+  const values = client.with(json());
   const shop = service('tickets', { cluster: client, strict: 'exact', onError: () => {} });
   const pay = shop.flow('pay', async (payment, cents: number) => {
     await payment.step('charge', ({ key }) => shop.transact((tx) => tx.add('sales', cents), { once: key }));
