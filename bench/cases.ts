@@ -183,6 +183,7 @@ export const CASES: Readonly<Record<CaseName, Case>> = {
       { key: 'restartedPrivateMiB', title: 'without mapped files', digits: 0, better: 'less' },
       { key: 'clientsRssMiB', title: 'clients: RSS MiB', digits: 0, better: 'less' },
       { key: 'renewalCpuUs', title: 'CPU µs/renewal', digits: 0, better: 'less' },
+      { key: 'renewalEntries', title: 'entries/renewal', digits: 3, better: 'less' },
       { key: 'loneLeaderMs', title: 'lone renewal ms, leader', digits: 2, better: 'less' },
       { key: 'loneFollowerMs', title: 'follower', digits: 2, better: 'less' },
     ],

@@ -161,6 +161,11 @@ export abstract class Cluster {
     return Promise.resolve(null);
   }
 
+  /** Returns the number of committed log entries; null if the system is not asked for it. */
+  entries(): Promise<number | null> {
+    return Promise.resolve(null);
+  }
+
   /** Returns the memory of each node. */
   residentMiB(which: 'VmRSS' | 'VmHWM' | 'RssAnon'): (number | null)[] {
     return this.pids().map((pid) => residentMiB(pid, which));

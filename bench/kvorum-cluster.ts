@@ -192,6 +192,12 @@ export class KvorumCluster extends Cluster {
     return { frames: sum('kvorum_peer_frames_sent_total'), syncs: sum('kvorum_store_synced_batches_total') };
   }
 
+  override async entries(): Promise<number | null> {
+    const page = await askBytes(`http://${this.#httpAddresses[0]!}/metrics`);
+    const [, index] = /^kvorum_raft_commit_index\S* (\S+)$/m.exec(page?.toString() ?? '') ?? [];
+    return index === undefined ? null : Number(index);
+  }
+
   async leader(): Promise<number | null> {
     for (const address of this.#httpAddresses) {
       const cluster = (await askJson(`http://${address}/v1/cluster`)) as { leader: string | null } | null;

@@ -94,9 +94,11 @@ export async function measureRenewals(
   };
   await inParallel(clients, CONNECTING, async (client) => void loops.push(keepRenewing(await join(client))));
   await sleep(warmupSeconds * 1000);
+  const entriesBefore = await cluster.entries();
   const [cpuBefore, renewalsBefore] = [cluster.cpuSeconds(), renewals];
   await sleep(seconds * 1000);
   const [cpuAfter, renewed] = [cluster.cpuSeconds(), renewals - renewalsBefore];
+  const entriesAfter = await cluster.entries();
   const clientsRssMiB = highest(cluster.residentMiB('VmRSS'));
   isRenewing = false;
 
@@ -108,7 +110,9 @@ export async function measureRenewals(
   for (const connection of connections) connection.close();
   const renewalCpuUs =
     cpuBefore === null || cpuAfter === null || renewed === 0 ? null : ((cpuAfter - cpuBefore) / renewed) * 1e6;
-  return { renewalCpuUs, clientsRssMiB, loneLeaderMs, loneFollowerMs };
+  const renewalEntries =
+    entriesBefore === null || entriesAfter === null || renewed === 0 ? null : (entriesAfter - entriesBefore) / renewed;
+  return { renewalCpuUs, renewalEntries, clientsRssMiB, loneLeaderMs, loneFollowerMs };
 }
 
 /** Returns the median milliseconds of renewals with pauses between them. */

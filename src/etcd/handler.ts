@@ -16,8 +16,6 @@ export interface Call {
   readonly caller: Caller | null;
   /** IP address of the client. */
   readonly address: string | undefined;
-  /** The same object for all calls of a connection. */
-  readonly connection: object;
   /** The client has connected with TLS. */
   readonly isSecure: boolean;
   /** See `isLoginOutdated` in call-errors.ts. */

@@ -1,6 +1,4 @@
 /** The Lease service. */
-import { performance } from 'node:perf_hooks';
-
 import type { LeaseAnswer } from '../../api/coordination.ts';
 import { etcdCallsOf } from '../../api/etcd-calls.ts';
 import { MAX_PAGE } from '../../api/limits.ts';
@@ -17,8 +15,6 @@ const MIN_TTL_SECONDS = 2;
 const MAX_TTL_SECONDS = 9_000_000_000;
 /** Limit on the renewals of one stream that wait for their commit. */
 const MAX_PENDING_RENEWALS = 1024;
-/** Time without a renewal after which the next renewal of a connection may wait for others. */
-const PAUSE_MS = 1000;
 /** Memory of an item of a list of keys or leases, besides its key. */
 const LISTED_BYTES = 64;
 
@@ -48,22 +44,21 @@ async function revoke({ ID }: RequestOf<'LeaseRevoke'>, call: Call): Promise<Res
 
 /**
  * Answers the renewals of a stream in their order. A client sends those of all its leases on one
- * stream, so they run concurrently and share a commit.
+ * stream, so they run concurrently and share a commit. No renewal waits for later ones, because a
+ * client of etcd cannot say whether it awaits the response before it renews its next lease.
  */
 async function keepAlive(
   requests: AsyncIterable<RequestOf<'LeaseKeepAlive'>>,
   call: StreamCall<ResponseOf<'LeaseKeepAlive'>>,
 ): Promise<void> {
   const failure = Promise.withResolvers<never>();
-  const stream = Symbol('stream');
   const read = async (): Promise<void> => {
     let answered = Promise.resolve();
     let pending = 0;
     for await (const { ID } of requests) {
       // The lease was alive at the revision of its header, so the header precedes the renewal.
       const header = call.header();
-      const options = { timeoutMs: call.timeoutMs, canWait: isRoutine(call.connection, stream, ID) };
-      const renewal = unlessEnded<LeaseAnswer>(call.node.leases.renew(leaseIdOf(ID), options));
+      const renewal = unlessEnded<LeaseAnswer>(call.node.leases.renew(leaseIdOf(ID), { timeoutMs: call.timeoutMs }));
       answered = Promise.all([renewal, answered]).then(async ([lease]) => {
         if (!call.send({ header, ID, TTL: secondsOf(lease?.ttlMs ?? 0) })) await call.drained();
         pending--;
@@ -75,20 +70,6 @@ async function keepAlive(
     await answered;
   };
   await Promise.race([read(), failure.promise]);
-}
-
-/** Last renewal of each connection. `stream` identifies its stream. */
-const lastRenewals = new WeakMap<object, { readonly stream: symbol; readonly id: bigint; readonly at: number }>();
-
-/**
- * Notes a renewal, and returns whether it may wait for others. A client of etcd cannot say that, so
- * it counts as routine only if its connection does nothing but keep this lease alive: the last
- * renewal had the same stream and lease, and a pause followed it.
- */
-function isRoutine(connection: object, stream: symbol, id: bigint): boolean {
-  const [last, at] = [lastRenewals.get(connection), performance.now()];
-  lastRenewals.set(connection, { stream, id, at });
-  return last?.stream === stream && last.id === id && at - last.at >= PAUSE_MS;
 }
 
 async function timeToLive(

@@ -130,10 +130,6 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Rece
     return this.#request.socket.remoteAddress;
   }
 
-  get connection(): object {
-    return this.#request.socket;
-  }
-
   get isSecure(): boolean {
     return (this.#request.socket as Partial<TLSSocket>).encrypted === true;
   }

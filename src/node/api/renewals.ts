@@ -3,7 +3,7 @@
  *
  * The renewals of one turn always share a command. But 5,000 clients that each renew every 5 s
  * arrive one by one, and a log entry costs several times as much as a renewal in it. So while many
- * renewals arrive, a routine renewal waits up to 200 ms for others.
+ * renewals arrive, a renewal with `canWait` waits up to 200 ms for others.
  *
  * A renewal waits only if its caller permits that. If a caller renews 200 leases one after the
  * other, the waits would add up to 40 s, and a short lease among them would expire.

@@ -200,7 +200,6 @@ export class HandlerClient {
       signal,
       caller,
       address: undefined,
-      connection: this,
       isSecure: false,
       get isAbandoned() {
         return signal.aborted;

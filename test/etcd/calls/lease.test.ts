@@ -34,28 +34,19 @@ test('3,000 renewals of a stream share a few commits, and are answered in order'
   expect(stream.responses.map(({ ID, TTL }) => [ID, TTL])).toEqual(ids.map((ID) => [ID, ID === 5n ? 60 : 0]));
 });
 
-test('a renewal may wait only after a pause, and if the last one had its stream and its lease', async () => {
+test('no renewal waits for others, even after a pause on a stream that keeps one lease alive', async () => {
   const cluster = await startCluster();
-  vi.spyOn(performance, 'now').mockImplementation(() => cluster.now);
   const client = new HandlerClient(cluster);
   const renew = vi.spyOn(Renewals.prototype, 'renew');
-  for (const ID of [1n, 2n]) await client.call('LeaseGrant', { ID, TTL: 60 });
-  const [first, second] = [client.stream('LeaseKeepAlive'), client.stream('LeaseKeepAlive')];
-  const steps = [
-    [0, first, 1n, false],
-    [5000, first, 1n, true],
-    [900, first, 1n, false],
-    [5000, first, 2n, false],
-    [5000, second, 2n, false],
-    [1000, second, 2n, true],
-  ] as const;
-  for (const [pauseMs, stream, ID] of steps) {
-    await cluster.advance(pauseMs);
-    const count = stream.responses.length;
+  vi.spyOn(performance, 'now').mockImplementation(() => cluster.now);
+  const { ID } = await client.call('LeaseGrant', { TTL: 60 });
+  const stream = client.stream('LeaseKeepAlive');
+  for (const count of [1, 2, 3]) {
+    await cluster.advance('5s');
     stream.write({ ID });
-    await until(cluster, () => stream.responses.length > count, 'the answer');
+    await until(cluster, () => stream.responses.length === count, 'the answer');
   }
-  expect(renew.mock.calls.map((call) => call[2])).toEqual(steps.map((step) => step[3]));
+  expect(renew.mock.calls.map((call) => call[2])).toEqual([false, false, false]);
 });
 
 test('a renewal without a leader ends the stream, and never reports the lease as ended', async () => {
