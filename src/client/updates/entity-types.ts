@@ -33,7 +33,8 @@ interface EntitySettings<T> {
   /**
    * Says that only these entities write their values, so the owner trusts its memory for as long as
    * it has the shard. In a database, an update then calls only `save`, at the default isolation
-   * level of the database, and would overwrite the change of another writer. Default: false.
+   * level of the database, and would overwrite the change of another writer. After an update with
+   * an unknown outcome, `get` does not use the memory until that outcome is known. Default: false.
    */
   readonly soleWriter?: boolean | undefined;
 }

@@ -4,10 +4,15 @@
  * Other programs may write the same values, so a read uses only a young value. An update may begin
  * with a value of any age, because the store checks its write. With `soleWriter`, nobody else
  * writes, so a value never grows old.
+ *
+ * But a write with an unknown outcome may be committed at any later time, for as long as its key
+ * has the revision that it demands. So a sole writer trusts no value with that revision. A row has
+ * no revision: after such a write, its shard is claimed again, which waits for the outcome.
  */
 import { leaseNow, type ClientEnvironment } from '../../base/environment.ts';
+import { KvorumError } from '../../errors.ts';
 import type { Shard } from '../shards/shard.ts';
-import type { StoredValue, ValuePlace } from './change.ts';
+import type { Changes, StoredValue, ValuePlace, WriteResult } from './change.ts';
 
 /** Longest time for which a read may miss the write of another client. */
 const MAX_AGE_MS = 1000;
@@ -15,6 +20,8 @@ export const MAX_CACHED_VALUES = 50_000;
 export const MAX_CACHED_BYTES = 64 * 2 ** 20;
 /** Part of both limits that an eviction leaves. Finding the oldest entry of a Map is slow. */
 const KEPT_PART = 0.9;
+/** Number of unknown outcomes from which a sole writer trusts no further value of their shard. */
+export const MAX_UNKNOWN_OUTCOMES = 1000;
 
 /** The rules by which a cached value may answer a read. */
 export interface Freshness {
@@ -30,14 +37,23 @@ interface Cached {
   readonly askedAt: number;
   /** Result of `countOwnWrites` for as long as this client has not written the value again. */
   readonly ownWrites: number | undefined;
+  /** A write with an unknown outcome may still replace the value. */
+  readonly isUncertain: boolean;
   /** Names of all cached values of the same shard. */
   readonly siblings: Set<string>;
+}
+
+interface ShardValues {
+  /** Names of the cached values. */
+  readonly names: Set<string>;
+  /** By `outcomeName`: the revision that a write with an unknown outcome demands. */
+  readonly unknown: Map<string, number>;
 }
 
 export class ValueCache {
   /** The least recently used value comes first. */
   readonly #values = new Map<string, Cached>();
-  readonly #byShard = new WeakMap<object, Set<string>>();
+  readonly #byShard = new WeakMap<object, ShardValues>();
   readonly #environment: ClientEnvironment;
   #bytes = 0;
 
@@ -48,7 +64,8 @@ export class ValueCache {
   /** Returns a value only if a read may be answered with it. */
   get(name: string, place: ValuePlace, { isSoleWriter, countOwnWrites }: Freshness): StoredValue | undefined {
     const cached = this.#use(name, place);
-    if (cached === undefined || isSoleWriter) return cached?.value;
+    if (cached === undefined) return undefined;
+    if (isSoleWriter) return cached.isUncertain ? undefined : cached.value;
     if (leaseNow(this.#environment) - cached.askedAt >= MAX_AGE_MS) return undefined;
     return cached.ownWrites === countOwnWrites?.() ? cached.value : undefined;
   }
@@ -72,7 +89,9 @@ export class ValueCache {
         // After a deletion, `load` may give a fallback, which a sole writer would never see.
         if (shard.signal.aborted || (isWritten && freshness.isSoleWriter && value.bytes === null)) return value;
         const ownWrites = before === undefined ? before : before + Number(isWritten);
-        this.#add(name, { value, store, askedAt, ownWrites, siblings: this.#namesOf(shard) });
+        const { names: siblings, unknown } = this.#valuesOf(shard);
+        const isUncertain = unknown.size > 0 && mayBeReplaced(unknown, name, value);
+        this.#add(name, { value, store, askedAt, ownWrites, isUncertain, siblings });
         return value;
       };
     };
@@ -81,9 +100,25 @@ export class ValueCache {
       read: async (timeoutMs) => this.get(name, place, freshness) ?? begin()(await place.read(timeoutMs)),
       write: async (changes, guess) => {
         const keep = begin();
-        const writing = place.write(changes, guess ?? this.#use(name, place)?.value ?? null);
-        // A failed write may have taken effect.
-        const result = await writing.finally(() => this.delete(name));
+        let demanded: number | undefined;
+        const apply: Changes['apply'] = async (stored) => {
+          const next = await changes.apply(stored);
+          if (next) demanded = stored.revision;
+          return next;
+        };
+        let result: WriteResult;
+        try {
+          result = await place.write({ ...changes, apply }, guess ?? this.#use(name, place)?.value ?? null);
+        } catch (error) {
+          if (demanded !== undefined && !(KvorumError.is(error) && error.outcome === 'none')) {
+            const { unknown } = this.#valuesOf(shard);
+            if (unknown.size < MAX_UNKNOWN_OUTCOMES) unknown.set(outcomeName(name, demanded), demanded);
+          }
+          throw error;
+        } finally {
+          // A failed write may have taken effect.
+          this.delete(name);
+        }
         if ('written' in result) keep(result.written, true);
         else if ('confirmed' in result) keep(result.confirmed);
         else if ('read' in result) keep(result.read);
@@ -115,16 +150,30 @@ export class ValueCache {
     return this.#values.size <= MAX_CACHED_VALUES * part && this.#bytes <= MAX_CACHED_BYTES * part;
   }
 
-  #namesOf(shard: Pick<Shard, 'signal'>): Set<string> {
+  #valuesOf(shard: Pick<Shard, 'signal'>): ShardValues {
     const known = this.#byShard.get(shard);
     if (known !== undefined) return known;
     const names = new Set<string>();
-    this.#byShard.set(shard, names);
+    const values = { names, unknown: new Map<string, number>() };
+    this.#byShard.set(shard, values);
     shard.signal.addEventListener('abort', () => {
       for (const name of names) this.delete(name);
     });
-    return names;
+    return values;
   }
+}
+
+/** A missing key has the revision 0 again after each deletion, so its write is never ruled out. */
+function outcomeName(name: string, revision: number | undefined): string {
+  return `${revision === 0} ${name}`;
+}
+
+/** Whether a write with an unknown outcome may replace a value. Forgets one that it rules out. */
+function mayBeReplaced(unknown: Map<string, number>, name: string, { revision }: StoredValue): boolean {
+  if (revision === undefined) return false;
+  if (unknown.size >= MAX_UNKNOWN_OUTCOMES || unknown.get(outcomeName(name, revision)) === revision) return true;
+  unknown.delete(outcomeName(name, revision));
+  return false;
 }
 
 function sizeOf(name: string, { bytes, row }: StoredValue): number {

@@ -73,14 +73,14 @@ describe('entities in PostgreSQL', needs('postgres'), () => {
   }
 
   /** Returns a pool whose connections sometimes break in a commit, which takes effect later. */
-  function withLateCommits(random: Random): object {
+  function withLateCommits(random: Random, chance = (): number => 0.04): object {
     return {
       async connect() {
         const connection = await pool.connect();
         let late: Promise<unknown> | null = null;
         return {
           query(text: string, values?: unknown[]): Promise<unknown> {
-            if (text === 'commit' && random.chance(0.04))
+            if (text === 'commit' && random.chance(chance()))
               late = sleep(random.float() * 200).then(() => connection.query(text));
             return late === null
               ? connection.query(text, values)
@@ -294,6 +294,17 @@ describe('entities in PostgreSQL', needs('postgres'), () => {
       expect(await stored('1')).toEqual([1]);
     },
   );
+
+  test('a sole writer reads no old value after a commit that has broken and takes effect later', async () => {
+    let chance = 0;
+    const db = withLateCommits(new Random(TEST_SEED), () => chance);
+    const lists = (await join()).entities({ ...tableIn(db), soleWriter: true });
+    await lists.update('1', () => [1]);
+    await expect(lists.update('1', () => ((chance = 1), [2]))).rejects.toMatchObject({ outcome: 'unknown' });
+    chance = 0;
+    // Reads fail until the shard is claimed again.
+    expect(await vi.waitFor(() => lists.get('1'), { timeout: 30_000, interval: 5 })).toEqual([2]);
+  });
 
   test('a sole writer answers a read from memory while its database is away', async () => {
     await pool.query(SAVE, [1, [7]]);

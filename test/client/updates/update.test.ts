@@ -12,12 +12,14 @@ import {
   put,
   value,
   type Client,
+  type Entities,
   type KvorumError,
   type Shard,
   type ShardInstance,
 } from '../../../src/client/index.ts';
 import { MAX_CALLS_OF_KEY } from '../../../src/client/updates/change-queues.ts';
 import { UNKNOWN_OUTCOME_MS } from '../../../src/client/updates/own-writes.ts';
+import { MAX_UNKNOWN_OUTCOMES } from '../../../src/client/updates/value-cache.ts';
 import { simCluster, type SimCluster } from '../../../src/testing/index.ts';
 import { linkedClient, type LinkedClient } from '../generated/lock-link.ts';
 
@@ -37,6 +39,20 @@ const all = (...calls: Promise<unknown>[]): Promise<unknown[]> =>
   cluster.run(Promise.all(calls.map((call) => call.catch((error: KvorumError) => error.code ?? error.message))));
 const append = (text: string) => (old: string | null) => (old ?? '') + text;
 const plusOne = (count: number | null): number => (count ?? 0) + 1;
+
+/** Makes an update of the cached entity `a` time out. Its request arrives after `lateMs`. */
+async function delayUpdate(
+  counts: Entities<number>,
+  next: number | null,
+  lateMs: number,
+  signal?: AbortSignal,
+): Promise<void> {
+  const change = (): number | null => ((link.lateMs = lateMs), next);
+  await expect(cluster.run(counts.update('a', change, { timeout: 100, signal }))).rejects.toMatchObject({
+    outcome: 'unknown',
+  });
+  link.lateMs = 0;
+}
 
 describe('update', () => {
   test('waiting changes share a commit in their order, even across scopes', async () => {
@@ -457,6 +473,76 @@ describe('entities', () => {
     await cluster.advance(100);
     link.losesAnswers = false;
     expect(await all(counts.get('a'))).toEqual([2]);
+  });
+
+  test.each([
+    { what: 'a change', first: 1, next: 2 },
+    { what: 'a creation', first: null, next: 2 },
+    { what: 'a deletion', first: 1, next: null },
+  ])('a sole writer sees $what that is committed after its timeout', async (row) => {
+    const [sole, shared] = [true, false].map((soleWriter) => instance.entities<number>({ prefix: 'n/', soleWriter }));
+    await all(sole!.update('a', () => row.first));
+    await delayUpdate(sole!, row.next, 500);
+    expect([await all(sole!.get('a')), await all(shared!.get('a'))]).toEqual([[row.first], [row.first]]);
+    await cluster.advance(500);
+    expect(await all(sole!.get('a'))).toEqual([row.next]);
+    link.isCut = true;
+    expect(await sole!.get('a')).toBe(row.next);
+  });
+
+  test('a sole writer sees a late write although its caller has aborted', async () => {
+    const counts = instance.entities<number>({ prefix: 'n/', soleWriter: true });
+    await all(counts.update('a', plusOne));
+    const controller = new AbortController();
+    cluster.time.schedule(5, () => controller.abort());
+    await delayUpdate(counts, 2, 500, controller.signal);
+    expect(await all(counts.get('a'))).toEqual([1]);
+    await cluster.advance(500);
+    expect(await all(counts.get('a'))).toEqual([2]);
+  });
+
+  test('a sole writer trusts its memory again once a later update has ruled out the late write', async () => {
+    const counts = instance.entities<number>({ prefix: 'n/', soleWriter: true });
+    await all(counts.update('a', plusOne));
+    await delayUpdate(counts, 7, 500);
+    await all(counts.update('a', plusOne));
+    await cluster.advance(500);
+    link.isCut = true;
+    expect(await counts.get('a')).toBe(2);
+  });
+
+  // A session refuses a write that is this late, but HTTP does not. Another client stands for it.
+  test.each([
+    { when: 'ten minutes later', first: 1, between: [] },
+    { when: 'after a creation and a deletion of its missing key', first: null, between: [1, null] },
+  ])('a sole writer sees a write with an unknown outcome that is committed $when', async ({ first, between }) => {
+    const counts = instance.entities<number>({ prefix: 'n/', soleWriter: true });
+    await all(counts.update('a', () => first));
+    await all(counts.get('a'));
+    link.isCut = true;
+    expect(await all(counts.update('a', () => 7, { timeout: 100 }))).toEqual(['ERR_TIMEOUT']);
+    link.isCut = false;
+    for (const next of between) await all(counts.update('a', () => next));
+    await cluster.advance(10 * UNKNOWN_OUTCOME_MS);
+    expect(await all(counts.get('a'))).toEqual([first]);
+    await all(cluster.client().put('n/a', '7'));
+    expect(await all(counts.get('a'))).toEqual([7]);
+  });
+
+  test('a sole writer sees a late write beyond the unknown outcomes that it can remember', async () => {
+    const counts = instance.entities<number>({ prefix: 'n/', soleWriter: true });
+    const shardOf = (id: string): Promise<number> => instance.run(id, ({ number }) => number);
+    const [ids, shard] = [[] as string[], await shardOf('a')];
+    for (let id = 0; ids.length < MAX_UNKNOWN_OUTCOMES; id++) if ((await shardOf(`${id}`)) === shard) ids.push(`${id}`);
+    await all(...[...ids, 'a'].map((id) => counts.get(id)));
+    link.isCut = true;
+    await all(...ids.map((id) => counts.update(id, plusOne, { timeout: 100 })));
+    link.isCut = false;
+    await cluster.advance(100);
+    await delayUpdate(counts, 7, 500);
+    expect(await all(counts.get('a'))).toEqual([null]);
+    await cluster.advance(500);
+    expect(await all(counts.get('a'))).toEqual([7]);
   });
 
   test('an unreadable value and a missing id fail alone, and a repair is seen', async () => {

@@ -129,6 +129,27 @@ export const updates = inArea('shards', [
     replace: '>= 100 * MAX_AGE_MS',
   },
   {
+    name: 'sole-writer-hides-a-late-write',
+    file: 'src/client/updates/value-cache.ts',
+    about: 'A sole writer trusts no value that a write with an unknown outcome may replace.',
+    find: 'cached.isUncertain ? undefined : cached.value',
+    replace: 'cached.value',
+  },
+  {
+    name: 'sole-writer-forgets-a-late-creation',
+    file: 'src/client/updates/value-cache.ts',
+    about: 'A later value does not rule out the creation of a key, which may be deleted again.',
+    find: '`${revision === 0} ${name}`',
+    replace: 'name',
+  },
+  {
+    name: 'sole-writer-forgets-too-many-outcomes',
+    file: 'src/client/updates/value-cache.ts',
+    about: 'A sole writer that cannot note an unknown outcome trusts no further value of the shard.',
+    find: 'unknown.size >= MAX_UNKNOWN_OUTCOMES || ',
+    replace: '',
+  },
+  {
     name: 'entity-hides-an-own-write',
     file: 'src/client/updates/own-writes.ts',
     about: 'A read sees the writes of its own client.',
