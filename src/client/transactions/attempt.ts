@@ -6,9 +6,10 @@
  * interval of numbers for that key: after `add('stock', -2, { min: 0 })`, on a stock of at least 2.
  */
 import { MAX_TXN_OPERATIONS } from '../../api/limits.ts';
-import { durationMs } from '../../base/duration-option.ts';
+import { durationMs, type Duration } from '../../base/duration-option.ts';
 import { jsonText } from '../../base/stored-json.ts';
 import { textOf, utf8 } from '../../base/utf8.ts';
+import { warn } from '../../base/warning.ts';
 import { invalid, invalidOption, KvorumError } from '../../errors.ts';
 import { checkedKey, textOfByteKey } from '../bytes.ts';
 import { checkNames, refuseOthers } from '../calls/unknown-options.ts';
@@ -47,6 +48,8 @@ import {
 
 /** Limit on the keys and values that a transaction writes. With escapes, they fit a request. */
 const MAX_WRITTEN_BYTES = 4 * 2 ** 20;
+
+let hasWarnedOfTtl = false;
 
 /** State of a key on which an attempt has relied. */
 export interface Check {
@@ -315,8 +318,7 @@ export class Attempt implements KitAttempt {
     const json = jsonText(`the value of ${JSON.stringify(given)}`, value);
     const key = this.#fullKey(given);
     if (options !== undefined) checkNames('tx.put', options, { ttl: 1 });
-    // Earlier releases ignored the option, so programs may pass these values for no TTL.
-    const ttl = options?.ttl === Infinity ? undefined : options?.ttl || undefined;
+    const ttl = ttlOf(given, options?.ttl);
     const lease = ttl === undefined ? 'kept' : { ttlMs: checkKeyTtl('ttl', durationMs('ttl', ttl)), isRecord: false };
     this.#write(key, putOf(key, this.#longNumbers.withDigits(key, json), lease));
     this.#overlaps.put(key);
@@ -425,6 +427,22 @@ export class Attempt implements KitAttempt {
       this.stopwatch.resume();
     }
   }
+}
+
+/**
+ * Returns undefined if the key keeps its lease. A program may pass `Infinity` to keep the lease of
+ * a session, or to make the key permanent. Nothing tells these apart, so it gets a warning.
+ */
+function ttlOf(key: string, ttl: Duration | undefined): Duration | undefined {
+  if (ttl && ttl !== Infinity) return ttl;
+  if (typeof ttl === 'number' && !hasWarnedOfTtl) {
+    hasWarnedOfTtl = true;
+    warn(
+      `tx.put() ignores the ttl ${ttl} of ${JSON.stringify(key)}, so a key that has a TTL or lease still expires. ` +
+        'To make a key permanent, call tx.delete() before tx.put(). To keep its TTL, pass no ttl',
+    );
+  }
+  return undefined;
 }
 
 /** Returns null for no bound. */

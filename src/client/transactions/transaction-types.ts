@@ -18,8 +18,10 @@ export interface KeyTransaction {
   list<V = unknown>(this: void, range: TransactionListOptions): Promise<{ key: string; value: V }[]>;
   /**
    * Writes a key at the commit. An existing key keeps its lease, unless `ttl` gives it a new time
-   * to live, from `'1s'` to `'24h'`. Throws ERR_INVALID_ARGUMENT for a value that JSON would
-   * change, such as a `Map` or `NaN`. A `Date` is stored as text.
+   * to live, from `'1s'` to `'24h'`. A `ttl` of `Infinity`, 0 or `NaN` keeps the lease too, and
+   * causes one process warning: to make a key permanent, call `delete` before `put`. Throws
+   * ERR_INVALID_ARGUMENT for a value that JSON would change, such as a `Map` or `NaN`. A `Date` is
+   * stored as text.
    */
   put(this: void, key: string, value: unknown, options?: { readonly ttl?: Duration | undefined }): void;
   /**

@@ -1,5 +1,5 @@
 /** Pages of `tx.list`, and what `tx.put` does with TTLs, long numbers and overlapping reads. */
-import { describe, expect, test } from 'vitest';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
 
 import type { KeyTransaction, TransactionListOptions } from '../../../src/client/index.ts';
 import { SimShop, times } from './sim-shop.ts';
@@ -103,6 +103,40 @@ describe('ttl', () => {
   test.each([null, 0, false, Infinity])('the TTL %o means none', async (ttl) => {
     await all(shop.client.transact((tx) => tx.put('k', 1, { ttl: ttl as never })));
     expect(await all(shop.other.get('k'))).toMatchObject([{ lease: null }]);
+  });
+
+  test.each([0, Number.NaN, Infinity])('the TTL %o keeps the old TTL, and causes one warning', async (ttl) => {
+    vi.resetModules();
+    const { simCluster } = await import('../../../src/testing/index.ts');
+    const cluster = await simCluster({ seed: 1, nodes: 1 });
+    onTestFinished(() => cluster.close());
+    const client = cluster.client();
+    for (const given of ['2s', undefined, null, false]) {
+      await cluster.run(client.transact((tx) => tx.put('seat', 'held', { ttl: given as never })));
+    }
+    expect(shop.warnings).toEqual([]);
+    for (const state of ['paid', 'sent']) await cluster.run(client.transact((tx) => tx.put('seat', state, { ttl })));
+    expect(shop.warnings).toEqual([expect.stringMatching(`ttl ${ttl} of "seat".*tx.delete.* before tx.put`)]);
+    await cluster.advance('3s');
+    expect(await cluster.run(client.get('seat'))).toBeNull();
+  });
+
+  test('a deletion before a put makes a key permanent, alone and in a shared commit', async () => {
+    const hold = (key: string): Promise<void> => shop.client.transact((tx) => tx.put(key, 'held', { ttl: '2s' }));
+    const pay = (key: string): Promise<void> =>
+      shop.client.transact(async (tx) => {
+        if (key !== 'unread') await tx.get(key);
+        tx.delete(key);
+        tx.put(key, 'paid');
+      });
+    const send = (key: string): Promise<void> =>
+      shop.client.transact(async (tx) => tx.put(key, `${await tx.get<string>(key)}, sent`));
+    await all(hold('read'), hold('unread'), hold('before'));
+    await all(pay('read'), pay('unread'), pay('before'), send('before'));
+    await all(hold('after'), pay('after'));
+    await shop.cluster.advance('1m');
+    const values = await Promise.all(['read', 'unread', 'before', 'after'].map(stored));
+    expect(values).toEqual(['paid', 'paid', 'paid, sent', 'paid']);
   });
 
   test('an invalid TTL is refused, and another option causes a warning', async () => {
