@@ -4,7 +4,8 @@
  *
  * A group claims the keys that it writes, and their readers wait. A call that is slow or starving
  * also claims what it reads, and then the writers wait. Otherwise a job that lists `inbox/` would
- * lose again and again against the requests of its own process.
+ * lose again and again against the requests of its own process. Additions wait for no writer,
+ * so a call that has lost claims the keys that it both reads and writes against them.
  */
 
 /** Keys and prefixes that the last attempt of a call has used. */
@@ -29,6 +30,8 @@ export class Claims<G extends object> {
   readonly #listers = new Map<string, G>();
   /** Includes the lengths of the prefixes in `#listers`, so that a key needs few lookups. */
   readonly #prefixLengths = new Set<number>();
+  /** Keys that calls have both read and written before they lost. */
+  readonly #changers = new Map<string, G>();
   /** Newest group that adds to a key. Nothing waits for it. */
   readonly #adders = new Map<string, G>();
   /** The claims of each group. */
@@ -55,6 +58,15 @@ export class Claims<G extends object> {
       this.#take(this.#listers, prefix, group);
       this.#prefixLengths.add(prefix.length);
     }
+  }
+
+  /** Claims the keys that a call writes after it has read or listed them. False if it has none. */
+  claimLostChanges(group: G, { reads, prefixes, puts, additions }: Footprint): boolean {
+    const keys = [...puts, ...additions].filter(
+      (key) => reads.includes(key) || prefixes.some((prefix) => key.startsWith(prefix)),
+    );
+    for (const key of keys) this.#take(this.#changers, key, group);
+    return keys.length > 0;
   }
 
   /** Makes the readers of these names wait for `group`, if their present writer `mayYield`. */
@@ -94,6 +106,11 @@ export class Claims<G extends object> {
       for (const length of this.#prefixLengths) groups.add(this.#listers.get(key.slice(0, length)));
     }
     return [...groups].filter((group) => group !== undefined);
+  }
+
+  /** Returns the groups that have lost, and both read and write a key to which a call adds. */
+  changersOf({ additions }: Footprint): G[] {
+    return this.#changers.size === 0 ? [] : additions.flatMap((key) => this.#changers.get(key) ?? []);
   }
 
   /** Returns a group that adds to one of the numbers of a call. */

@@ -11,8 +11,9 @@
  * Only a group without writes needs no commit. Invariant: the revision of its snapshot was chosen
  * after each of its calls began.
  *
- * Additions do not conflict, so they do not wait. Additions that are ready together share a commit,
- * and their functions need not run again.
+ * Additions do not conflict with each other, so they do not wait for each other. Additions that are
+ * ready together share a commit, and their functions need not run again. But a stream of them would
+ * starve a job that reads and resets their number. So once that job has lost, they give way to it.
  */
 import { MAX_TXN_OPERATIONS } from '../../api/limits.ts';
 import { reasonOf, sleep, type ClientEnvironment } from '../../base/environment.ts';
@@ -47,6 +48,8 @@ const CONTENDED_MS = 2000;
 const MAX_CONTENDED = 1000;
 /** Longest wait for a call that has lost, which may go on losing against other clients. */
 const MAX_WAIT_FOR_LOSER_MS = 1000;
+/** Conflicts after which additions no longer wait for a call, because other clients cause them. */
+const MAX_CHANGER_CONFLICTS = 3 * CONFLICTS_IN_A_ROW;
 /** Time after a failed protection in which it is not repeated for a name: the default timeout. */
 const FUTILE_MS = 10_000;
 /** A losing call starves once it has only half of its time left, or only this many attempts. */
@@ -78,8 +81,8 @@ interface Call extends TransactionCall {
   /** Time of the last attempt that has lost, with its requests. */
   attemptMs: number;
   readonly result: Promise<unknown>;
-  /** False if the call has waited for a call that has lost, or must not do so. */
-  mayWaitForLoser: boolean;
+  /** The call has waited for a call that has lost. */
+  hasGivenWay: boolean;
   /** Key or prefix for which the call has waited, or had a conflict. */
   contended: string | undefined;
   /** All keys and prefixes for which it has waited. */
@@ -98,6 +101,8 @@ interface Group {
   readonly waiting: Call[];
   /** Call that has lost, and for which the writers of the client wait: see `#isProtected`. */
   loser: Call | null;
+  /** Call that has lost, and for which additions wait, because it reads and writes their key. */
+  changer: Call | null;
   /** Called when the group has ended. */
   readonly onEnd: (() => void)[];
 }
@@ -149,8 +154,7 @@ export class Transactor {
       starvedAt: Infinity,
       attemptMs: 0,
       result: promise,
-      // A signal may have a short deadline, which the call cannot see.
-      mayWaitForLoser: signal === undefined,
+      hasGivenWay: false,
       contended: undefined,
       awaited: new Set(),
       maxGroup: MAX_GROUP,
@@ -185,9 +189,9 @@ export class Transactor {
     if (call.isAnswered) return;
     if (attempt.isObsolete) return this.#dispatch([call]);
     if (attempt.writes.size === 0) return answerCommitted(call, null);
-    const loser = this.#loserBefore(call);
-    if (loser !== undefined) {
-      await this.#waitForLoser(call, loser);
+    const wait = this.#giveWay(call);
+    if (wait !== undefined) {
+      await wait;
       if (call.isAnswered) return;
     }
     const [blocker, other] = this.#blockersOf(call);
@@ -211,9 +215,9 @@ export class Transactor {
     let shared: Group | undefined;
     for (const call of calls) {
       if (call.isAnswered) continue;
-      const loser = this.#loserBefore(call);
-      if (loser !== undefined) {
-        void this.#waitForLoser(call, loser).then(() => this.#dispatch([call]));
+      const wait = this.#giveWay(call);
+      if (wait !== undefined) {
+        void wait.then(() => this.#dispatch([call]));
         continue;
       }
       const blocker = this.#blockersOf(call).find((group) => group !== shared || !admits(group, call));
@@ -228,9 +232,39 @@ export class Transactor {
     }
   }
 
+  /** Returns the wait of a writer for a call that has lost. A writer waits only once. */
+  #giveWay(call: Call): Promise<void> | undefined {
+    if (call.hasGivenWay || call.conflicts > 0) return undefined;
+    const loser = this.#loserBefore(call);
+    const wait = loser === undefined ? this.#waitForChanger(call) : this.#waitForLoser(call, loser);
+    call.hasGivenWay = wait !== undefined;
+    return wait;
+  }
+
+  /**
+   * Lets an addition wait for two attempts of a call that reads and writes its key. Additions that
+   * are under way spoil the first. The wait is short, so it also suits a call with a signal.
+   */
+  #waitForChanger(call: Call): Promise<void> | undefined {
+    const group = this.#claims
+      .changersOf(call.footprint)
+      .find((each) => !each.changer!.isAnswered && !this.#blockersOf(call).includes(each));
+    if (group === undefined) return undefined;
+    const { attemptMs, result } = group.changer!;
+    const waitMs = Math.min(this.#spareMs(call), Math.max(SLOW_MS, 2 * attemptMs));
+    return new Promise((resolve) => {
+      const cancel = this.#environment.after(waitMs, resolve);
+      const end = (): void => (cancel(), resolve());
+      group.onEnd.push(end);
+      // A group that has won may still back off.
+      result.then(end, end);
+    });
+  }
+
   /** Returns a group that has lost, and for which a writer has to wait. */
   #loserBefore(call: Call): Group | undefined {
-    if (!call.mayWaitForLoser || call.conflicts > 0) return undefined;
+    // A signal may have a short deadline, which the call cannot see.
+    if (call.signal !== undefined) return undefined;
     // A shorter wait only moves the write into a later attempt, which the loser may need.
     const neededMs = (loser: Call): number =>
       this.#isEnding(loser) ? loser.deadline - this.#environment.now() : loser.attemptMs;
@@ -245,9 +279,8 @@ export class Transactor {
       );
   }
 
-  /** A writer waits only once, keeps its attempt, and leaves itself time for further attempts. */
+  /** A writer keeps its attempt, and leaves itself time for further attempts. */
   #waitForLoser(call: Call, { loser, onEnd }: Group): Promise<void> {
-    call.mayWaitForLoser = false;
     return new Promise((resolve) => {
       const cancel = this.#environment.after(this.#spareMs(call), resolve);
       const end = (): void => (cancel(), resolve());
@@ -326,6 +359,7 @@ export class Transactor {
       names: isSlow(call) ? null : new Set(),
       waiting: [],
       loser: null,
+      changer: null,
       onEnd: [],
     };
     this.#add(group, call);
@@ -342,7 +376,10 @@ export class Transactor {
   #claim(group: Group, call: Call): void {
     this.#claims.claimWrites(group, call.footprint, this.#readsNumbers(call));
     if (isSlow(call)) this.#claims.claimSlowReads(group, call.footprint);
-    if (call.conflicts === 0 || !this.#isProtected(call)) return;
+    if (call.conflicts === 0) return;
+    if (call.conflicts < MAX_CHANGER_CONFLICTS && this.#claims.claimLostChanges(group, call.footprint))
+      group.changer = call;
+    if (!this.#isProtected(call)) return;
     group.loser = call;
     this.#claims.claimLostReads(group, call.footprint);
   }

@@ -1,7 +1,7 @@
 /** `tx.add`, on a cluster that can add and on an older one. */
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 
-import type { AddBounds, KeyTransaction } from '../../../src/client/index.ts';
+import type { AddBounds, Client, KeyTransaction, TransactOptions } from '../../../src/client/index.ts';
 import { Snapshot } from '../../../src/client/transactions/snapshot.ts';
 import { NUMBERS_FEATURE_LEVEL } from '../../../src/machine/feature-level.ts';
 import { linkedClient } from '../generated/lock-link.ts';
@@ -253,5 +253,99 @@ describe('a cluster that can add', () => {
       ),
     ).toEqual([undefined, undefined]);
     await shop.cluster.advance(100);
+  });
+});
+
+describe('additions and a job of their client that resets their number', () => {
+  const shop = new SimShop();
+  const { all, stored } = shop;
+  type Work = (tx: KeyTransaction) => Promise<unknown>;
+  const sell: Work = (tx) => tx.add('sales/today', 1);
+  const reset: Work = async (tx) => {
+    tx.put('archive', await tx.get('sales/today'));
+    tx.put('sales/today', 0);
+  };
+
+  /** Runs a job among loops of sales. Resolves with its result, and the work of both. */
+  async function runAmong(clients: readonly Client[], job: Work, sale = sell, options: TransactOptions = {}) {
+    const state = { isOver: false, sales: 0, attempts: 0 };
+    const loops = clients.map(async (client, at) => {
+      for (await shop.sleep(at * 0.7); !state.isOver; state.sales++) await client.transact(sale, options);
+    });
+    await shop.cluster.advance(50);
+    const [result] = await all(shop.client.transact((tx) => (state.attempts++, job(tx)), { timeout: '1s' }));
+    state.isOver = true;
+    await shop.cluster.run(Promise.all(loops));
+    return { result, ...state };
+  }
+
+  test.each<[string, Work, Work, TransactOptions]>([
+    ['a put', reset, sell, {}],
+    ['a put, if the additions have a signal', reset, sell, { signal: new AbortController().signal }],
+    ['a put, if the additions have a bound', reset, (tx) => tx.add('sales/today', 1, { min: 0 }), {}],
+    ['a put, if the additions share a key', reset, async (tx) => (await increment(tx, 'orders'), sell(tx)), {}],
+    [
+      'a subtraction',
+      async (tx) => {
+        const total = (await tx.get<number>('sales/today'))!;
+        tx.put('archive', total);
+        await tx.add('sales/today', -total);
+      },
+      sell,
+      {},
+    ],
+    [
+      'a list and a deletion',
+      async (tx) => {
+        const [first] = await tx.list({ prefix: 'sales/' });
+        tx.put('archive', first!.value);
+        tx.delete(first!.key);
+      },
+      sell,
+      {},
+    ],
+  ])('the job wins in few attempts with %s, and no sale is lost', async (_, job, sale, options) => {
+    const buyers = times(8, () => shop.client);
+    const { result, attempts, sales } = await runAmong(buyers, job, sale, options);
+    expect([result, Number(await stored('archive')) + Number(await stored('sales/today'))]).toEqual([undefined, sales]);
+    expect(attempts).toBeLessThanOrEqual(6);
+  });
+
+  test('additions stop waiting for a job that keeps losing against other clients', async () => {
+    const others = times(16, () => linkedClient(shop.cluster).client);
+    const waits: number[] = [];
+    const measure = async (): Promise<void> => {
+      await shop.sleep(150);
+      for (const end = shop.cluster.now + 300; shop.cluster.now < end;) {
+        const began = shop.cluster.now;
+        await shop.client.transact(sell);
+        waits.push(shop.cluster.now - began);
+      }
+    };
+    const measuring = measure();
+    const job: Work = async (tx) => (await reset(tx), shop.sleep(3));
+    expect(await runAmong(others, job)).toMatchObject({ result: 'ERR_TIMEOUT' });
+    await measuring;
+    expect(Math.max(...waits)).toBeLessThan(4);
+  });
+
+  test('an addition with a signal waits only briefly for a job whose commit hangs', async () => {
+    let attempts = 0;
+    const hangs = Promise.withResolvers<void>();
+    const job = shop.client.transact(async (tx) => {
+      await reset(tx);
+      if (++attempts === 1) await written;
+      if (attempts !== 2) return;
+      shop.link.lateMs = 5000;
+      hangs.resolve();
+    });
+    const written = shop.sleep(5).then(() => shop.other.put('sales/today', 1));
+    await shop.cluster.run(hangs.promise.then(() => shop.sleep(1)));
+    shop.link.lateMs = 0;
+    const began = shop.cluster.now;
+    await shop.cluster.run(shop.client.transact(sell, { signal: new AbortController().signal }));
+    expect(shop.cluster.now - began).toBeGreaterThan(10);
+    expect(shop.cluster.now - began).toBeLessThan(60);
+    expect([...(await all(job)), await stored('archive')]).toEqual([undefined, 2]);
   });
 });
