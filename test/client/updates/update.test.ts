@@ -536,7 +536,8 @@ describe('entities', () => {
     for (let id = 0; ids.length < MAX_UNKNOWN_OUTCOMES; id++) if ((await shardOf(`${id}`)) === shard) ids.push(`${id}`);
     await all(...[...ids, 'a'].map((id) => counts.get(id)));
     link.isCut = true;
-    await all(...ids.map((id) => counts.update(id, plusOne, { timeout: 100 })));
+    // A write that still waits for its turn in the client is known to have no effect.
+    while (ids.length > 0) await all(...ids.splice(0, 10).map((id) => counts.update(id, plusOne, { timeout: 10 })));
     link.isCut = false;
     await cluster.advance(100);
     await delayUpdate(counts, 7, 500);
