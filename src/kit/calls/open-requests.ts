@@ -43,6 +43,10 @@ export class OpenRequests {
   hasTransacted = false;
   /** The step has got a permit, or has called the kit to change something: see `noteWork`. */
   hasWorked = false;
+  /** The function of an attempt is running, and has not awaited anything yet. */
+  isBeginning = false;
+  /** Error of the last wait for a permit with which an attempt has begun. */
+  firstWaitError: unknown = null;
   /** A second transaction with the key of the step throws. */
   refusesReusedKey = false;
   /** Error of such a transaction in the current attempt. */
@@ -55,7 +59,12 @@ export class OpenRequests {
 
   /** Calls a function whose requests are reported here. */
   run<T>(step: StepScope | null, work: () => T): T {
-    return storage.run({ requests: this, step }, work);
+    this.isBeginning = true;
+    try {
+      return storage.run({ requests: this, step }, work);
+    } finally {
+      this.isBeginning = false;
+    }
   }
 
   /** Sends a request. `request` identifies it in repetitions; null if it only reads. */
@@ -144,9 +153,24 @@ export function noteTransaction(): void {
 }
 
 /**
- * Notes that the running step does more than wait for its turn. A permit counts too, because the
- * step spends it on a request that the kit may not see.
+ * Awaits a permit for the running step. A permit counts as work, because the step spends it on a
+ * request that the kit may not see. Such a request may also precede the wait, so a refusal shows
+ * that the attempt has had no effect only if the attempt has awaited nothing before.
  */
+export async function trackPermit(wait: Promise<boolean>): Promise<boolean> {
+  const requests = storage.getStore()?.requests;
+  const isFirst = requests?.isBeginning === true;
+  try {
+    const isGranted = await wait;
+    if (isGranted) noteWork();
+    return isGranted;
+  } catch (error) {
+    if (isFirst) requests.firstWaitError = error;
+    throw error;
+  }
+}
+
+/** Notes that the running step does more than wait for a permit. */
 export function noteWork(): void {
   const requests = storage.getStore()?.requests;
   if (requests !== undefined) requests.hasWorked = true;

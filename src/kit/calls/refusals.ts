@@ -21,8 +21,3 @@ export function refuserOf(error: unknown): string | undefined {
 export function isRefusal(error: unknown): error is KvorumError {
   return KvorumError.is(error) && REFUSALS.has(error.code);
 }
-
-/** Whether a rate limit or queue of this process has refused a call, and not a breaker or node. */
-export function isWaitForTurn(error: unknown): boolean {
-  return isRefusal(error) && error.code !== 'ERR_BREAKER_OPEN' && typeof error.details['refusedBy'] === 'string';
-}

@@ -7,7 +7,7 @@ import { invalidOption, KvorumError } from '../../errors.ts';
 import { inBackground } from '../background-context.ts';
 import { checkOptions } from '../options.ts';
 import type { KitContext } from '../types.ts';
-import { currentStep, noteWork } from '../calls/open-requests.ts';
+import { currentStep, trackPermit } from '../calls/open-requests.ts';
 import { RateWindow } from './rate-window.ts';
 import type { StoredWindow } from './rate-window.ts';
 
@@ -102,19 +102,15 @@ export class RateLimit {
     const signal = given && cancelled ? AbortSignal.any([given, cancelled]) : (given ?? cancelled);
     const timeoutMs = durationMs('timeout', timeout);
     signal?.throwIfAborted();
-    await this.#wait(true, timeoutMs, signal);
-    noteWork();
+    await trackPermit(this.#wait(true, timeoutMs, signal));
   }
 
   /** Resolves with true if there is a permit now. Does not wait for the next interval. */
-  async tryAcquire(): Promise<boolean> {
+  tryAcquire(): Promise<boolean> {
     if (!this.#hasPermit() && (this.#waiting.size > 0 || this.#isPausing)) {
-      if (this.#failure !== null) throw this.#failure;
-      return false;
+      return this.#failure === null ? Promise.resolve(false) : Promise.reject(this.#failure);
     }
-    const isGranted = await this.#wait(false, Infinity, undefined);
-    if (isGranted) noteWork();
-    return isGranted;
+    return trackPermit(this.#wait(false, Infinity, undefined));
   }
 
   /** @internal */

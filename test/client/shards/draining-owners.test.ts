@@ -207,3 +207,19 @@ test('the call of a request that ran before the drain waits for the next owner',
   await time.pass(0);
   expect(await time.until(route(client, '42', () => ADMITTED))).toEqual(['next:80']);
 });
+
+test('calls that an instance keeps routing to itself do not keep its drain from ending', async () => {
+  const made = await owner(30_000);
+  const { client, send, time, rebalance, shard } = made;
+  send({ ms: Infinity, kind: 'events' });
+  await time.pass(0);
+  rebalance();
+  await time.pass(100);
+  const began = time.now();
+  send({ ms: 300 });
+  while (!shard.signal.aborted) {
+    void route(client, '42', (address) => (address === 'owner:80' ? ask(made, { ms: 500 }) : ADMITTED));
+    await time.pass(100);
+  }
+  expect(time.now() - began).toBeLessThan(5100);
+});

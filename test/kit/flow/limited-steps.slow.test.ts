@@ -19,7 +19,8 @@ interface Attempt {
 }
 
 /**
- * Starts a run whose step calls `before`, waits for a limit that is used up for two days, and pays.
+ * Starts a run whose step calls `before`, waits at once for a limit that is used up for two
+ * days, and pays.
  * `pass` lets these days pass, and returns the state of the run and the number of payments.
  */
 async function waitingStep(before: (attempt: Attempt) => unknown = () => undefined, options: StepOptions = {}) {
@@ -30,8 +31,7 @@ async function waitingStep(before: (attempt: Attempt) => unknown = () => undefin
     quota = orders.rateLimit('bank', { limit: 1, interval: '2d' });
     orders.flow('other', () => 1);
     const pay = async (step: StepContext): Promise<void> => {
-      await before({ step, orders, world, number: ++number });
-      await quota.acquire();
+      await Promise.all([before({ step, orders, world, number: ++number }), quota.acquire()]);
       payments++;
     };
     return orders.flow('checkout', (run) => run.step('pay', pay, options));
@@ -80,6 +80,30 @@ test.each<[string, (attempt: Attempt) => unknown]>([
 ])('a step that %s waits for an operator', async (_, before) => {
   const { pass } = await waitingStep(before);
   expect(await pass()).toEqual(['stuck', 0]);
+});
+
+test.each([
+  ['a cancel', 'cancelled', ['payment']],
+  ['three days', 'stuck', []],
+])('a step that has paid before its wait keeps an unknown outcome after %s', async (event, state, refunds) => {
+  const world = await LedgerWorld.create();
+  const undone: unknown[] = [];
+  let mails!: RateLimit;
+  await world.up((orders) => {
+    mails = orders.rateLimit('mails', { limit: 1, interval: event === 'a cancel' ? '1m' : '5d' });
+    const pay = async (): Promise<string> => {
+      const payment = await Promise.resolve('payment');
+      await mails.acquire();
+      return payment;
+    };
+    return orders.flow('checkout', (run) => run.step('pay', pay, { undo: ({ result }) => void undone.push(result) }));
+  }, EXACT);
+  await world.call(() => mails.acquire());
+  await world.start();
+  await world.cluster.advance('11s');
+  await (event === 'a cancel' ? world.cancel() : world.cluster.skip('3d'));
+  await world.cluster.advance('2m');
+  expect([(await world.order()).state, undone]).toEqual([state, refunds]);
 });
 
 test('a step waits for an operator if its owner has crashed, since that attempt may have paid', async () => {

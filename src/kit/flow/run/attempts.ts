@@ -20,7 +20,7 @@ import type { Trace } from '../../calls/call-context.ts';
 import { retryAfterMs } from '../../http/http-exchange.ts';
 import { ObservedAttempt } from './observed-attempt.ts';
 import { OpenRequests } from '../../calls/open-requests.ts';
-import { isRefusal, isWaitForTurn } from '../../calls/refusals.ts';
+import { isRefusal } from '../../calls/refusals.ts';
 import { inSpan } from '../../calls/spans.ts';
 import type { SpanOptions } from '../../calls/spans.ts';
 import type { StepScope, StepWrite } from '../../calls/step-scope.ts';
@@ -209,7 +209,7 @@ export async function attempt(
   /** An attempt may take effect later in a way that `requests` does not show. */
   let isUncertain = isRepetition;
   const reads = { isKeyRead: false, isSignalRead: false };
-  /** A rate limit or queue has ended an attempt of a guarded step. */
+  /** A rate limit has refused the wait with which an attempt of a guarded step has begun. */
   let hasWaited = false;
   // Such an attempt has had no effect as long as the step has done nothing but wait.
   const hasWorkedToo = (): boolean => hasWaited && (requests.hasSent || requests.hasWorked);
@@ -344,7 +344,7 @@ export async function attempt(
       }
       lastError = error;
       if (!requests.hasThrown(error)) {
-        if (guard !== undefined && isWaitForTurn(error)) hasWaited = true;
+        if (guard !== undefined && error === requests.firstWaitError && isRefusal(error)) hasWaited = true;
         else isUncertain = true;
       }
       const isRefused = (NonRetryableError.is(error) || (doubt !== undefined && isDeclined(error))) && !untilSuccess;

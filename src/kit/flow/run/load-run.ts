@@ -96,7 +96,8 @@ async function lookUp(
   const write = recorded?.row?.revision === journal.createRevision ? recorded.lastWrite : undefined;
   const isLost = write !== undefined && journal.end === null && (await isWriteLost(owner.context, journal, write));
   // A new cluster gives the same revisions again, for example to a start that the outbox repeats.
-  if (isLost && !(await hasBegunEmpty(owner))) journal.setWrite({ ...write, isLost: true });
+  // But a run that has begun is no new start: an old copy of the disks has brought it back.
+  if (isLost && !(isUnbegun(journal) && (await hasBegunEmpty(owner)))) journal.setWrite({ ...write, isLost: true });
   if (recorded !== null) await wakeChildren(owner, journal);
   else if (history !== null && !(await catchUp(owner, history, name, journal, !isOwn))) return null;
   const isNew = recorded === null && history !== null && !flow.isLoop;

@@ -215,12 +215,14 @@ export class RunMachine {
    * holds it only if it has undos to run, and the function lacks results that they may read.
    *
    * A cancelled exact run is also held until the replay has reached its steps: a deploy may have
-   * added a refund, and the function may only be slow. An operator can declare them as removed.
+   * added a refund, and the function may only be slow. An operator can declare them as removed. A
+   * function that has returned declares no further undo.
    */
   #replayFailed(facts: RunFacts): RunEffect | null {
     const { mismatch, owesResults } = facts.replay;
     if (mismatch === null || facts.hasOpenStep) return null;
-    const step = facts.failure === 'cancel' && facts.replay.isExact ? facts.unreachedStep : null;
+    const mayReachStep = !this.#hasReturned || facts.hasThrown;
+    const step = facts.failure === 'cancel' && facts.replay.isExact && mayReachStep ? facts.unreachedStep : null;
     if (step !== null) return this.#hold(unreachedReason(step, mismatch));
     return owesResults && facts.undos === 'declared' ? this.#hold(mismatch) : this.#undo(facts);
   }

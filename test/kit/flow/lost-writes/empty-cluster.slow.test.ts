@@ -11,12 +11,13 @@ const KEYS = new ServiceKeys('shop');
 /** They lie in three shards. */
 const IDS = ['w1', 'w2', 'w3'];
 
-/** Lets the runs `IDS` debit and end. A run with the input 1 waits after its debit. */
+/** Lets the runs `IDS` debit and end. The input 1 adds a wait after the debit, and 2 one before. */
 async function afterWithdrawals() {
   const warn = vi.spyOn(process, 'emitWarning').mockReturnValue();
   const debits: string[] = [];
   const world = await WalletWorld.create((shop) =>
     shop.flow(WITHDRAW, async (run, input) => {
+      if (input === 2) await run.sleep('1m', { name: 'delay' });
       await run.step('debit', ({ key }) => debits.push(run.id) && add(shop, -30, key));
       if (input === 1) await run.waitFor('payday');
     }),
@@ -130,4 +131,23 @@ test('a shard that has lost only its last ends holds their runs, whatever the li
   changeInfo(world, (info) => ({ ...info, isRestored: false }));
   await world.restore(snapshot);
   expect(await states(['w1', id])).toBe('finished held');
+});
+
+test('a run that had begun in an old copy of the disks is held for its later write', async () => {
+  const { world, withdraw, states } = await afterWithdrawals();
+  await withdraw('slow', 2);
+  const node = world.cluster.node('n1');
+  const disk = node.disk.copy({
+    schedule: (task) => void world.cluster.time.schedule(0, task),
+    now: () => world.cluster.now,
+  });
+  await world.cluster.advance('70s');
+  expect(await states(['slow'])).toBe('finished');
+  world.crash();
+  node.crash();
+  node.copyFrom({ disk });
+  await world.cluster.start();
+  await world.start();
+  await world.cluster.advance('2m');
+  expect(await states(['slow'])).toBe('held');
 });

@@ -131,3 +131,17 @@ test.each([false, true])('a run with strict: %s ends without the refund, and war
   await world.cluster.advance('15s');
   expect([await books(world), [...world.doubts]]).toEqual(['cancelled: reserved,charged', ['guessed_order']]);
 });
+
+test('an empty function retires the cancelled runs of an exact flow', async () => {
+  const world = await LedgerWorld.create();
+  await world.up(
+    checkout(world, () => undefined, false),
+    EXACT,
+  );
+  await world.start();
+  await world.down();
+  await world.up((orders) => orders.flow('checkout', () => undefined), EXACT);
+  await world.cancel();
+  await world.cluster.advance('25s');
+  expect([await books(world), [...world.doubts]]).toEqual(['cancelled: reserved,charged', ['guessed_order']]);
+});

@@ -26,10 +26,17 @@ export const kit = inArea('kit', [
   },
   {
     name: 'permit-is-no-work',
-    file: 'src/kit/rate-limit/rate-limit.ts',
+    file: 'src/kit/calls/open-requests.ts',
     about: 'A step that has got a permit may have spent it on a request.',
-    find: 'await this.#wait(true, timeoutMs, signal);\n    noteWork();',
-    replace: 'await this.#wait(true, timeoutMs, signal);',
+    find: 'if (isGranted) noteWork();',
+    replace: '',
+  },
+  {
+    name: 'late-wait-hides-a-payment',
+    file: 'src/kit/calls/open-requests.ts',
+    about: 'A step may have paid before it waits for a permit.',
+    find: 'requests?.isBeginning === true;',
+    replace: 'requests !== undefined;',
   },
   {
     name: 'restored-run-counts-as-unbegun',

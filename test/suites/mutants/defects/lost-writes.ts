@@ -175,7 +175,7 @@ export const lostWrites = inArea('kit', [
     name: 'repeated-start-is-held-in-an-empty-cluster',
     file: 'src/kit/flow/run/load-run.ts',
     about: 'An equal revision proves no loss in a cluster that began empty.',
-    find: 'isLost && !(await hasBegunEmpty(owner))',
+    find: 'isLost && !(isUnbegun(journal) && (await hasBegunEmpty(owner)))',
     replace: 'isLost',
   },
   {

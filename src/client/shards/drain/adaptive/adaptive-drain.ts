@@ -54,8 +54,8 @@ export class AdaptiveDrain implements DrainRules, OwnDrain {
   readonly #shard: DrainedShard;
   /** Requests that a drain waits for, each with the time of its admission. */
   readonly #awaited = new Map<AdmittedRequest, number>();
-  /** Awaited requests that were admitted during the drain. */
-  readonly #late = new Set<AdmittedRequest>();
+  /** Awaited requests that were admitted during the drain. True for a call of this client. */
+  readonly #late = new Map<AdmittedRequest, boolean>();
   /** Null until the drain begins. */
   #drainedAt: number | null = null;
   /** Deadline of the work that ran when the drain began. */
@@ -76,6 +76,10 @@ export class AdaptiveDrain implements DrainRules, OwnDrain {
 
   get hasLate(): boolean {
     return this.#late.size > 0;
+  }
+
+  get hasLateCaller(): boolean {
+    return [...this.#late.values()].includes(false);
   }
 
   get isAdmitting(): boolean {
@@ -146,7 +150,7 @@ export class AdaptiveDrain implements DrainRules, OwnDrain {
     const since = environment.now();
     this.#awaited.set(request, since);
     if (this.#drainedAt !== null) {
-      this.#late.add(request);
+      this.#late.set(request, this.#expected > 0);
       this.#expected = Math.max(0, this.#expected - 1);
       this.#prolong();
     }

@@ -15,8 +15,11 @@ const FRESH_MS = 400;
 
 /** A drain in this process that waits for a request. */
 export interface OwnDrain {
-  /** Whether a handler runs that was admitted during the drain. */
-  readonly hasLate: boolean;
+  /**
+   * Whether a handler runs that was admitted during the drain. The calls of this client do not
+   * count, because a stream of them would keep the drain from ending.
+   */
+  readonly hasLateCaller: boolean;
   /** Whether this is the drain of that ownership, and can still serve a request. */
   servesOwnCall(shard: number, token: number): boolean;
   /** Admits one more request, until the returned function is called. */
@@ -68,7 +71,9 @@ export class DrainingOwners {
    */
   ownDrainOf({ shard, token }: Owner): OwnDrain | undefined {
     const drains = [...this.own];
-    return drains.some(({ hasLate }) => hasLate) ? drains.find((each) => each.servesOwnCall(shard, token)) : undefined;
+    return drains.some((each) => each.hasLateCaller)
+      ? drains.find((each) => each.servesOwnCall(shard, token))
+      : undefined;
   }
 
   /** Resolves with whether a request should go to this draining owner. */
