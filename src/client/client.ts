@@ -266,6 +266,11 @@ export class Client<V = string, I = V> implements AsyncDisposable {
     return transact(this.#context, work, options);
   }
 
+  /** @internal The kit writes text, and needs to know whether this client does. */
+  codecForKit(): Codec<V, I> {
+    return this.#codec;
+  }
+
   /** @internal `transact` for the kit, which has its own prefix for the records of `once`. */
   async transactForKit<T>(work: KitWork<T>, options: TransactOptions, records: string): Promise<T> {
     return transact(this.#context, work, options, records);

@@ -8,6 +8,7 @@ import { KvorumError } from '../errors.ts';
 import { CELL_COUNTS } from './cells/cell-place.ts';
 import { clusterOf, startOwnNode } from './own-node.ts';
 import type { ServiceOptions } from './service-options.ts';
+import { textClient } from './text-client.ts';
 
 /** Clients, and the function that ends them. */
 export interface OpenClients {
@@ -117,7 +118,7 @@ function isClient(cluster: unknown): cluster is Client {
 }
 
 function borrowed(clients: readonly Client[]): OpenClients {
-  return { clients, close: () => Promise.resolve() };
+  return { clients: clients.map((client) => textClient(client)), close: () => Promise.resolve() };
 }
 
 /** Returns null unless the option has a list of endpoints for each cell, or a text with `;`. */

@@ -3,7 +3,7 @@
  * instance can start during an outage of the home cell.
  */
 import { pause } from '../../base/environment.ts';
-import { put } from '../../client/index.ts';
+import { put, text } from '../../client/index.ts';
 import type { Shard } from '../../client/index.ts';
 import type { Settings } from '../setting/settings.ts';
 import type { KitContext, ServicePart, ShardWork } from '../types.ts';
@@ -17,7 +17,8 @@ const COMPARE_MS = 1000;
 export async function readSettingCopies({ client, keys }: KitContext): Promise<Map<string, string>> {
   const prefix = keys.settingCopies;
   const copies = new Map<string, string>();
-  for await (const { key, value } of client.entries({ prefix })) copies.set(key.slice(prefix.length), value);
+  // A setting may be a JSON string, which the client of the service would unwrap (text-client.ts).
+  for await (const { key, value } of client.with(text).entries({ prefix })) copies.set(key.slice(prefix.length), value);
   return copies;
 }
 

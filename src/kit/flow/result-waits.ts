@@ -1,9 +1,9 @@
 /** Callers that wait for the results of runs. They share one watch. */
-import { bytes } from '../../client/index.ts';
 import type { Entry } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import { followPrefix } from '../follow-prefix.ts';
 import type { IsMissing, PrefixWatch } from '../follow-prefix.ts';
+import { parseRecord } from '../text-client.ts';
 import type { KitContext } from '../types.ts';
 import type { FinishedRun } from './records.ts';
 
@@ -107,7 +107,7 @@ export class ResultWaits {
   /** Delivers the results that were written before the watch started again. */
   async #readAll(): Promise<void> {
     for (const key of this.#waiting.keys()) {
-      const entry = await this.#context.client.with(bytes).get(key);
+      const entry = await this.#context.client.get(key);
       if (entry !== null) this.#deliver(key, entry);
     }
   }
@@ -138,7 +138,7 @@ export class ResultWaits {
       (await client.keys({ start, end: `${start}\0`, signal })).entries.length > 0;
     if (await exists()) return false;
     // After the run itself: one commit deletes the run and stores its result.
-    const entry = await client.with(bytes).get(key, { signal });
+    const entry = await client.get(key, { signal });
     if (entry === null) {
       // One commit of a restart deletes the result and stores the run.
       if (await exists()) return false;
@@ -151,10 +151,10 @@ export class ResultWaits {
     return false;
   }
 
-  #deliver(key: string, { value, modRevision }: Entry<Uint8Array>): void {
+  #deliver(key: string, { value, modRevision }: Entry<Uint8Array | string>): void {
     // Each caller gets a result of its own.
     for (const { resolve } of this.#waiting.get(key) ?? [])
-      resolve(JSON.parse(decoder.decode(value)) as FinishedRun, modRevision);
+      resolve(parseRecord(typeof value === 'string' ? value : decoder.decode(value)) as FinishedRun, modRevision);
   }
 }
 

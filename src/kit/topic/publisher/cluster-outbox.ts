@@ -9,6 +9,7 @@ import { getMarks, notMoved, throwIfMoved } from '../../cells/moved-mark.ts';
 import { followPrefix } from '../../follow-prefix.ts';
 import type { PrefixWatch } from '../../follow-prefix.ts';
 import { shardOf, sortable } from '../../keys.ts';
+import { parseRecord } from '../../text-client.ts';
 import type { Move, OutboxRow } from '../../tx/outbox.ts';
 import type { RelaySource } from '../../tx/relay.ts';
 import type { EventItem } from '../../tx/types.ts';
@@ -153,7 +154,7 @@ export class ClusterOutbox implements RelaySource {
   }
 
   async #read(keys: readonly string[]): Promise<OutboxRow[]> {
-    const client = this.#context.client.with(json<WaitingEvent>());
+    const { client } = this.#context;
     // Usually the keys follow each other, so that one request is enough.
     const sorted = keys.toSorted();
     const page = await client.list({ start: sorted[0]!, end: `${sorted.at(-1)}0`, limit: keys.length });
@@ -162,7 +163,7 @@ export class ClusterOutbox implements RelaySource {
     // An operator may have deleted a key.
     return entries.flatMap((entry) => {
       if (entry === null) return [];
-      const { topic, event } = entry.value;
+      const { topic, event } = parseRecord(entry.value) as WaitingEvent;
       const id = this.#nextId++;
       this.#keys.set(id, entry.key);
       return [{ id, position: 0, topic, shard: shardOf(event.key), body: JSON.stringify(event) }];

@@ -10,6 +10,7 @@ import { KvorumError } from '../../../errors.ts';
 import { keepTrying } from '../../keep-trying.ts';
 import { followPrefix } from '../../follow-prefix.ts';
 import type { KeyBatch, PrefixWatch } from '../../follow-prefix.ts';
+import { parseRecord } from '../../text-client.ts';
 import type { KitContext } from '../../types.ts';
 import type { RetryPolicy } from '../handler-options.ts';
 import { changeHistory } from './stored-versions.ts';
@@ -294,7 +295,7 @@ export class HandledEvents {
       this.#setHistory(EMPTY_HISTORY, 0);
     }
     for (const entry of batch.resync ? batch.entries : batch.events) {
-      const value = 'value' in entry ? (JSON.parse(decoder.decode(entry.value)) as unknown) : null;
+      const value = 'value' in entry ? parseRecord(decoder.decode(entry.value)) : null;
       if (entry.key === keys.handlerHistory) {
         if (!('value' in entry)) this.#setHistory(EMPTY_HISTORY, 0);
         else if (entry.modRevision > this.#historyRevision)

@@ -1,0 +1,155 @@
+/** The codec of the client that a service gets makes no difference. */
+import { gunzipSync, gzipSync } from 'node:zlib';
+import { afterEach, expect, test, vi } from 'vitest';
+import { z } from 'zod';
+
+import { Cells } from '../../src/client/cells/cells.ts';
+import { bytes, json, text, type Client, type Codec } from '../../src/client/index.ts';
+import { topic } from '../../src/kit/index.ts';
+import { simCluster, type SimCluster } from '../../src/testing/index.ts';
+import { simService } from './sim.ts';
+
+const { placed } = topic('orders', { placed: z.object({ id: z.string() }) }, { key: 'id' });
+
+const gzip: Codec<string> = {
+  contentType: 'application/gzip',
+  encode: (value) => gzipSync(value),
+  decode: (stored) => gunzipSync(stored).toString(),
+};
+/** Decodes any bytes without an error. */
+const base64: Codec<string> = {
+  contentType: 'text/plain',
+  encode: (value) => Buffer.from(value).toString('base64'),
+  decode: (stored) => Buffer.from(Buffer.from(stored).toString(), 'base64').toString(),
+};
+const VIEWS: Record<string, (client: Client) => unknown> = {
+  json: (client) => client.with(json()),
+  bytes: (client) => client.with(bytes),
+  typed: (client) => client.typed(z.object({ total: z.number() })),
+  gzip: (client) => client.with(gzip),
+  base64: (client) => client.with(base64),
+};
+
+let cluster: SimCluster;
+afterEach(() => cluster.close());
+
+async function startOrders(given: unknown) {
+  const log: string[] = [];
+  const onError = (error: unknown): void => void log.push(String(error));
+  const orders = simService(cluster, 'orders', { cluster: given as Client, onError });
+  const greeting = orders.setting('greeting', z.string(), 'hello');
+  const checkout = orders.flow('checkout', async (run, item: string) => {
+    const reserved = await run.step('reserve', () => (log.push(`reserve ${item}`), item));
+    return `${reserved} for ${String((await run.waitFor('paid'))!.data)}`;
+  });
+  orders.on(placed, ({ data }) => void log.push(`placed ${data.id}`));
+  await cluster.run(orders.start());
+  return { orders, greeting, checkout, log };
+}
+
+/** Returns a client through whose codec the kit writes, as 0.9.0 did. */
+function asInRelease(codec: Codec<string>): Client {
+  const client = cluster.client().with(codec);
+  vi.spyOn(client, 'codecForKit').mockReturnValue(text);
+  return client;
+}
+
+async function publishFrom(client: Client, id: string): Promise<void> {
+  const producer = simService(cluster, 'orders', { cluster: client });
+  await cluster.run(producer.start({ producer: true }));
+  await cluster.run(producer.publish(placed, { id }));
+  await cluster.run(producer.close());
+}
+
+test.for(Object.keys(VIEWS))(
+  'a service and a producer with a %s client store what a text client does',
+  async (name) => {
+    cluster = await simCluster({ nodes: 1 });
+    const first = await startOrders(VIEWS[name]!(cluster.client()));
+    await cluster.run(first.orders.publish(placed, { id: '1' }));
+    await publishFrom(VIEWS[name]!(cluster.client()) as Client, '2');
+    await cluster.run(first.greeting.set('welcome'));
+    await cluster.run(first.orders.transact((tx) => tx.start(first.checkout, 'a', 'book')));
+    await cluster.run(first.orders.startRun(first.checkout, 'b', 'pen'));
+    const result = first.orders.execute(first.checkout, 'a', 'book');
+    await cluster.advance('5s');
+    await cluster.run(first.orders.send(first.checkout, 'a', 'paid', 9));
+    expect(await cluster.run(result)).toBe('book for 9');
+    await cluster.run(first.orders.close());
+    expect(first.log.toSorted()).toEqual(['placed 1', 'placed 2', 'reserve book', 'reserve pen']);
+
+    const second = await startOrders(cluster.client());
+    await cluster.run(second.orders.send(second.checkout, 'b', 'paid', 2));
+    expect(await cluster.run(second.orders.execute(second.checkout, 'b', 'pen'))).toBe('pen for 2');
+    expect([second.greeting.value, second.log]).toEqual(['welcome', []]);
+  },
+);
+
+test('a service on cells with JSON clients gets its events, and starts from the copies of its settings', async () => {
+  cluster = await simCluster({ nodes: 1, cells: 2 });
+  const cells = (): Cells => {
+    const { id, all } = cluster.connectCells();
+    return new Cells(
+      id,
+      all.map((client) => client.with(json<string>())),
+    );
+  };
+  const first = await startOrders(cells());
+  const ids = ['1', '2', '3', '4', '5', '6'];
+  for (const id of ids) await cluster.run(first.orders.publish(placed, { id }));
+  await cluster.run(first.greeting.set('welcome'));
+  await cluster.advance('10s');
+  await cluster.run(first.orders.close());
+  expect(first.log.toSorted()).toEqual(ids.map((id) => `placed ${id}`));
+
+  for (const node of cluster.cells[0]!.nodes) node.crash();
+  expect((await startOrders(cells())).greeting.value).toBe('welcome');
+});
+
+test.for([
+  ['json', json<string>()],
+  ['gzip', gzip],
+] as const)('runs and events that 0.9.0 has stored through a %s client still open', async ([, codec]) => {
+  cluster = await simCluster({ nodes: 1 });
+  const earlier = simService(cluster, 'orders', { cluster: asInRelease(codec) });
+  const flow = earlier.flow('checkout', async (run, item: string) => {
+    await run.step('reserve', () => `old ${item}`);
+    await run.waitFor('paid');
+    return 'done';
+  });
+  await cluster.run(earlier.start());
+  for (const id of ['open', 'ended']) await cluster.run(earlier.startRun(flow, id, 'book'));
+  for (const id of ['ended', 'early']) await cluster.run(earlier.send(flow, id, 'paid', 3));
+  await cluster.advance('5s');
+  await cluster.run(earlier.close());
+  await publishFrom(asInRelease(codec), '1');
+  const { entries } = await cluster.run(cluster.client().with(bytes).list({ prefix: 'kit/s/orders/f/' }));
+  expect(new Set(entries.map(({ value }) => String.fromCodePoint(value[0]!)))).toEqual(
+    new Set([codec === gzip ? '\u001F' : '"']),
+  );
+
+  const { orders, checkout, log } = await startOrders(cluster.client().with(codec));
+  await cluster.run(orders.send(checkout, 'open', 'paid', 9));
+  const results = ['open', 'ended', 'early'].map((id) => orders.execute(checkout, id, 'book'));
+  expect(await cluster.run(Promise.all(results))).toEqual(['old book for 9', 'done', 'book for 3']);
+  await cluster.advance('5s');
+  expect(log.toSorted()).toEqual(['placed 1', 'reserve book']);
+});
+
+test('an instance starts beside the list of handlers that a JSON client of 0.9.0 has stored', async () => {
+  cluster = await simCluster({ nodes: 1 });
+  const list = { since: 1, topics: [['orders', ['placed']]], seen: 0 };
+  await cluster.run(cluster.client().with(json()).put('kit/s/orders/h/earlier', JSON.stringify(list)));
+  const { orders, log } = await startOrders(cluster.client());
+  await cluster.run(orders.publish(placed, { id: '1' }));
+  await cluster.advance('5s');
+  expect(log).toEqual(['placed 1']);
+});
+
+test('a service with a text client gets the events of a producer of 0.9.0 with a JSON client', async () => {
+  cluster = await simCluster({ nodes: 1 });
+  const { log } = await startOrders(cluster.client());
+  await publishFrom(asInRelease(json()), '1');
+  await cluster.advance('5s');
+  expect(log).toEqual(['placed 1']);
+});
