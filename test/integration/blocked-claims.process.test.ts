@@ -101,7 +101,7 @@ describe('PostgreSQL', needs('postgres'), () => {
     const mock = { query: async (text: string) => (texts.push(text), { rows: [{ token: 1 }] }) };
     await checkFence(mock, { name: 'checked', token: 1 });
     expect(texts).toEqual([FENCE_SQL.postgres.check]);
-    for (let round = 0; round < 2; round++) expect([await marksOf(usual), await marksOf(strict)]).toEqual([2, 0]);
+    for (let round = 0; round < 2; round++) expect([await marksOf(usual), await marksOf(strict)]).toEqual([3, 0]);
   });
 
   test('an imitation of PostgreSQL that lacks the functions of the marks can claim and check', async () => {

@@ -38,6 +38,7 @@ const LOCK = -1;
  * lock its name, -1 and its token. A statement that returns no row has refused the token.
  *
  * On PostgreSQL, both functions add a timeout and advisory locks if the database permits that.
+ * Without these, a busy or paused holder can delay the claim of its successor without a limit.
  */
 export const FENCE_SQL = {
   /** For a migration. */
@@ -64,11 +65,34 @@ export const FENCE_SQL = {
 /** These locks exclude nobody. They show a claim whose session this is (postgres-claim.ts). */
 export const MARKS = `pg_try_advisory_xact_lock_shared(~hashtextextended('kvorum ' || space, shard)) as fence,
     pg_try_advisory_xact_lock_shared(hashtextextended('kvorum ' || space, shard) # token) as holder`;
-export const MARKED_CHECK = FENCE_SQL.postgres.check.replace('\n  from', `,\n    ${MARKS}\n  from`);
-const MAY_MARK = "select 1 as one where has_function_privilege('pg_try_advisory_xact_lock_shared(bigint)', 'execute')";
 
-/** The check that the database permits, by holder or connection. `last`: of the last claim. */
-export const CHECKS = { known: new WeakMap<object, string>(), last: FENCE_SQL.postgres.check as string };
+/**
+ * Key of the advisory lock with which a claim keeps new checks out (postgres-claim.ts). The type of
+ * `row` tells the tables of different schemas apart. The key XOR the hash is negative, so no claim
+ * takes the gate for the mark of a token.
+ */
+export const gateOf = (row: string): string =>
+  `~hashtextextended('kvorum ' || space, shard) # pg_typeof(${row})::oid::bigint`;
+
+/** The server computes the columns in order, and then locks the row. Prisma cannot read `void`. */
+const checkWith = (lock: string): string =>
+  FENCE_SQL.postgres.check.replace(
+    '\n  from',
+    `,\n    ${MARKS},\n    ${lock}(${gateOf('kvorum_fence')})::text as gate\n  from`,
+  );
+
+/** The usual check, which waits behind a claim. */
+export const GATED_CHECK = checkWith('pg_advisory_xact_lock_shared');
+/** The check of a role that may not wait at the gate, or of a transaction that has the row. */
+export const MARKED_CHECK = checkWith('pg_try_advisory_xact_lock_shared');
+const PERMITTED = `select has_function_privilege('pg_advisory_xact_lock_shared(bigint)', 'execute')::int as gate
+  where has_function_privilege('pg_try_advisory_xact_lock_shared(bigint)', 'execute')`;
+
+/**
+ * The check that the database permits, by holder or connection. `last`: that of the last claim, or
+ * null if the process has found a real server without a claim, and so may ask each connection.
+ */
+export const CHECKS = { known: new WeakMap<object, string>(), last: FENCE_SQL.postgres.check as string | null };
 
 /** The token with which a holder has claimed its fence, by database. */
 export const CLAIMS = new WeakMap<TokenHolder, WeakMap<object, number>>();
@@ -84,7 +108,8 @@ export function claimInSqlite(db: SqliteDatabase, holder: TokenHolder): void {
  * Checks that no newer holder has claimed the fence, and keeps it so until the transaction ends.
  * Call it as the first statement of every transaction, on the connection of the transaction, also
  * when the transaction is repeated. On SQLite, start the transaction with `begin immediate`.
- * On PostgreSQL, `db` may be a transaction of Drizzle, Kysely, Prisma, TypeORM or Knex.
+ * On PostgreSQL, `db` may be a transaction of Drizzle, Kysely, Prisma, TypeORM or Knex, and the
+ * check waits while the claim of a newer holder does.
  *
  * Throws ERR_LOCK_LOST or ERR_SHARD_LOST if this is not the newest claim: roll back. If the
  * database has lost the claim in a failover, `details.claimed` is null or an older token.
@@ -115,33 +140,38 @@ export function noteClaim(db: object, holder: TokenHolder): void {
 async function checkInPostgres(given: object, holder: TokenHolder): Promise<void> {
   const db = connectionOf(given);
   const values = valuesOf(holder);
-  const known = CHECKS.known.get(holder) ?? CHECKS.known.get(db);
-  const check = known ?? CHECKS.last;
+  handleDisconnect(db);
+  // A mock is an object literal, or lacks the column `set_config`, whose name may be in camel case.
+  const isLiteral = db === given && Object.getPrototypeOf(db) === Object.prototype;
+  let known = CHECKS.known.get(holder) ?? CHECKS.known.get(db);
+  if (CHECKS.last === null && !isLiteral) known ??= await permittedCheck(db);
+  const check = known ?? CHECKS.last ?? FENCE_SQL.postgres.check;
   const row = await rowInPostgres(db, check, values);
   // Checked after the query: a `begin` that the caller did not await has taken effect by now.
   if (isInTransaction(db) === false) throw checkOutsideTransaction();
   if (row === undefined) throw refusal(holder, await newestInPostgres(db, holder));
-  handleDisconnect(db);
-  // A mock is an object literal, or lacks this column, whose name may be in camel case.
   const isOfServer = Object.keys(row as object).some((name) => /^set_?config$/iu.test(name));
-  const isLiteral = db === given && Object.getPrototypeOf(db) === Object.prototype;
-  if (known === undefined && check !== MARKED_CHECK && isOfServer && !isLiteral) await markIfPermitted(db, values);
+  if (known !== undefined || check !== FENCE_SQL.postgres.check || !isOfServer || isLiteral) return;
+  if ((await permittedCheck(db)) === check) return;
+  // Another process has claimed. Later checks ask first, because the plain check passes the gate.
+  if (CHECKS.last === check) CHECKS.last = null;
+  // This transaction has the row, for which a claim may wait while it holds the gate.
+  await rowInPostgres(db, MARKED_CHECK, values);
 }
 
-/**
- * Marks a transaction whose holder was claimed by another process. It asks first, because a refused
- * statement would abort the caller's transaction.
- */
-async function markIfPermitted(db: PostgresDatabase, values: unknown[]): Promise<void> {
+/** Asks the server, because a refused statement would abort the caller's transaction. */
+async function permittedCheck(db: PostgresDatabase): Promise<string> {
   const unlessUnknown = (error: Error): unknown => (isUnknownSql(error) ? undefined : Promise.reject(error));
-  const mayMark = (await rowInPostgres(db, MAY_MARK, []).catch(unlessUnknown)) !== undefined;
-  CHECKS.known.set(db, mayMark ? MARKED_CHECK : FENCE_SQL.postgres.check);
-  if (mayMark) await rowInPostgres(db, MARKED_CHECK, values);
+  const row = (await rowInPostgres(db, PERMITTED, []).catch(unlessUnknown)) as { readonly gate: unknown } | undefined;
+  let check: string = FENCE_SQL.postgres.check;
+  if (row !== undefined) check = Number(row.gate) === 1 ? GATED_CHECK : MARKED_CHECK;
+  CHECKS.known.set(db, check);
+  return check;
 }
 
 /**
- * The server may now close the connection. `pg` emits that as an error, which ends the process if
- * nobody listens. With a listener, the next statement fails instead.
+ * The server may close the connection, even while the check waits. `pg` emits that as an error,
+ * which ends the process if nobody listens. With a listener, a statement fails instead.
  */
 function handleDisconnect(db: object): void {
   const emitter = db as { listenerCount?(event: string): number; on(event: string, listener: () => void): unknown };

@@ -3,7 +3,7 @@ import { mayLock, statementsOf, takesLock } from '../../base/sql-statements.ts';
 import { warn } from '../../base/warning.ts';
 import { invalidOption, KvorumError } from '../../errors.ts';
 import type { HandleOwner } from './connection-handle.ts';
-import { checkFence, CHECKS, claimInSqlite, CLAIMS, MARKED_CHECK, valuesOf, type TokenHolder } from './fence.ts';
+import { checkFence, CHECKS, claimInSqlite, CLAIMS, FENCE_SQL, valuesOf, type TokenHolder } from './fence.ts';
 import { withDeadline } from './late-answers.ts';
 import { claimInPostgres } from './postgres-claim.ts';
 import { isInTransaction, type PostgresDatabase, type SqliteDatabase } from './sql-drivers.ts';
@@ -118,11 +118,12 @@ export class FencedWork implements HandleOwner {
    */
   inlineCheck(): string | null {
     const [holder] = this.#holders as [TokenHolder];
-    if (!this.#inlinesCheck || this.#holders.length > 1 || CHECKS.known.get(holder) !== MARKED_CHECK) return null;
+    const check = CHECKS.known.get(holder) ?? FENCE_SQL.postgres.check;
+    if (!this.#inlinesCheck || this.#holders.length > 1 || check === FENCE_SQL.postgres.check) return null;
     const values = valuesOf(holder).map((value) =>
       typeof value === 'string' ? `E'${value.replaceAll(/['\\]/gu, '$&$&')}'` : String(value),
     );
-    return MARKED_CHECK.replaceAll(/\$(\d)/gu, (_, position: string) => values[Number(position) - 1]!);
+    return check.replaceAll(/\$(\d)/gu, (_, position: string) => values[Number(position) - 1]!);
   }
 
   /** Warns once for each database of a lock that protects later reads only at the default level. */

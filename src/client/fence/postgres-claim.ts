@@ -6,13 +6,20 @@
  * tell who shares the lock of a row, so each claim and check marks its transaction with two shared
  * advisory locks. With `fence` as the hash of the row's key, they are `~fence` and `fence # token`.
  *
- * A role may lack the right to take advisory locks, and a mock may know only the statements of
- * `FENCE_SQL`. Both get those plain statements, whose claim waits without a limit.
+ * A new `for share` passes an update that waits for the row, and `lock_timeout` begins again for
+ * each transaction that shares the row. A busy holder would therefore starve the claim. So checks
+ * share a third advisory lock, the gate, and the claim takes it exclusively before the row. That is
+ * a single wait with one deadline, and new checks queue behind it.
+ *
+ * A role may lack the right to wait for advisory locks, and then only sets the marks. A role
+ * without any advisory locks, and a mock that knows only `FENCE_SQL`, get those plain statements,
+ * whose claim waits without a limit.
  */
 import { REAL_ENVIRONMENT, sleep } from '../../base/environment.ts';
 import { KvorumError } from '../../errors.ts';
 import { claimInTransaction, connectionOf, FENCE_SQL, nameOf, newestInPostgres, noteClaim } from './fence.ts';
-import { CHECKS, MARKED_CHECK, MARKS, refusal, rowInPostgres, valuesOf, type TokenHolder } from './fence.ts';
+import { CHECKS, GATED_CHECK, gateOf, MARKED_CHECK, MARKS, refusal, rowInPostgres, valuesOf } from './fence.ts';
+import type { TokenHolder } from './fence.ts';
 import { rollbackEnded, withDeadline } from './late-answers.ts';
 import { hasSqlState, isInTransaction, isQueryTimeout, isUnknownSql, type PostgresDatabase } from './sql-drivers.ts';
 
@@ -21,13 +28,16 @@ type Ask = (text: string) => Promise<unknown>;
 
 /** SQLSTATEs of PostgreSQL. */
 const SERIALIZATION_FAILURE = '40001';
+const DEADLOCK = '40P01';
 const INSUFFICIENT_PRIVILEGE = '42501';
 const LOCK_TIMEOUT = '55P03';
 const CANCELED = '57014';
 
 /** The `lock_timeout` of a claim: twice the idle timeout of the check. */
 const CLAIM_WAIT_MS = 10_000;
-/** Limits the repetitions of a claim. Each conflict means that another claim was committed. */
+/** The `lock_timeout` of a claim that has itself just ended the earlier holders. */
+const BRIEF_WAIT_MS = 100;
+/** Limits the repetitions of a claim after conflicts, and its brief attempts. */
 const CLAIM_ATTEMPTS = 10;
 /** Waits for a session that the claim cannot end, and that shows no sign of work. */
 const MAX_WAITS = 3;
@@ -36,21 +46,65 @@ const POLL_MS = 100;
 /** Time for the server to give up such a claim after its `lock_timeout`, and to answer again. */
 const GRACE_MS = 2000;
 
-export const MARKED_CLAIM = `insert into kvorum_fence (space, shard, token)
-  select space, shard, token from (values ($1::text, $2::int, $3::bigint)) as claim (space, shard, token),
-    set_config('lock_timeout', '${CLAIM_WAIT_MS}', true),
-    ${MARKS}
+const CLAIM = '(values ($1::text, $2::int, $3::bigint)) as claim (space, shard, token)';
+
+/** Whether a claim replaces the stored token. Other claims must not hold up the current holder. */
+export const IS_NEWER = `not exists (select from kvorum_fence
+      where space = claim.space and shard = claim.shard and token >= claim.token)`;
+
+/** Returns a claim that sets its timeout and its marks, and then computes `columns` in order. */
+const claimWith = (
+  columns: string,
+  waitMs: number,
+  rest = '',
+): string => `insert into kvorum_fence (space, shard, token)
+  select space, shard, token from (select claim.*,
+    set_config('lock_timeout', '${waitMs}', true),
+    ${MARKS}${columns}
+  from ${CLAIM}${rest}) as marked
   on conflict (space, shard) do update set token = excluded.token where kvorum_fence.token <= excluded.token
   returning token`;
 
-/** Locks of other sessions in this database. A table in another schema has other holders. */
+/**
+ * Returns a claim that closes the gate if the condition `isNewer` holds. The wait for the row,
+ * which a transaction may have locked without the gate, gets the rest of the time.
+ */
+export const gatedClaim = (isNewer: string, waitMs = CLAIM_WAIT_MS, filter = ''): string =>
+  claimWith(
+    `,
+    case when ${isNewer}
+      then pg_advisory_xact_lock(gate) else pg_advisory_xact_lock_shared(gate) end,
+    set_config('lock_timeout', greatest(1,
+      ${waitMs} - 1000 * date_part('epoch', clock_timestamp() - statement_timestamp()))::int::text, true)`,
+    waitMs,
+    `,
+    lateral (select ${gateOf('(select kvorum_fence from kvorum_fence limit 0)')}) as key (gate)${filter}`,
+  );
+
+/**
+ * The claims with their checks, from the most to the least demanding. The first claim does nothing
+ * at `serializable`, where its read would conflict with the claims of all other fences.
+ */
+const STATEMENTS = [
+  {
+    claim: gatedClaim(IS_NEWER, CLAIM_WAIT_MS, " where current_setting('transaction_isolation') <> 'serializable'"),
+    check: GATED_CHECK,
+  },
+  { claim: claimWith('', CLAIM_WAIT_MS), check: MARKED_CHECK },
+  FENCE_SQL.postgres,
+];
+
+/**
+ * Locks of other sessions in this database, for a subquery of `CLAIM`. A table in another schema
+ * has other holders.
+ */
 const LOCKS = `with locks as (
     select pid, locktype, relation, mode, objsubid, granted, classid::bigint << 32 | objid::bigint as key
     from pg_locks where database = (select oid from pg_database where datname = current_database()) and pid <> pg_backend_pid()
   ), users as (
     select pid, mode from locks join pg_class on pg_class.oid = relation
     where granted and reltype = pg_typeof((select fence from kvorum_fence fence limit 1))
-  ), claim as (select hashtextextended('kvorum ' || $1::text, $2::int) as fence, $3::bigint as token),
+  ), claim as (select hashtextextended('kvorum ' || space, shard) as fence, token),
   marks as (select pid, key, mode from locks where locktype = 'advisory' and objsubid = 1),
   earlier as (
     select pid from marks, claim where key = ~fence
@@ -76,23 +130,34 @@ export async function claimInPostgres(given: object, holder: TokenHolder): Promi
   if (isInTransaction(db) === true) await rollbackEnded(db);
   if (isInTransaction(db) === true) throw claimInTransaction();
   const ask: Ask = (text) => rowInPostgres(db, text, values);
-  let isMarked = true;
+  let level = 0;
+  /** Replaces the usual claim in the next attempt. */
+  let next: { readonly claim: string; readonly isBrief?: true } | undefined;
   const note = (): void => {
-    CHECKS.last = isMarked ? MARKED_CHECK : FENCE_SQL.postgres.check;
+    CHECKS.last = STATEMENTS[level]!.check;
     CHECKS.known.set(holder, CHECKS.last);
     noteClaim(db, holder);
   };
-  for (let conflicts = 0, waits = 0; ;) {
-    const waitEndsAt = performance.now() + CLAIM_WAIT_MS;
+  for (let conflicts = 0, briefs = 0, waits = 0; ;) {
+    const isMarked = level < STATEMENTS.length - 1;
+    const isUsual = next === undefined;
+    const { claim = STATEMENTS[level]!.claim, isBrief = false } = next ?? {};
+    const waitEndsAt = performance.now() + (isBrief ? BRIEF_WAIT_MS : CLAIM_WAIT_MS);
+    next = undefined;
     try {
-      if ((await ask(isMarked ? MARKED_CLAIM : FENCE_SQL.postgres.claim)) !== undefined) return note();
+      if ((await ask(claim)) !== undefined) return note();
     } catch (error) {
-      if (isMarked && (hasSqlState(error, INSUFFICIENT_PRIVILEGE) || isUnknownSql(error))) {
-        isMarked = false;
+      const isDenied = hasSqlState(error, INSUFFICIENT_PRIVILEGE);
+      // A session that the claim may not end has begun meanwhile.
+      if (isBrief && isDenied) continue;
+      if (isMarked && (isDenied || isUnknownSql(error))) {
+        level++;
         continue;
       }
-      // Another claim was committed meanwhile, and the isolation level is not `read committed`.
-      if (hasSqlState(error, SERIALIZATION_FAILURE) && ++conflicts < CLAIM_ATTEMPTS) continue;
+      // Another claim was committed meanwhile, and the isolation level is not `read committed`. Or
+      // a transaction that has the row without the gate waits for a check, and so for this claim.
+      const isConflict = hasSqlState(error, SERIALIZATION_FAILURE) || hasSqlState(error, DEADLOCK);
+      if (isConflict && ++conflicts < CLAIM_ATTEMPTS) continue;
       const isStillWaiting = isMarked && isQueryTimeout(error);
       const hasWaited = isStillWaiting || hasSqlState(error, LOCK_TIMEOUT);
       if (!hasWaited && !hasSqlState(error, CANCELED)) throw error;
@@ -100,23 +165,31 @@ export async function claimInPostgres(given: object, holder: TokenHolder): Promi
       const newest = await (isStillWaiting ? followClaim(db, holder, waitEndsAt, error) : newestInPostgres(db, holder));
       if (tokenOf(newest) === holder.token) return note();
       if (tokenOf(newest) > holder.token) throw refusal(holder, newest);
-      const { hasEnded, denial } = await endEarlierHolders(ask, nameOf(holder), hasWaited);
+      const { ending, denial } = await endEarlierHolders(ask, nameOf(holder), hasWaited);
+      const hasEnded = ending !== undefined;
       if (!hasWaited && !hasEnded) throw denial ?? error;
-      if (++waits < MAX_WAITS + Number(hasEnded)) continue;
-      if (hasWaited && (await pidsAsLogin(ask, WORKING)) !== null) {
+      // The gate is open between two statements, and a busy holder comes back at once. So the next
+      // attempt ends the sessions again just before it closes the gate, and grants no new deadline.
+      if (hasWaited && hasEnded && level === 0 && ++briefs <= CLAIM_ATTEMPTS) {
+        next = { claim: gatedClaim(`(${LOCKS} select count((${ending}))) >= 0`, BRIEF_WAIT_MS), isBrief: true };
+      }
+      if (isBrief || ++waits < MAX_WAITS + Number(hasEnded)) continue;
+      if (hasWaited && (await pidsOf(ask, asLogin(WORKING))) !== null) {
         holder.guard?.();
         // If the next wait ends a session, the claim must have an attempt left.
         waits = MAX_WAITS - 1;
         continue;
       }
       if (denial !== undefined) throw denial;
-      const pids = (await pidsAsLogin(ask, `select ${PIDS} from users ${OLD}`)) ?? 'unknown';
+      const pids = (await pidsOf(ask, asLogin(`select ${PIDS} from users ${OLD}`))) ?? 'unknown';
       throw blocked(nameOf(holder), `end the long transactions that use kvorum_fence (pid ${pids})`, error);
     }
     const newest = await newestInPostgres(db, holder);
     if (!isMarked || tokenOf(newest) > holder.token) throw refusal(holder, newest);
-    // A database refuses a claim only for a newer token, so this is a mock.
-    isMarked = false;
+    // The first claim has done nothing at `serializable`. Otherwise a database refuses a claim only
+    // for a newer token, so this is a mock.
+    if (level === 0 && isUsual) next = { claim: gatedClaim(String(tokenOf(newest) !== holder.token)) };
+    else level = STATEMENTS.length - 1;
   }
 }
 
@@ -151,42 +224,44 @@ async function followClaim(
 
 /**
  * `hasWaited`: the claim has waited for the whole limit. Otherwise a `statement_timeout` has cut it
- * short, and only old transactions are ended. `denial` names the sessions that it may not end.
+ * short, and only old transactions are ended. `ending` is the query that has ended sessions, and
+ * `denial` names the sessions that the claim may not end.
  */
 async function endEarlierHolders(
   ask: Ask,
   what: string,
   hasWaited: boolean,
-): Promise<{ readonly hasEnded: boolean; readonly denial?: KvorumError }> {
+): Promise<{ readonly ending?: string; readonly denial?: KvorumError }> {
   const sessions = `from earlier ${hasWaited ? '' : OLD}`;
   const ending = `select pids from (select ${PIDS} as pids, count(pg_terminate_backend(pid)) ${sessions}) as ended`;
   let cause: unknown;
-  for (const send of [pidsOf, pidsAsLogin]) {
+  for (const query of [ending, asLogin(ending)]) {
     try {
-      return { hasEnded: (await send(ask, ending)) !== null };
+      return (await pidsOf(ask, query)) === null ? {} : { ending: query };
     } catch (error) {
       if (!hasSqlState(error, INSUFFICIENT_PRIVILEGE)) throw error;
       cause = error;
     }
   }
-  const pids = await pidsAsLogin(ask, `select ${PIDS} ${sessions}`);
+  const pids = await pidsOf(ask, asLogin(`select ${PIDS} ${sessions}`));
   // They have ended meanwhile.
-  if (pids === null) return { hasEnded: true };
+  if (pids === null) return { ending };
   const remedy = 'End them with pg_terminate_backend(), and use one login for all holders or grant pg_signal_backend';
   const reason = `this role may not end the sessions of earlier holders (pid ${pids}). ${remedy}`;
-  return { hasEnded: false, denial: blocked(what, reason, cause) };
+  return { denial: blocked(what, reason, cause) };
 }
 
 async function pidsOf(ask: Ask, query: string): Promise<string | null> {
-  return ((await ask(`${LOCKS} select (${query}) as pids`)) as { readonly pids: string | null }).pids;
+  const row = await ask(`select (${LOCKS} select (${query})) as pids from ${CLAIM}`);
+  return (row as { readonly pids: string | null }).pids;
 }
 
 /**
  * A session belongs to its login. After `set role`, it may neither see nor end the other sessions
- * of that login, so this statement leaves the role until its own end.
+ * of that login, so the statement with this query leaves the role until its own end.
  */
-function pidsAsLogin(ask: Ask, query: string): Promise<string | null> {
-  return pidsOf(ask, `case when set_config('role', 'none', true) is not null then (${query}) end`);
+function asLogin(query: string): string {
+  return `case when set_config('role', 'none', true) is not null then (${query}) end`;
 }
 
 function blocked(what: string, reason: string, cause: unknown): KvorumError {

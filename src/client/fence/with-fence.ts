@@ -10,8 +10,8 @@ export type FenceHolder = TokenHolder | { readonly locks: readonly TokenHolder[]
 /**
  * Excludes all earlier holders from the database. Call it once after each acquisition, before the
  * first read and outside of any transaction. PostgreSQL then waits for open transactions of earlier
- * holders. If one blocks the claim for 10 s, their sessions are ended. `db` is a pool or
- * connection, or the client of an ORM.
+ * holders, and keeps their new ones out. If they block the claim for 10 s, their sessions are
+ * ended. `db` is a pool or connection, or the client of an ORM.
  *
  * Throws ERR_LOCK_LOST or ERR_SHARD_LOST if a newer holder has claimed the fence. Throws
  * ERR_TIMEOUT, with the pids of the blocking sessions, after 30 s if it cannot end them.

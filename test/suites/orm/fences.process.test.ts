@@ -124,7 +124,7 @@ describe('PostgreSQL', needs('postgres'), () => {
       await pool.query(FENCE_SQL.postgres.claim, [name, -1, 33]);
       await transaction(async (tx) => {
         await checkFence(tx, { name, token: 33 });
-        expect((await earlier.query("select from pg_locks where locktype = 'advisory'")).rowCount, orm).toBe(2);
+        expect((await earlier.query("select from pg_locks where locktype = 'advisory'")).rowCount, orm).toBe(3);
       });
       takeovers.push(() => claimFence(client, { name, token: 34 }));
     }

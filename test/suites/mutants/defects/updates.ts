@@ -255,6 +255,13 @@ export const updates = inArea('shards', [
     replace: 'count(pid)',
   },
   {
+    name: 'claim-leaves-the-gate-open',
+    file: 'src/client/fence/postgres-claim.ts',
+    about: 'A waiting claim keeps new checks of earlier holders out (ADR 0082).',
+    find: 'then pg_advisory_xact_lock(gate)',
+    replace: 'then pg_advisory_xact_lock_shared(gate)',
+  },
+  {
     name: 'fence-undoes-a-returned-commit',
     file: 'src/client/fence/statement-gate.ts',
     about: 'A commit that has returned to the function of withFence stands (ADR 0082).',
