@@ -5,7 +5,7 @@
 import pg from 'pg';
 import { afterAll, beforeAll, describe, expect, test, type TestContext } from 'vitest';
 
-import { CHECKS, MARKS } from '../../src/client/fence/fence.ts';
+import { CHECKS, marksOf } from '../../src/client/fence/fence.ts';
 import { checkFence, claimFence, FENCE_SQL, type TokenHolder } from '../../src/client/index.ts';
 import { needs } from '../support/needs.ts';
 import { PostgresServer } from './postgres.ts';
@@ -16,7 +16,7 @@ const LIMIT_MS = 10_000;
 const SLACK_MS = 8000;
 const LEVELS = ['read committed', 'repeatable read', 'serializable'];
 /** The check of 0.9.0, which knows no gate. */
-const UNGATED_CHECK = FENCE_SQL.postgres.check.replace('\n  from', `, ${MARKS} from`);
+const UNGATED_CHECK = FENCE_SQL.postgres.check.replace('\n  from', `, ${marksOf('token')} from`);
 
 describe('PostgreSQL', needs('postgres'), () => {
   let server: PostgresServer;

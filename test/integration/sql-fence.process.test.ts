@@ -12,7 +12,7 @@ import pg from 'pg';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 
 import { GATED_CHECK } from '../../src/client/fence/fence.ts';
-import { gatedClaim, IS_NEWER } from '../../src/client/fence/postgres-claim.ts';
+import { GATED_CLAIM } from '../../src/client/fence/postgres-claim.ts';
 import { checkFence, claimFence, FENCE_SQL, KvorumError, type TokenHolder } from '../../src/client/index.ts';
 import { needs } from '../support/needs.ts';
 import { PostgresServer } from './postgres.ts';
@@ -27,7 +27,7 @@ const lost = (code: 'ERR_LOCK_LOST' | 'ERR_SHARD_LOST', claimed: number | null):
 
 test('the statements in docs/reference/sql-fences.md equal those of the client', () => {
   const page = readFileSync(path.join(import.meta.dirname, '../../docs/reference/sql-fences.md'), 'utf8');
-  for (const statement of [FENCE_SQL.table, gatedClaim(IS_NEWER), GATED_CHECK]) {
+  for (const statement of [FENCE_SQL.table, GATED_CLAIM, GATED_CHECK]) {
     expect(page).toContain(`\n${statement};\n`);
   }
 });

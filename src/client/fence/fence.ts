@@ -62,24 +62,27 @@ export const FENCE_SQL = {
   },
 } as const;
 
+const HASH = "hashtextextended('kvorum ' || space, shard)";
+
 /** These locks exclude nobody. They show a claim whose session this is (postgres-claim.ts). */
-export const MARKS = `pg_try_advisory_xact_lock_shared(~hashtextextended('kvorum ' || space, shard)) as fence,
-    pg_try_advisory_xact_lock_shared(hashtextextended('kvorum ' || space, shard) # token) as holder`;
+export const marksOf = (token: string): string => `pg_try_advisory_xact_lock_shared(~${HASH}),
+    pg_try_advisory_xact_lock_shared(${HASH} # ${token})`;
 
 /**
  * Key of the advisory lock with which a claim keeps new checks out (postgres-claim.ts). The type of
  * `row` tells the tables of different schemas apart. The key XOR the hash is negative, so no claim
  * takes the gate for the mark of a token.
  */
-export const gateOf = (row: string): string =>
-  `~hashtextextended('kvorum ' || space, shard) # pg_typeof(${row})::oid::bigint`;
+export const gateOf = (row: string): string => `~${HASH} # pg_typeof(${row})::bigint`;
 
-/** The server computes the columns in order, and then locks the row. Prisma cannot read `void`. */
+/**
+ * The server makes the calls in order, and then locks the row. `num_nulls` only combines them,
+ * because one column costs less than five, and Prisma cannot read a column of type `void`.
+ */
 const checkWith = (lock: string): string =>
-  FENCE_SQL.postgres.check.replace(
-    '\n  from',
-    `,\n    ${MARKS},\n    ${lock}(${gateOf('kvorum_fence')})::text as gate\n  from`,
-  );
+  FENCE_SQL.postgres.check
+    .replace('select ', 'select num_nulls(')
+    .replace('\n  from', `,\n    ${marksOf('token')},\n    ${lock}(${gateOf('kvorum_fence')}))\n  from`);
 
 /** The usual check, which waits behind a claim. */
 export const GATED_CHECK = checkWith('pg_advisory_xact_lock_shared');

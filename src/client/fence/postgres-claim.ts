@@ -18,7 +18,7 @@
 import { REAL_ENVIRONMENT, sleep } from '../../base/environment.ts';
 import { KvorumError } from '../../errors.ts';
 import { claimInTransaction, connectionOf, FENCE_SQL, nameOf, newestInPostgres, noteClaim } from './fence.ts';
-import { CHECKS, GATED_CHECK, gateOf, MARKED_CHECK, MARKS, refusal, rowInPostgres, valuesOf } from './fence.ts';
+import { CHECKS, GATED_CHECK, gateOf, MARKED_CHECK, marksOf, refusal, rowInPostgres, valuesOf } from './fence.ts';
 import type { TokenHolder } from './fence.ts';
 import { rollbackEnded, withDeadline } from './late-answers.ts';
 import { hasSqlState, isInTransaction, isQueryTimeout, isUnknownSql, type PostgresDatabase } from './sql-drivers.ts';
@@ -48,38 +48,39 @@ const GRACE_MS = 2000;
 
 const CLAIM = '(values ($1::text, $2::int, $3::bigint)) as claim (space, shard, token)';
 
-/** Whether a claim replaces the stored token. Other claims must not hold up the current holder. */
-export const IS_NEWER = `not exists (select from kvorum_fence
-      where space = claim.space and shard = claim.shard and token >= claim.token)`;
-
-/** Returns a claim that sets its timeout and its marks, and then computes `columns` in order. */
-const claimWith = (
-  columns: string,
-  waitMs: number,
-  rest = '',
-): string => `insert into kvorum_fence (space, shard, token)
-  select space, shard, token from (select claim.*,
-    set_config('lock_timeout', '${waitMs}', true),
-    ${MARKS}${columns}
-  from ${CLAIM}${rest}) as marked
+/** Returns a claim that sets its timeout and its marks, and then makes `calls` in order. */
+function claimWith(join: string, calls: string, waitMs = CLAIM_WAIT_MS): string {
+  return `insert into kvorum_fence (space, shard, token)
+  select claim.* from ${CLAIM}${join}
+  where 0 <= num_nulls(set_config('lock_timeout', '${waitMs}', true),
+    ${marksOf('claim.token')}${calls})
   on conflict (space, shard) do update set token = excluded.token where kvorum_fence.token <= excluded.token
   returning token`;
+}
 
 /**
- * Returns a claim that closes the gate if the condition `isNewer` holds. The wait for the row,
- * which a transaction may have locked without the gate, gets the rest of the time.
+ * Returns the calls that close the gate. If the condition `isClaimed` holds, they only share it, so
+ * that the current holder goes on. The wait for the row, which a transaction may have locked
+ * without the gate, gets the rest of the time.
  */
-export const gatedClaim = (isNewer: string, waitMs = CLAIM_WAIT_MS, filter = ''): string =>
-  claimWith(
-    `,
-    case when ${isNewer}
-      then pg_advisory_xact_lock(gate) else pg_advisory_xact_lock_shared(gate) end,
+function gateCalls(isClaimed: string, row: string, waitMs = CLAIM_WAIT_MS): string {
+  return `,
+    case when ${isClaimed}
+      then pg_advisory_xact_lock_shared(${gateOf(row)})
+      else pg_advisory_xact_lock(${gateOf(row)}) end,
     set_config('lock_timeout', greatest(1,
-      ${waitMs} - 1000 * date_part('epoch', clock_timestamp() - statement_timestamp()))::int::text, true)`,
-    waitMs,
-    `,
-    lateral (select ${gateOf('(select kvorum_fence from kvorum_fence limit 0)')}) as key (gate)${filter}`,
-  );
+      ${waitMs} - 1000 * date_part('epoch', clock_timestamp() - statement_timestamp()))::int::text, true)`;
+}
+
+export const GATED_CLAIM = claimWith(
+  '\n    left join kvorum_fence stored using (space, shard)',
+  gateCalls('stored.token >= claim.token', 'stored'),
+);
+
+/** Returns a gated claim that does not read the stored token. */
+function claimAfterRead(isClaimed: string, waitMs?: number): string {
+  return claimWith('', gateCalls(isClaimed, '(select stored from kvorum_fence stored limit 0)', waitMs), waitMs);
+}
 
 /**
  * The claims with their checks, from the most to the least demanding. The first claim does nothing
@@ -87,10 +88,10 @@ export const gatedClaim = (isNewer: string, waitMs = CLAIM_WAIT_MS, filter = '')
  */
 const STATEMENTS = [
   {
-    claim: gatedClaim(IS_NEWER, CLAIM_WAIT_MS, " where current_setting('transaction_isolation') <> 'serializable'"),
+    claim: GATED_CLAIM.replace('where ', "where current_setting('transaction_isolation') <> 'serializable' and "),
     check: GATED_CHECK,
   },
-  { claim: claimWith('', CLAIM_WAIT_MS), check: MARKED_CHECK },
+  { claim: claimWith('', ''), check: MARKED_CHECK },
   FENCE_SQL.postgres,
 ];
 
@@ -171,7 +172,7 @@ export async function claimInPostgres(given: object, holder: TokenHolder): Promi
       // The gate is open between two statements, and a busy holder comes back at once. So the next
       // attempt ends the sessions again just before it closes the gate, and grants no new deadline.
       if (hasWaited && hasEnded && level === 0 && ++briefs <= CLAIM_ATTEMPTS) {
-        next = { claim: gatedClaim(`(${LOCKS} select count((${ending}))) >= 0`, BRIEF_WAIT_MS), isBrief: true };
+        next = { claim: claimAfterRead(`(${LOCKS} select count((${ending}))) < 0`, BRIEF_WAIT_MS), isBrief: true };
       }
       if (isBrief || ++waits < MAX_WAITS + Number(hasEnded)) continue;
       if (hasWaited && (await pidsOf(ask, asLogin(WORKING))) !== null) {
@@ -188,7 +189,7 @@ export async function claimInPostgres(given: object, holder: TokenHolder): Promi
     if (!isMarked || tokenOf(newest) > holder.token) throw refusal(holder, newest);
     // The first claim has done nothing at `serializable`. Otherwise a database refuses a claim only
     // for a newer token, so this is a mock.
-    if (level === 0 && isUsual) next = { claim: gatedClaim(String(tokenOf(newest) !== holder.token)) };
+    if (level === 0 && isUsual) next = { claim: claimAfterRead(String(tokenOf(newest) === holder.token)) };
     else level = STATEMENTS.length - 1;
   }
 }

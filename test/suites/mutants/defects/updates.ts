@@ -258,8 +258,8 @@ export const updates = inArea('shards', [
     name: 'claim-leaves-the-gate-open',
     file: 'src/client/fence/postgres-claim.ts',
     about: 'A waiting claim keeps new checks of earlier holders out (ADR 0082).',
-    find: 'then pg_advisory_xact_lock(gate)',
-    replace: 'then pg_advisory_xact_lock_shared(gate)',
+    find: 'else pg_advisory_xact_lock(',
+    replace: 'else pg_advisory_xact_lock_shared(',
   },
   {
     name: 'fence-undoes-a-returned-commit',
