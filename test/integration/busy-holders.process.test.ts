@@ -17,6 +17,13 @@ const SLACK_MS = 8000;
 const LEVELS = ['read committed', 'repeatable read', 'serializable'];
 /** The check of 0.9.0, which knows no gate. */
 const UNGATED_CHECK = FENCE_SQL.postgres.check.replace('\n  from', `, ${marksOf('token')} from`);
+/** Objects that stand for a connection, and are new in each transaction. */
+const WRAPPERS: Record<string, (db: pg.Client) => object> = {
+  orm: (db) => ({
+    $queryRawUnsafe: async (text: string, ...values: unknown[]) => (await db.query<object>(text, values)).rows,
+  }),
+  adapter: (db) => ({ query: (text: string, values: unknown[]) => db.query(text, values) }),
+};
 
 describe('PostgreSQL', needs('postgres'), () => {
   let server: PostgresServer;
@@ -75,17 +82,13 @@ describe('PostgreSQL', needs('postgres'), () => {
 
   const claimOn = (db: pg.Client, name: string, token = 34) => blocked(db, claimFence(db, { name, token }));
 
-  test('a process that only checks, with a new object for each transaction, waits behind a claim', async (context) => {
+  test.for(Object.entries(WRAPPERS))('a process that only checks waits too: %s', async ([name, wrap], context) => {
     const [first, second, next] = [await client(context), await client(context), await client(context)];
-    const prismaOf = (db: pg.Client): object => ({
-      $queryRawUnsafe: async (text: string, ...values: unknown[]) => (await db.query<object>(text, values)).rows,
-    });
-    const name = 'only checked';
     await admin.query(FENCE_SQL.postgres.claim, [name, -1, 33]);
     CHECKS.last = FENCE_SQL.postgres.check;
-    await hold(first, { name, token: 33 }, prismaOf(first));
+    await hold(first, { name, token: 33 }, wrap(first));
     const claim = await claimOn(next, name);
-    const check = await blocked(second, hold(second, { name, token: 33 }, prismaOf(second)));
+    const check = await blocked(second, hold(second, { name, token: 33 }, wrap(second)));
     await first.query('commit');
     expect([await claim.result, await check.result]).toEqual(['done', 'ERR_LOCK_LOST']);
   });

@@ -144,17 +144,20 @@ async function checkInPostgres(given: object, holder: TokenHolder): Promise<void
   const db = connectionOf(given);
   const values = valuesOf(holder);
   handleDisconnect(db);
-  // A mock is an object literal, or lacks the column `set_config`, whose name may be in camel case.
-  const isLiteral = db === given && Object.getPrototypeOf(db) === Object.prototype;
   let known = CHECKS.known.get(holder) ?? CHECKS.known.get(db);
-  if (CHECKS.last === null && !isLiteral) known ??= await permittedCheck(db);
+  if (CHECKS.last === null) known ??= await permittedCheck(db);
   const check = known ?? CHECKS.last ?? FENCE_SQL.postgres.check;
-  const row = await rowInPostgres(db, check, values);
+  const result = await send(db, check, values);
+  const row = rowOf(result);
   // Checked after the query: a `begin` that the caller did not await has taken effect by now.
   if (isInTransaction(db) === false) throw checkOutsideTransaction();
   if (row === undefined) throw refusal(holder, await newestInPostgres(db, holder));
-  const isOfServer = Object.keys(row as object).some((name) => /^set_?config$/iu.test(name));
-  if (known !== undefined || check !== FENCE_SQL.postgres.check || !isOfServer || isLiteral) return;
+  if (known !== undefined || check !== FENCE_SQL.postgres.check) return;
+  // A mock lacks this column, whose name may be in camel case. Or it is an object literal, and
+  // unlike an adapter gives no result of `pg`, which Sequelize passes on after the rows.
+  const hasColumn = Object.keys(row as object).some((name) => /^set_?config$/iu.test(name));
+  const isLiteral = db === given && Object.getPrototypeOf(db) === Object.prototype;
+  if (!hasColumn || (isLiteral && ![result].flat().some((part) => hasMethod(part, 'addFields')))) return;
   if ((await permittedCheck(db)) === check) return;
   // Another process has claimed. Later checks ask first, because the plain check passes the gate.
   if (CHECKS.last === check) CHECKS.last = null;
@@ -197,7 +200,14 @@ function keyOf(holder: TokenHolder): [string, number] {
 }
 
 export async function rowInPostgres(db: PostgresDatabase, text: string, values: unknown[]): Promise<unknown> {
-  const result: unknown = await ('unsafe' in db ? db.unsafe(text, values as never[]) : db.query(text, values));
+  return rowOf(await send(db, text, values));
+}
+
+function send(db: PostgresDatabase, text: string, values: unknown[]): PromiseLike<unknown> {
+  return 'unsafe' in db ? db.unsafe(text, values as never[]) : db.query(text, values);
+}
+
+function rowOf(result: unknown): unknown {
   // Sequelize resolves with `[rows, metadata]`.
   const isPair = Array.isArray(result) && result.length === 2 && Array.isArray(result[0]);
   return onlyRow(isPair ? result[0] : ((result as { readonly rows?: unknown } | null)?.rows ?? result));

@@ -116,9 +116,9 @@ describe('PostgreSQL', needs('postgres'), () => {
     const earlier = new pg.Client(server.url);
     onTestFinished(() => earlier.end());
     await earlier.connect();
-    CHECKS.last = FENCE_SQL.postgres.check;
     const takeovers: (() => Promise<void>)[] = [];
     for (const [orm, open] of Object.entries(openers)) {
+      CHECKS.last = FENCE_SQL.postgres.check;
       const name = `${orm}, checked`;
       const [client, transaction] = await open(hasty);
       await pool.query(FENCE_SQL.postgres.claim, [name, -1, 33]);
