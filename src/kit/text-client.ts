@@ -4,21 +4,43 @@
  * Up to 0.9.0, it passed that text through the codec of the client. With `json()`, the record
  * `{"run":"7"}` was stored as the JSON string `"{\"run\":\"7\"}"`. Such values are still read.
  */
-import { utf8 } from '../base/utf8.ts';
-import { json, text } from '../client/index.ts';
+import { textOf, utf8 } from '../base/utf8.ts';
+import { warn } from '../base/warning.ts';
+import { jsonEncoders } from '../client/codec.ts';
+import { bytes, json, text } from '../client/index.ts';
 import type { Client, Codec } from '../client/index.ts';
+
+/** Codecs of the user that have caused a warning. */
+const reported = new WeakSet<object>();
 
 /** Returns `client` with a codec for text. A client that has that codec stays the same object. */
 export function textClient(client: Client): Client {
   // An earlier release of the package `kvorum-client` does not tell its codec.
   const given = (client as Partial<Client>).codecForKit?.() ?? json();
   if (given === text) return client;
-  // A codec that finds a text in any bytes, for example base64, would garble the kit's own values.
+  if (given !== bytes && !jsonEncoders.has(Reflect.get(given, 'encode')) && !reported.has(given)) {
+    reported.add(given);
+    warn(
+      'a service stores its runs and events as plain JSON, without the codec of its client. If that codec encrypts, ' +
+        'encrypt inputs, results and messages yourself. To end this warning, pass client.with(text)',
+    );
+  }
+  // Some codecs find a text in any bytes, for example base64, and would garble the kit's own values.
   const isStrict = decodedText(given, utf8('{}')).then((found) => found === null);
-  return client.with({
-    ...text,
-    decode: async (stored) => ((await isStrict) ? await decodedText(given, stored) : null) ?? text.decode(stored),
-  });
+  const decode = async (stored: Uint8Array): Promise<string> => {
+    const earlier = await decodedText(given, stored);
+    if (earlier !== null && ((await isStrict) || (isJson(earlier) && !isJson(textOf(stored))))) return earlier;
+    return await text.decode(stored);
+  };
+  return client.with({ ...text, decode });
+}
+
+function isJson(value: string | null): boolean {
+  try {
+    return JSON.parse(value ?? '') !== undefined;
+  } catch {
+    return false;
+  }
 }
 
 /**

@@ -1,6 +1,6 @@
 /** The codec of the client that a service gets makes no difference. */
 import { gunzipSync, gzipSync } from 'node:zlib';
-import { afterEach, expect, test, vi } from 'vitest';
+import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { z } from 'zod';
 
 import { Cells } from '../../src/client/cells/cells.ts';
@@ -31,6 +31,12 @@ const VIEWS: Record<string, (client: Client) => unknown> = {
 };
 
 let cluster: SimCluster;
+let warnings: unknown[];
+beforeEach(() => {
+  warnings = [];
+  const warn = vi.spyOn(process, 'emitWarning').mockImplementation((message) => void warnings.push(message));
+  return () => warn.mockRestore();
+});
 afterEach(() => cluster.close());
 
 async function startOrders(given: unknown) {
@@ -82,6 +88,8 @@ test.for(Object.keys(VIEWS))(
     await cluster.run(second.orders.send(second.checkout, 'b', 'paid', 2));
     expect(await cluster.run(second.orders.execute(second.checkout, 'b', 'pen'))).toBe('pen for 2');
     expect([second.greeting.value, second.log]).toEqual(['welcome', []]);
+    // A codec of the user may encrypt.
+    expect(warnings).toHaveLength(name === 'gzip' || name === 'base64' ? 1 : 0);
   },
 );
 
@@ -109,6 +117,7 @@ test('a service on cells with JSON clients gets its events, and starts from the 
 test.for([
   ['json', json<string>()],
   ['gzip', gzip],
+  ['base64', base64],
 ] as const)('runs and events that 0.9.0 has stored through a %s client still open', async ([, codec]) => {
   cluster = await simCluster({ nodes: 1 });
   const earlier = simService(cluster, 'orders', { cluster: asInRelease(codec) });
@@ -125,7 +134,7 @@ test.for([
   await publishFrom(asInRelease(codec), '1');
   const { entries } = await cluster.run(cluster.client().with(bytes).list({ prefix: 'kit/s/orders/f/' }));
   expect(new Set(entries.map(({ value }) => String.fromCodePoint(value[0]!)))).toEqual(
-    new Set([codec === gzip ? '\u001F' : '"']),
+    new Set([codec === gzip ? '\u001F' : codec === base64 ? 'e' : '"']),
   );
 
   const { orders, checkout, log } = await startOrders(cluster.client().with(codec));
