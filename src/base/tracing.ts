@@ -58,38 +58,11 @@ export interface TraceContext {
 export const SPAN_KIND = { server: 1, client: 2, producer: 3 } as const;
 /** Value of `SpanStatusCode` for an error. */
 export const STATUS_ERROR = 2;
-/** Key of the parent span in a context. */
-const SPAN_KEY = Symbol.for('OpenTelemetry Context Key SPAN');
-
-const TRACEPARENT = /^([0-9a-f]{2})-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})(-.*)?$/u;
-const ONLY_ZEROS = /^0+$/u;
 
 /** Writes the header for requests that belong to the span. */
 export function traceparentOf(span: Span): string {
   const { traceId, spanId, traceFlags } = span.spanContext();
   return `00-${traceId}-${spanId}-${(traceFlags & 0xff).toString(16).padStart(2, '0')}`;
-}
-
-/** Returns the parent span that the header names; null if the header is invalid. */
-export function parseTraceparent(header: unknown): SpanContext | null {
-  const match = typeof header === 'string' ? TRACEPARENT.exec(header) : null;
-  if (match === null) return null;
-  const [, version, traceId = '', spanId = '', flags = '', rest] = match;
-  // Later versions may have further fields (W3C Trace Context §3.3).
-  if (version === 'ff' || (version === '00' && rest !== undefined)) return null;
-  if (ONLY_ZEROS.test(traceId) || ONLY_ZEROS.test(spanId)) return null;
-  return { traceId, spanId, traceFlags: Number.parseInt(flags, 16) };
-}
-
-/** Starts a span for a request whose parent span is in another process. */
-export function startRemoteChild(tracer: Tracer, name: string, parent: SpanContext, attributes: Attributes = {}): Span {
-  return tracer.startSpan(name, { kind: SPAN_KIND.server, attributes }, contextOf(parent));
-}
-
-/** Returns the context for a child of a span in another process, or for the root of a trace. */
-export function contextOf(parent: SpanContext | null): TraceContext {
-  if (parent === null) return new Context(new Map());
-  return new Context(new Map([[SPAN_KEY, { spanContext: () => ({ ...parent, isRemote: true }) }]]));
 }
 
 /** Ends the span of a call that has failed. */
@@ -106,24 +79,4 @@ function typeOfError(error: unknown): string {
   if (!(error instanceof Error)) return '_OTHER';
   // A subclass often inherits the name.
   return error.name === 'Error' ? error.constructor.name : error.name;
-}
-
-class Context implements TraceContext {
-  readonly #values: ReadonlyMap<symbol, unknown>;
-
-  constructor(values: ReadonlyMap<symbol, unknown>) {
-    this.#values = values;
-  }
-
-  getValue(key: symbol): unknown {
-    return this.#values.get(key);
-  }
-
-  setValue(key: symbol, value: unknown): TraceContext {
-    return new Context(new Map([...this.#values, [key, value]]));
-  }
-
-  deleteValue(key: symbol): TraceContext {
-    return new Context(new Map([...this.#values].filter(([each]) => each !== key)));
-  }
 }

@@ -18,14 +18,14 @@ export function textClient(client: Client): Client {
   // An earlier release of the package `kvorum-client` does not tell its codec.
   const given = (client as Partial<Client>).codecForKit?.() ?? json();
   if (given === text) return client;
-  if (given !== bytes && !jsonEncoders.has(Reflect.get(given, 'encode')) && !reported.has(given)) {
+  if (given !== (bytes as object) && !jsonEncoders.has(Reflect.get(given, 'encode')) && !reported.has(given)) {
     reported.add(given);
     warn(
       'a service stores its runs and events as plain JSON, without the codec of its client. If that codec encrypts, ' +
         'encrypt inputs, results and messages yourself. To end this warning, pass client.with(text)',
     );
   }
-  // Some codecs find a text in any bytes, for example base64, and would garble the kit's own values.
+  // Some codecs find a text in any bytes, for example base64, and would garble newer values.
   const isStrict = decodedText(given, utf8('{}')).then((found) => found === null);
   const decode = async (stored: Uint8Array): Promise<string> => {
     const earlier = await decodedText(given, stored);

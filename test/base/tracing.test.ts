@@ -2,7 +2,8 @@
 import { ROOT_CONTEXT, trace, type Context, type Tracer as RealTracer } from '@opentelemetry/api';
 import { expect, test } from 'vitest';
 
-import { parseTraceparent, startRemoteChild, traceparentOf, type Tracer } from '../../src/base/tracing.ts';
+import { parseTraceparent, startRemoteChild } from '../../src/base/remote-parent.ts';
+import { traceparentOf, type Tracer } from '../../src/base/tracing.ts';
 import { MemoryTracer } from '../support/memory-tracer.ts';
 
 const TRACE_ID = '4bf92f3577b34da6a3ce929d0e0e4736';

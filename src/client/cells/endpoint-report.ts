@@ -1,9 +1,7 @@
 /** Asks an endpoint which cluster and which cell it belongs to. */
 import { KvorumError } from '../../errors.ts';
-import type { Client } from '../client.ts';
-import type { ReadOptions } from '../options.ts';
 import type { EndpointReport } from './cell-checks.ts';
-import { CELL_KEY, CELLS_FEATURE_LEVEL, parseCellRecord } from './cell-record.ts';
+import { CELLS_FEATURE_LEVEL, parseCellRecord } from './cell-record.ts';
 import type { ClusterInfo } from '../transport/api.ts';
 
 /** Feature level of the first release, whose nodes do not report one. */
@@ -32,16 +30,6 @@ export async function reportOf(endpoint: string, calls: ReportCalls): Promise<En
   }
   const record = value === null ? null : parseCellRecord(value, endpoint);
   return { endpoint, clusterId: cluster.clusterId, featureLevel: levelOf(cluster), cluster, record };
-}
-
-/** Asks the node that a client calls. `name` stands for its endpoint in messages. */
-export function reportOfClient(name: string, client: Client, options: ReadOptions = {}): Promise<EndpointReport> {
-  return reportOf(name, {
-    cluster: () => client.cluster(options),
-    record: async (consistency) => (await client.get(CELL_KEY, { ...options, consistency }))?.value ?? null,
-  }).catch((error: unknown) => {
-    throw withEndpoint(name, error);
-  });
 }
 
 /** Returns an error whose message names the endpoint. */

@@ -7,13 +7,14 @@ import { REAL_ENVIRONMENT } from '../../base/environment.ts';
 import { randomId } from '../../base/random-id.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Client } from '../client.ts';
+import type { ReadOptions } from '../options.ts';
 import { checkComplete, checkDistinct, checkIsCell, checkOneSet, checkVersion, refusal } from './cell-checks.ts';
 import type { CellReport, EndpointReport } from './cell-checks.ts';
 import { checkCellCount } from './cell-list.ts';
 import { CELL_KEY } from './cell-record.ts';
 import type { CellRecord } from './cell-record.ts';
 import { Cells } from './cells.ts';
-import { reportOfClient, withEndpoint } from './endpoint-report.ts';
+import { reportOf, withEndpoint } from './endpoint-report.ts';
 
 export interface InitCellsOptions {
   /** Endpoints of each client, for messages. */
@@ -95,4 +96,14 @@ function missingRecords(
     .map((report, n) => ({ report, index: placeOf(report, planned[n]!) }))
     .toSorted((a, b) => (a.report.clusterId < b.report.clusterId ? -1 : 1))
     .map(({ report, index }) => ({ at: reports.indexOf(report), record: { set, index, count, clusters } }));
+}
+
+/** Asks the node that a client calls. `name` stands for its endpoint in messages. */
+function reportOfClient(name: string, client: Client, options: ReadOptions = {}): Promise<EndpointReport> {
+  return reportOf(name, {
+    cluster: () => client.cluster(options),
+    record: async (consistency) => (await client.get(CELL_KEY, { ...options, consistency }))?.value ?? null,
+  }).catch((error: unknown) => {
+    throw withEndpoint(name, error);
+  });
 }

@@ -16,8 +16,8 @@ import { releaseOrExpire, undoUnanswered } from '../locks/lease.ts';
 import type { Entities, EntityOptions } from '../updates/entity-types.ts';
 import { InstanceEntities } from '../updates/instance-entities.ts';
 import { AcquireGate } from './acquire-gate.ts';
-import { AdaptivePolicy } from './drain/adaptive/adaptive-policy.ts';
-import { AdmissionNotice } from './drain/admission-notice.ts';
+import { adaptiveDrains } from './drain/adaptive/adaptive-policy.ts';
+import { admissionNotice } from './drain/admission-notice.ts';
 import type { AdmittedRequest } from './drain/admissions.ts';
 import { plainDrains, type DrainPolicy } from './drain/drain-policy.ts';
 import { admittingShards, asCallOf, isCallOf, isWorkOn } from './enclosing-call.ts';
@@ -227,7 +227,7 @@ export class InstanceHandle implements ShardInstance {
     this.#turns = options.isOneAtATime === true ? new KeyTurns(environment, client.timeoutMs) : null;
     this.#drains =
       options.waitForStreamsMs === undefined
-        ? new AdaptivePolicy(environment, client.timeoutMs, this.#feed.drainingOwners)
+        ? adaptiveDrains(environment, client.timeoutMs, this.#feed.drainingOwners)
         : plainDrains(environment, options.waitForStreamsMs);
     this.#unsubscribe = this.#feed.subscribe(() => this.#follow());
     context.trackWorker(this);
@@ -335,14 +335,6 @@ export class InstanceHandle implements ShardInstance {
     const { onAcquire, onError, health } = this.#options;
     const { environment } = this.#context.caller;
     const { answer, sentAt } = await this.#ask(request, run);
-    const notice = new AdmissionNotice(this.#context, {
-      space: request.space,
-      lease: answer.lease,
-      draining: () => this.#shards.draining,
-      isLeaseAlive: () => lease.isAlive,
-    });
-    // No sender calls the draining owner of a service of the kit, which alone asks for the clock.
-    const hasSenders = request.address !== undefined && this.#options.onClock === undefined;
     const options: OwnershipOptions = {
       environment,
       onAcquire,
@@ -351,7 +343,7 @@ export class InstanceHandle implements ShardInstance {
       scope: this.#context.scope,
       drainTimeoutMs: answer.drainTimeoutMs,
       drains: this.#drains,
-      onDrain: () => (hasSenders ? notice.follow() : undefined),
+      onDrain: () => announce?.(),
       meter: this.#meter,
       gate: this.#gate,
       isLeaseAlive: () => lease.isAlive,
@@ -368,6 +360,9 @@ export class InstanceHandle implements ShardInstance {
       takeLoads: () => this.#meter.take(),
       onEnd: () => this.#leaseEnded(lease),
     });
+    // No sender calls the draining owner of a service of the kit, which alone asks for the clock.
+    const hasSenders = request.address !== undefined && this.#options.onClock === undefined;
+    const announce = hasSenders ? admissionNotice(this.#context, request.space, lease, this.#shards) : null;
     this.#lease = lease;
     this.#shardCount = answer.shards;
     if (this.signal.aborted) await lease.revoke('the instance was closed');

@@ -1,5 +1,6 @@
 /** Spans of OpenTelemetry for runs: one for the start, and one for each attempt of a step. */
-import { contextOf, endWithError, parseTraceparent, SPAN_KIND, traceparentOf } from '../../base/tracing.ts';
+import { contextOf, parseTraceparent } from '../../base/remote-parent.ts';
+import { endWithError, SPAN_KIND, traceparentOf } from '../../base/tracing.ts';
 import type { ActiveTracer, Attributes, Span } from '../../base/tracing.ts';
 import { currentContext, traceOf } from './call-context.ts';
 import type { Trace } from './call-context.ts';

@@ -5,7 +5,7 @@
  */
 import { channel } from 'node:diagnostics_channel';
 
-import { parseTraceparent } from '../../base/tracing.ts';
+import { parseTraceparent } from '../../base/remote-parent.ts';
 import { currentContext } from '../calls/call-context.ts';
 
 const created = channel('undici:request:create');

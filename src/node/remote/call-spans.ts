@@ -1,5 +1,6 @@
 /** Spans of the requests of one connection whose caller is traced. */
-import { endWithError, parseTraceparent, startRemoteChild } from '../../base/tracing.ts';
+import { parseTraceparent, startRemoteChild } from '../../base/remote-parent.ts';
+import { endWithError } from '../../base/tracing.ts';
 import type { Span, SpanContext, Tracer } from '../../base/tracing.ts';
 import { METHOD_NAMES } from './methods.ts';
 import { isId, malformed } from './protocol.ts';

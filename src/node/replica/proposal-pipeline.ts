@@ -9,14 +9,8 @@ import { checkedCommand, stampTime } from '../../machine/command.ts';
 import type { CommandResult, Effect, Operation } from '../../machine/types.ts';
 import type { GroupId, NodeId, RaftCore, SoftState } from '../../raft/types.ts';
 import type { Channel } from '../../transport/types.ts';
-import {
-  endWithError,
-  parseTraceparent,
-  startRemoteChild,
-  traceparentOf,
-  type Span,
-  type Tracer,
-} from '../../base/tracing.ts';
+import { parseTraceparent, startRemoteChild } from '../../base/remote-parent.ts';
+import { endWithError, traceparentOf, type Span, type Tracer } from '../../base/tracing.ts';
 import type { Environment } from '../platform/env.ts';
 import { BatchGate } from './batch-gate.ts';
 import { encodePropose, type Answer, type ProposeFrame, type ResultFrame } from './forwarding.ts';

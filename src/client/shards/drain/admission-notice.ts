@@ -1,6 +1,6 @@
 /**
- * AdmissionNotice tells senders, through a key on the instance's lease, which of its draining
- * shards admit requests.
+ * The admission notice tells senders, through a key on the lease of an instance, which of its
+ * draining shards admit requests.
  *
  * A sender cannot find that out by trying. A process that shuts down often has middleware that
  * responds with 503, and such a request must not be repeated, because its handler may have run.
@@ -24,67 +24,51 @@ export function noticeKey(space: string, lease: string): string {
   return `${servicePrefix(`${space}.draining`)}${lease}/admitting`;
 }
 
-export interface NoticeOptions {
-  readonly space: string;
-  readonly lease: string;
-  /** Returns the shards of the lease that are draining. */
-  draining(): readonly { readonly number: number; readonly isAdmitting: boolean }[];
-  isLeaseAlive(): boolean;
-}
-
-export class AdmissionNotice {
-  readonly #context: ClientContext;
-  readonly #options: NoticeOptions;
+/**
+ * Returns the function to call when a drain begins. It keeps the notice up to date until `shards`
+ * has no draining shard.
+ */
+export function admissionNotice(
+  { caller }: ClientContext,
+  space: string,
+  lease: { readonly id: string; readonly isAlive: boolean },
+  shards: { readonly draining: readonly { readonly number: number; readonly isAdmitting: boolean }[] },
+): () => void {
+  const key = noticeKey(space, lease.id);
   /** Value of the key. Null until it is written, and empty while a write has an unknown outcome. */
-  #stored: string | null = null;
-  #isFollowing = false;
-  #hasWarned = false;
+  let stored: string | null = null;
+  let isFollowing = false;
+  let hasWarned = false;
 
-  constructor(context: ClientContext, options: NoticeOptions) {
-    this.#context = context;
-    this.#options = options;
-  }
-
-  /** Keeps the notice up to date until no shard drains. */
-  follow(): void {
-    if (this.#isFollowing) return;
-    this.#isFollowing = true;
-    this.#context.caller.environment.after(LOOK_MS, () => void this.#look(), true);
-  }
-
-  /** Never rejects. */
-  async #look(): Promise<void> {
-    if (!this.#options.isLeaseAlive()) return;
-    const draining = this.#options.draining();
-    const value = JSON.stringify(draining.filter(({ isAdmitting }) => isAdmitting).map(({ number }) => number));
-    const isCurrent = value === this.#stored || (this.#stored === null && draining.length === 0);
-    let looksAgain = !isCurrent || draining.length > 0;
+  /** Resolves with whether the notice needs another look. Never rejects. */
+  const update = async (): Promise<boolean> => {
+    const { draining } = shards;
+    const value = JSON.stringify(draining.filter((each) => each.isAdmitting).map((each) => each.number));
+    if (value === stored || (stored === null && draining.length === 0)) return draining.length > 0;
+    const put = { key, value: utf8(value), contentType: 'application/json', lease: lease.id };
+    stored = '';
     try {
-      if (!isCurrent) await this.#write(value);
+      await caller.run('idempotent', {}, (transport, attempt) => transport.put(put, attempt));
+      stored = value;
+      return true;
     } catch (error) {
+      if (KvorumError.is(error) && isTransient(error)) return true;
+      if (!hasWarned && lease.isAlive && !KvorumError.is(error, 'ERR_LEASE_NOT_FOUND')) {
+        hasWarned = true;
+        warn(`cannot write ${key}, so senders cannot tell whether a draining shard serves: ${messageOf(error)}`);
+      }
       // After a refusal, only the next drain tries again.
-      looksAgain = KvorumError.is(error) && isTransient(error);
-      if (!looksAgain) this.#report(error);
+      return false;
     }
-    this.#isFollowing = false;
-    if (looksAgain) this.follow();
-  }
-
-  #report(error: unknown): void {
-    const { space, lease } = this.#options;
-    if (this.#hasWarned || !this.#options.isLeaseAlive() || KvorumError.is(error, 'ERR_LEASE_NOT_FOUND')) return;
-    this.#hasWarned = true;
-    warn(
-      `shard space ${JSON.stringify(space)}: cannot write ${noticeKey(space, lease)}, so other instances do not ` +
-        `know whether a draining shard admits requests: ${messageOf(error)}`,
-    );
-  }
-
-  async #write(value: string): Promise<void> {
-    const { space, lease } = this.#options;
-    const put = { key: noticeKey(space, lease), value: utf8(value), contentType: 'application/json', lease };
-    this.#stored = '';
-    await this.#context.caller.run('idempotent', {}, (transport, attempt) => transport.put(put, attempt));
-    this.#stored = value;
-  }
+  };
+  const look = async (): Promise<void> => {
+    const looksAgain = lease.isAlive && (await update());
+    isFollowing = false;
+    if (looksAgain) follow();
+  };
+  const follow = (): void => {
+    if (!isFollowing) caller.environment.after(LOOK_MS, () => void look(), true);
+    isFollowing = true;
+  };
+  return follow;
 }

@@ -74,6 +74,6 @@ export function plainDrains(environment: ClientEnvironment, waitMs: number): Dra
       };
     },
     onWatched: nothing,
-    passedStreamMs: (_method, _ageMs, drainTimeoutMs) => Math.min(waitMs, drainTimeoutMs - lastCallsMs(drainTimeoutMs)),
+    passedStreamMs: (_method, _ageMs, drainMs) => Math.min(waitMs, drainMs - lastCallsMs(drainMs)),
   };
 }

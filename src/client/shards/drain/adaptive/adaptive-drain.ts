@@ -52,6 +52,8 @@ export interface DrainHistory {
 export class AdaptiveDrain implements DrainRules, OwnDrain {
   readonly #history: DrainHistory;
   readonly #shard: DrainedShard;
+  readonly #clock: ClientEnvironment;
+  readonly #drainMs: number;
   /** Requests that a drain waits for, each with the time of its admission. */
   readonly #awaited = new Map<AdmittedRequest, number>();
   /** Awaited requests that were admitted during the drain. True for a call of this client. */
@@ -72,6 +74,8 @@ export class AdaptiveDrain implements DrainRules, OwnDrain {
   constructor(history: DrainHistory, shard: DrainedShard) {
     this.#history = history;
     this.#shard = shard;
+    this.#clock = history.environment;
+    this.#drainMs = shard.drainTimeoutMs;
   }
 
   get hasLate(): boolean {
@@ -87,7 +91,7 @@ export class AdaptiveDrain implements DrainRules, OwnDrain {
   }
 
   begin(deadline: number): void {
-    this.#drainedAt = this.#history.environment.now();
+    this.#drainedAt = this.#clock.now();
     this.#deadline = this.#lateDeadline = deadline;
     if (this.#awaited.size === 0) return;
     this.#startClusterTimer = this.#shard.postponeTimer();
@@ -138,28 +142,26 @@ export class AdaptiveDrain implements DrainRules, OwnDrain {
   }
 
   #trackCall(): () => void {
-    const { environment, callDurations } = this.#history;
-    const since = this.#shard.hasRequests() ? environment.now() : null;
+    const since = this.#shard.hasRequests() ? this.#clock.now() : null;
     return () => {
-      if (since !== null) callDurations.add('call', environment.now() - since);
+      if (since !== null) this.#history.callDurations.add('call', this.#clock.now() - since);
     };
   }
 
   #trackRequest(request: AdmittedRequest): () => void {
-    const { environment, owners } = this.#history;
-    const since = environment.now();
+    const since = this.#clock.now();
     this.#awaited.set(request, since);
     if (this.#drainedAt !== null) {
       this.#late.set(request, this.#expected > 0);
       this.#expected = Math.max(0, this.#expected - 1);
       this.#prolong();
     }
-    request.ended.addEventListener('abort', () => this.#learn(request, environment.now() - since));
+    request.ended.addEventListener('abort', () => this.#learn(request, this.#clock.now() - since));
     return () => {
       this.#awaited.delete(request);
       this.#late.delete(request);
       if (this.#awaited.size > 0) return;
-      owners.own.delete(this);
+      this.#history.owners.own.delete(this);
       this.#endPostponement();
     };
   }
@@ -167,12 +169,11 @@ export class AdaptiveDrain implements DrainRules, OwnDrain {
   /** Records a request whose response has ended, or whose caller has hung up, after `ms`. */
   #learn(request: AdmittedRequest, ms: number): void {
     const { requestDurations, streamKinds } = this.#history;
-    const { drainTimeoutMs } = this.#shard;
     const { method } = request;
     // No drain could make room for a longer request.
-    if (request.isAnswered() && ms < drainTimeoutMs) requestDurations.add(method, ms);
+    if (request.isAnswered() && ms < this.#drainMs) requestDurations.add(method, ms);
     if (!request.isStream()) return;
-    if (ms >= maxStreamAgeMs(method, drainTimeoutMs)) streamKinds.addSubscription(method);
+    if (ms >= maxStreamAgeMs(method, this.#drainMs)) streamKinds.addSubscription(method);
     // A handler may also end a subscription because of the drain, or when its caller has left.
     else if (request.isDelivered() && this.#drainedAt === null) streamKinds.addAnswer(method);
   }
@@ -194,11 +195,10 @@ export class AdaptiveDrain implements DrainRules, OwnDrain {
 
   /** Whether the drain admits a request that usually takes `ms`. */
   #admitsRequestOf(ms: number): boolean {
-    const { drainTimeoutMs } = this.#shard;
     // A later request waits for the rest of the drain, which must fit well into its timeout.
-    const admitMs = drainTimeoutMs - Math.min(drainTimeoutMs, this.#history.timeoutMs) / 2;
+    const admitMs = this.#drainMs - Math.min(this.#drainMs, this.#history.timeoutMs) / 2;
     if (!this.#mayAdmit || this.#until(admitMs) <= 0) return false;
-    if (this.#leftMs() <= Math.min(MARGIN_MS, drainTimeoutMs / 4) + ms) return false;
+    if (this.#leftMs() <= Math.min(MARGIN_MS, this.#drainMs / 4) + ms) return false;
     for (const request of this.#awaited.keys()) {
       // Otherwise a flow of slow requests would prolong each drain.
       if (this.#late.has(request)) continue;
@@ -209,10 +209,10 @@ export class AdaptiveDrain implements DrainRules, OwnDrain {
   }
 
   #awaitsStream(request: AdmittedRequest): boolean {
-    const { environment, streamKinds } = this.#history;
+    const { streamKinds } = this.#history;
     const since = this.#awaited.get(request)!;
     const { method } = request;
-    const isOld = environment.now() - since >= maxStreamAgeMs(method, this.#shard.drainTimeoutMs);
+    const isOld = this.#clock.now() - since >= maxStreamAgeMs(method, this.#drainMs);
     if (isOld) streamKinds.addSubscription(method);
     if (isOld || streamKinds.hasOnlySubscriptions(method)) return false;
     // An admitted request would have had all its time at the next owner.
@@ -222,38 +222,35 @@ export class AdaptiveDrain implements DrainRules, OwnDrain {
 
   /** Returns for how long the drain waits for a young stream, if it has that time. */
   #streamMs(method: string): number {
-    const { drainTimeoutMs } = this.#shard;
     const { timeoutMs } = this.#history;
     if (method === 'GET') {
       // The stream is usually endless, so it must not use up the time of the user's work.
       if (!this.#mayAdmit) return -Infinity;
       // Some senders wait for the next owner all that time, and must not time out.
-      return Math.min(drainTimeoutMs / 2, Math.max(timeoutMs / 2, Math.min(ANSWER_MS, WAITING_PART * timeoutMs)));
+      return Math.min(this.#drainMs / 2, Math.max(timeoutMs / 2, Math.min(ANSWER_MS, WAITING_PART * timeoutMs)));
     }
     if (this.#mayAdmit) return Infinity;
     // Nothing is admitted meanwhile, and the waiting requests must not time out.
-    return Math.min(timeoutMs / 2, this.#shard.hasUsersEnd() ? STREAM_PART * drainTimeoutMs : Infinity);
+    return Math.min(timeoutMs / 2, this.#shard.hasUsersEnd() ? STREAM_PART * this.#drainMs : Infinity);
   }
 
   /** Returns the time until the drain has lasted `ms`. */
   #until(ms: number): number {
-    return this.#deadline - safePart(this.#shard.drainTimeoutMs) + ms - leaseNow(this.#history.environment);
+    return this.#deadline - safePart(this.#drainMs) + ms - leaseNow(this.#clock);
   }
 
   /** Returns the time that the drain has left for streams and new requests. */
   #leftMs(): number {
     if (this.#shard.isGivingUp()) return -Infinity;
-    const { environment, callDurations } = this.#history;
-    const { drainTimeoutMs } = this.#shard;
     // Calls are accepted for as long as the drain waits for a stream.
-    const callsMs = lastCallsMs(drainTimeoutMs) + 2 * callDurations.longest();
-    return this.#deadline - leaseNow(environment) - Math.min(callsMs, drainTimeoutMs / 4);
+    const callsMs = lastCallsMs(this.#drainMs) + 2 * this.#history.callDurations.longest();
+    return this.#deadline - leaseNow(this.#clock) - Math.min(callsMs, this.#drainMs / 4);
   }
 
   #prolong(): void {
     if (this.#startClusterTimer === null) return;
-    const now = leaseNow(this.#history.environment);
-    this.#lateDeadline = Math.min(now, this.#deadline) + safePart(this.#shard.drainTimeoutMs);
+    const now = leaseNow(this.#clock);
+    this.#lateDeadline = Math.min(now, this.#deadline) + safePart(this.#drainMs);
   }
 
   #endPostponement(): void {
