@@ -54,7 +54,7 @@ export class Lookup {
   readonly signal: AbortSignal | undefined;
   readonly #context: ClientContext;
   readonly #deadline: number;
-  /** Token of the last draining ownership that this look-up has found. It gets no second call. */
+  /** Token of the last draining ownership that this look-up has found by its notice. */
   #calledToken: number | null = null;
 
   constructor(context: ClientContext, space: string, key: string, options: LookupOptions) {
@@ -153,10 +153,12 @@ export class Lookup {
   async #admittingOwner(): Promise<ShardOwner | null> {
     const owner = this.#drainingOwner();
     if (owner === null || owner.address === null || owner.token === this.#calledToken) return null;
-    if (!(await this.feed.drainingOwners.admits(owner))) return null;
+    const admits = await this.feed.drainingOwners.admits(owner);
+    if (admits === false) return null;
     // The drain may have ended meanwhile.
     if (this.#drainingOwner()?.token !== owner.token || this.signal?.aborted === true) return null;
-    this.#calledToken = owner.token;
+    // An owner without a notice may begin to admit requests at any time.
+    if (admits) this.#calledToken = owner.token;
     return owner;
   }
 

@@ -27,6 +27,8 @@ export function registryEvents(kv: KvStore, revision: number): RegistryEvent[] {
   for (const change of kv.changes(revision, MAX_CHANGES)) {
     const { entry, type } = change;
     if (!entry.key.startsWith(REGISTRY_PREFIX)) continue;
+    // A key with a further segment is no instance, for example the notice of a draining owner.
+    if (entry.key.slice(REGISTRY_PREFIX.length).split('/', 3).length > 2) continue;
     const [service, instance] = namesOf(entry.key);
     const detail = detailOf(instanceOf(kv.prevOf(change)), type === 'delete' ? null : instanceOf(entry));
     if (detail !== null) events.push({ subject: `${service}/${instance}`, detail: { ...detail, service, instance } });

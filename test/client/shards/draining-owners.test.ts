@@ -147,17 +147,34 @@ async function foreignOwner() {
   return { ...made, lease: first!, send };
 }
 
-test('an owner without a notice, as of 0.9.0, gets a request once', async () => {
-  expect(await (await foreignOwner()).send()).toEqual(['a:80', 'b:80']);
+test('an owner that has refused a request despite its notice does not get it again', async () => {
+  const { cluster, lease, send } = await foreignOwner();
+  cluster.keys.set(noticeKey('orders', lease), { value: utf8(`[${SHARD}]`), lease });
+  expect(await send()).toEqual(['a:80', 'b:80']);
 });
 
+test.for([false, true])(
+  'an owner of 0.9.0 is called until it serves (notices are forbidden: %s)',
+  async (isForbidden) => {
+    const { client, node, time } = await foreignOwner();
+    if (isForbidden) node.always('get', fails('ERR_FORBIDDEN'));
+    const admitsAt = time.now() + 2000;
+    const calls = await time.until(route(client, '42', () => (time.now() < admitsAt ? REFUSED : ADMITTED)));
+    expect([calls.length > 1, new Set(calls)]).toEqual([true, new Set(['a:80'])]);
+  },
+);
+
 test.for([
-  { code: 'ERR_FORBIDDEN', calls: ['a:80', 'b:80'] },
-  { code: 'ERR_UNAVAILABLE', calls: ['b:80'] },
-] as const)('if the notice cannot be read for $code, a request goes to $calls', async ({ code, calls }) => {
-  const { node, send } = await foreignOwner();
-  node.always('get', fails(code));
-  expect(await send()).toEqual(calls);
+  { hasRead: false, address: 'b:80' },
+  { hasRead: true, address: 'a:80' },
+])('in an outage, a sender follows the last notice (it has read one: $hasRead)', async ({ hasRead, address }) => {
+  const { client, cluster, node, time, lease } = await foreignOwner();
+  const send = (): Promise<string[]> => time.until(route(client, '42', () => ADMITTED));
+  cluster.keys.set(noticeKey('orders', lease), { value: utf8(`[${SHARD}]`), lease });
+  if (hasRead) await send();
+  node.always('get', fails('ERR_UNAVAILABLE'));
+  await time.pass(1000);
+  expect(await send()).toEqual([address]);
 });
 
 test('an owner whose notice has ended with its lease gets no request, even if the map is late', async () => {

@@ -1,5 +1,6 @@
 /** Events of whole clusters on virtual time, as `node.inspect.events` reports them. */
 import { afterEach, describe, expect, test } from 'vitest';
+import { noticeKey } from '../../../src/client/shards/drain/admission-notice.ts';
 import { encodeRecord } from '../../../src/client/services/instance-encoding.ts';
 import { instanceKey, SERVICES_PREFIX } from '../../../src/client/services/instance.ts';
 import type { ClusterEvent, KvorumNode } from '../../../src/index.ts';
@@ -84,6 +85,7 @@ describe('a cluster', () => {
     await put({ version: '2' });
     await put({ version: 'x'.repeat(100_000) });
     await on(node, (called) => called.put('other', 'x'));
+    await on(node, (called) => called.put(noticeKey('pay', lease), '[]', { lease }));
     await cluster.advance(4000);
     const events = await eventsOf(cluster.leader!, 'service');
     const names = { service: 'pay/eu', instance: 'a%b' };

@@ -202,14 +202,14 @@ export const updates = inArea('shards', [
     name: 'sender-ignores-the-admission-notice',
     file: 'src/client/shards/drain/adaptive/draining-owners.ts',
     about: 'A sender calls a draining owner only if that admits requests.',
-    find: ' && notice.admitting?.has(shard) !== false',
-    replace: '',
+    find: 'return notice.admitting?.has(shard);',
+    replace: 'return true;',
   },
   {
     name: 'sender-calls-a-draining-owner-again',
     file: 'src/client/shards/routing.ts',
     about: 'A request goes to one draining ownership at most once.',
-    find: '    this.#calledToken = owner.token;\n',
+    find: 'if (admits) this.#calledToken = owner.token;',
     replace: '',
   },
   {

@@ -76,15 +76,18 @@ export class DrainingOwners {
       : undefined;
   }
 
-  /** Resolves with whether a request should go to this draining owner. */
-  async admits({ shard, token, lease }: Owner & { readonly lease: string }): Promise<boolean> {
+  /**
+   * Resolves with whether a request should go to this draining owner, by its last notice. Resolves
+   * with undefined if the owner has no notice, so that only a call can find out.
+   */
+  async admits({ shard, token, lease }: Owner & { readonly lease: string }): Promise<boolean | undefined> {
     const now = this.#context.now();
     if (this.#met.get(shard)?.token !== token) this.#met.set(shard, { token, at: now });
     if (now - this.#met.get(shard)!.at < SHORT_DRAIN_MS) return false;
     const notice = this.#noticeOf(lease);
     if (now >= notice.freshUntil) notice.reading = this.#read(lease, notice);
     if (notice.freshUntil === Infinity) await within(this.#context.caller.environment, READ_MS, notice.reading);
-    return notice.freshUntil < Infinity && notice.admitting?.has(shard) !== false;
+    return notice.admitting?.has(shard);
   }
 
   #noticeOf(lease: string): Notice {
@@ -108,8 +111,8 @@ export class DrainingOwners {
       if (entry === null && notice.admitting !== null) await this.#feed.read();
       notice.admitting = entry && new Set(JSON.parse(textOf(entry.value)!) as number[]);
     } catch (error) {
-      // Requests wait during an outage. A client that may not read the key tries the owner.
-      notice.admitting = KvorumError.is(error) && isTransient(error) ? new Set() : null;
+      // An outage leaves the last notice in place. A client that may not read it tries the owner.
+      if (!KvorumError.is(error) || !isTransient(error)) notice.admitting = null;
     }
     notice.freshUntil = this.#context.now() + FRESH_MS;
   }
