@@ -16,7 +16,7 @@ import type {
 import { Barrier } from './locks/barrier.ts';
 import { checkBounds, checkedKey, copied, deletedSpan } from './bytes.ts';
 import type { RunOptions, Send } from './calls/caller.ts';
-import { encoded, schemaCodec } from './codec.ts';
+import { encoded, kindOfCodec, schemaCodec } from './codec.ts';
 import type { Codec, SchemaInput, SchemaOutput, StandardSchema } from './codec.ts';
 import type { ClientContext } from './client-context.ts';
 import { createContext, type Surroundings, type TransportOptions } from './create-context.ts';
@@ -267,8 +267,8 @@ export class Client<V = string, I = V> implements AsyncDisposable {
   }
 
   /** @internal The kit writes text, and needs to know whether this client does. */
-  codecForKit(): Codec<V, I> {
-    return this.#codec;
+  codecForKit(): { readonly codec: Codec<V, I>; readonly kind: 'text' | 'built-in' | 'custom' } {
+    return { codec: this.#codec, kind: kindOfCodec(this.#codec) };
   }
 
   /** @internal `transact` for the kit, which has its own prefix for the records of `once`. */

@@ -116,6 +116,12 @@ export function schemaCodec<S extends StandardSchema>(schema: S): Codec<SchemaOu
 /** @internal The `encode` of each codec that stores `JSON.stringify` of its values. */
 export const jsonEncoders = new WeakSet<object>([jsonOf]);
 
+/** @internal The kit may belong to another copy of this package, so it cannot compare codecs. */
+export function kindOfCodec(codec: object): 'text' | 'built-in' | 'custom' {
+  if (codec === text) return 'text';
+  return codec === bytes || jsonEncoders.has(Reflect.get(codec, 'encode') as object) ? 'built-in' : 'custom';
+}
+
 function approved<Output>(result: SchemaResult<Output>): Output {
   if (result.issues === undefined) return result.value;
   const issues = result.issues.map(({ message, path = [] }) => ({

@@ -6,8 +6,7 @@
  */
 import { textOf, utf8 } from '../base/utf8.ts';
 import { warn } from '../base/warning.ts';
-import { jsonEncoders } from '../client/codec.ts';
-import { bytes, json, text } from '../client/index.ts';
+import { json, text } from '../client/index.ts';
 import type { Client, Codec } from '../client/index.ts';
 
 /** Codecs of the user that have caused a warning. */
@@ -16,9 +15,9 @@ const reported = new WeakSet<object>();
 /** Returns `client` with a codec for text. A client that has that codec stays the same object. */
 export function textClient(client: Client): Client {
   // An earlier release of the package `kvorum-client` does not tell its codec.
-  const given = (client as Partial<Client>).codecForKit?.() ?? json();
-  if (given === text) return client;
-  if (given !== (bytes as object) && !jsonEncoders.has(Reflect.get(given, 'encode')) && !reported.has(given)) {
+  const { codec: given, kind } = (client as Partial<Client>).codecForKit?.() ?? { codec: json(), kind: 'built-in' };
+  if (kind === 'text') return client;
+  if (kind === 'custom' && !reported.has(given)) {
     reported.add(given);
     warn(
       'a service stores its runs and events as plain JSON, without the codec of its client. If that codec encrypts, ' +

@@ -56,7 +56,7 @@ async function startOrders(given: unknown) {
 /** Returns a client through whose codec the kit writes, as 0.9.0 did. */
 function asInRelease(codec: Codec<string>): Client {
   const client = cluster.client().with(codec);
-  vi.spyOn(client, 'codecForKit').mockReturnValue(text);
+  vi.spyOn(client, 'codecForKit').mockReturnValue({ codec: text, kind: 'text' });
   return client;
 }
 

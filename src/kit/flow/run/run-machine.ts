@@ -71,7 +71,7 @@ export interface RunFacts {
   /** `missing`: the code lacks an undo that is left to do. Read only if the run has failed. */
   readonly undos: 'none' | 'declared' | 'missing';
   /**
-   * A step that the run has begun, and that an incomplete replay has not reached. Only the code
+   * A step that the run has begun, and that an incomplete replay may still reach. Only the code
    * knows whether it has an undo by now. Null if there is none. Read only if the run has failed.
    */
   readonly unreachedStep: string | null;
@@ -215,14 +215,12 @@ export class RunMachine {
    * holds it only if it has undos to run, and the function lacks results that they may read.
    *
    * A cancelled exact run is also held until the replay has reached its steps: a deploy may have
-   * added a refund, and the function may only be slow. An operator can declare them as removed. A
-   * function that has returned declares no further undo.
+   * added a refund, and the function may only be slow. An operator can declare them as removed.
    */
   #replayFailed(facts: RunFacts): RunEffect | null {
     const { mismatch, owesResults } = facts.replay;
     if (mismatch === null || facts.hasOpenStep) return null;
-    const mayReachStep = !this.#hasReturned || facts.hasThrown;
-    const step = facts.failure === 'cancel' && facts.replay.isExact && mayReachStep ? facts.unreachedStep : null;
+    const step = facts.failure === 'cancel' && facts.replay.isExact ? facts.unreachedStep : null;
     if (step !== null) return this.#hold(unreachedReason(step, mismatch));
     return owesResults && facts.undos === 'declared' ? this.#hold(mismatch) : this.#undo(facts);
   }

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 
 import { continueRun } from '../../../../src/kit/flow/run/replay/decisions.ts';
-import type { StepOptions } from '../../../../src/kit/index.ts';
+import type { Run, StepOptions } from '../../../../src/kit/index.ts';
 import { ID, LedgerWorld, type Code } from '../ledger-world.ts';
 
 const EXACT = { strict: 'exact' } as const;
@@ -132,7 +132,11 @@ test.each([false, true])('a run with strict: %s ends without the refund, and war
   expect([await books(world), [...world.doubts]]).toEqual(['cancelled: reserved,charged', ['guessed_order']]);
 });
 
-test('an empty function retires the cancelled runs of an exact flow', async () => {
+test.each<[string, (run: Run) => unknown]>([
+  ['is empty', () => undefined],
+  ['has renamed its step', (run) => run.step('book', () => undefined)],
+  ['has dropped its steps', (run) => run.waitFor('packed')],
+])('a cancel ends an exact run with a warning if its function %s', async (_, changed) => {
   const world = await LedgerWorld.create();
   await world.up(
     checkout(world, () => undefined, false),
@@ -140,8 +144,30 @@ test('an empty function retires the cancelled runs of an exact flow', async () =
   );
   await world.start();
   await world.down();
-  await world.up((orders) => orders.flow('checkout', () => undefined), EXACT);
+  await world.up((orders) => orders.flow('checkout', (run) => changed(run)), EXACT);
   await world.cancel();
   await world.cluster.advance('25s');
   expect([await books(world), [...world.doubts]]).toEqual(['cancelled: reserved,charged', ['guessed_order']]);
+});
+
+test('a listener that the run has begun before its step does not end the wait for a slow promise', async () => {
+  const world = await LedgerWorld.create();
+  const code =
+    (isDeployed: boolean): Code =>
+    (orders) =>
+      orders.flow('checkout', async (run) => {
+        const packed = run.waitFor('packed');
+        const charge = async (): Promise<void> => {
+          if (isDeployed) await world.delay(25_000);
+          await run.step('charge', world.effect('charged'), isDeployed ? { undo: world.effect('refunded') } : {});
+        };
+        await Promise.all([packed, charge()]);
+      });
+  await world.up(code(false), EXACT);
+  await world.start();
+  await world.down();
+  await world.up(code(true), EXACT);
+  await world.cancel();
+  await world.cluster.advance('45s');
+  expect(await books(world)).toBe('cancelled: charged,refunded');
 });

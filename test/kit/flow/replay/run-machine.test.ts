@@ -53,13 +53,8 @@ test.each<[RunEffect['type'], string, (facts: Decision) => boolean]>([
   ['undo', 'all stored results, unless nothing is undone', (f) => !f.replay.owesResults || f.undos === 'none'],
   [
     'undo',
-    'a function that has reached all steps or has returned, if an exact run is cancelled',
-    (f) =>
-      f.replay.isComplete ||
-      f.unreachedStep === null ||
-      !f.replay.isExact ||
-      f.failure !== 'cancel' ||
-      (f.outcome !== 'none' && !f.hasThrown),
+    'a replay that has reached all steps, if an exact run is cancelled',
+    (f) => f.replay.isComplete || f.unreachedStep === null || !f.replay.isExact || f.failure !== 'cancel',
   ],
   ['undo', 'no open child', (f) => !f.hasOpenChildren],
   ['conclude', 'no open child, unless it stores a failure', (f) => !f.hasOpenChildren || f.hasThrown],
