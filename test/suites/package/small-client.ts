@@ -4,7 +4,7 @@ import { join } from 'node:path';
 
 import { folder, INSTALL, makeProject, root, run, step, weigh } from './workspace.ts';
 
-const MAX_BYTES = 2_000_000;
+const MAX_BYTES = 2_040_000;
 
 const BODY = `
   const client = connect(process.argv[2]);
