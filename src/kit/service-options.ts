@@ -104,7 +104,7 @@ export interface ServiceOptions<Db = unknown> {
    * the run in these cases:
    *
    * - KVORUM_GUESSED_ORDER: a replay does not repeat the order of the journal within 10 s. The run
-   *   is held, also if it leaves out an elapsed sleep, or is cancelled and has not reached a step.
+   *   is held, also if it leaves out an elapsed sleep, or is cancelled during a slow promise.
    * - KVORUM_OLD_KEY: a step would be repeated more than 23 hours after its start, or after a
    *   longer `retryFor`. The run waits for an operator. With true, it does so only if the step has
    *   an undo or `irreversible`, and waits for no run or message.

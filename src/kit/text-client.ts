@@ -21,7 +21,7 @@ export function textClient(client: Client): Client {
     reported.add(given);
     warn(
       'a service stores its runs and events as plain JSON, without the codec of its client. If that codec encrypts, ' +
-        'encrypt inputs, results and messages yourself. To end this warning, pass client.with(text)',
+        'encrypt inputs, results and messages yourself. A new service can get client.with(text) instead',
     );
   }
   // Some codecs find a text in any bytes, for example base64, and would garble newer values.

@@ -82,8 +82,7 @@ export const gateOf = (row: string): string => `~${HASH} # pg_typeof(${row})::bi
 const checkWith = (lock: string): string =>
   FENCE_SQL.postgres.check
     .replace('select ', 'select num_nulls(')
-    .replace('\n  from', `,\n    ${marksOf('token')},\n    ${lock}(${gateOf('fence')}))\n  from`)
-    .replace(' where', ' fence where');
+    .replace('\n  from', `,\n    ${marksOf('token')},\n    ${lock}(${gateOf('kvorum_fence')}))\n  from`);
 
 /** The usual check, which waits behind a claim. */
 export const GATED_CHECK = checkWith('pg_advisory_xact_lock_shared');

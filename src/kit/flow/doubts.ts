@@ -24,7 +24,7 @@ export const GUESSED_ORDER =
 /** Sequel of a guessed order, if a cancelled run ends before its replay has reached a step. */
 export const OMITTED_UNDO =
   'The run is cancelled, and ends without any undo that a deploy has added to this step. ' +
-  "With strict: 'exact', the run is held until the code has reached the step, or has gone on without it";
+  "With strict: 'exact', the run is held for as long as its function awaits only a promise";
 
 const CAUSES = {
   unknown_outcome: {

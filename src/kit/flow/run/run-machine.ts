@@ -71,8 +71,9 @@ export interface RunFacts {
   /** `missing`: the code lacks an undo that is left to do. Read only if the run has failed. */
   readonly undos: 'none' | 'declared' | 'missing';
   /**
-   * A step that the run has begun, and that an incomplete replay may still reach. Only the code
-   * knows whether it has an undo by now. Null if there is none. Read only if the run has failed.
+   * A step that the run has begun, and that the function has not reached because it awaits a
+   * promise of its own. Only the code knows whether the step has an undo by now. Null if there is
+   * none. Read only if the run has failed.
    */
   readonly unreachedStep: string | null;
   readonly hasOpenStep: boolean;
@@ -214,8 +215,8 @@ export class RunMachine {
    * A failed run must be able to end even if the code never fits its journal again. So a mismatch
    * holds it only if it has undos to run, and the function lacks results that they may read.
    *
-   * A cancelled exact run is also held until the replay has reached its steps: a deploy may have
-   * added a refund, and the function may only be slow. An operator can declare them as removed.
+   * A cancelled exact run is also held while its function is merely slow, because a deploy may have
+   * added a refund. If the promise never settles, an operator can declare the steps as removed.
    */
   #replayFailed(facts: RunFacts): RunEffect | null {
     const { mismatch, owesResults } = facts.replay;
@@ -269,6 +270,6 @@ function unreachedReason(step: string, mismatch: string): string {
   const name = decodeURIComponent(step);
   return (
     `${mismatch}. The run is cancelled, and ends when the code has reached the step ${name}, which may have an undo. ` +
-    `If the code no longer has that step, use kvorum kit continue --removed ${name}`
+    `To end it without that undo, use kvorum kit continue --removed ${name}`
   );
 }

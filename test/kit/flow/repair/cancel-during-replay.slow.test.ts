@@ -76,12 +76,9 @@ test.each(['close', 'crash'])('the next owner refunds after a %s during the prom
   expect(await books(world)).toBe(REFUNDED);
 });
 
-test.each([
-  ['never settles', never],
-  ['rejects', () => Promise.reject(new Error('the cache is down'))],
-])('a later replay refunds if the first promise %s', async (_, first) => {
+test('a later replay refunds if the first promise never settles', async () => {
   let calls = 0;
-  const world = await cancelBehind(() => ++calls === 1 && first());
+  const world = await cancelBehind(() => ++calls === 1 && never());
   expect(await books(world)).toBe(HELD);
   await world.cluster.skip('1h');
   await world.cluster.advance('15s');
@@ -135,6 +132,8 @@ test.each([false, true])('a run with strict: %s ends without the refund, and war
 test.each<[string, (run: Run) => unknown]>([
   ['is empty', () => undefined],
   ['has renamed its step', (run) => run.step('book', () => undefined)],
+  ['throws', () => Promise.reject(new Error('a bad release'))],
+  ['has dropped its first step', (run) => run.step('charge', () => undefined)],
   ['has dropped its steps', (run) => run.waitFor('packed')],
 ])('a cancel ends an exact run with a warning if its function %s', async (_, changed) => {
   const world = await LedgerWorld.create();
@@ -148,26 +147,4 @@ test.each<[string, (run: Run) => unknown]>([
   await world.cancel();
   await world.cluster.advance('25s');
   expect([await books(world), [...world.doubts]]).toEqual(['cancelled: reserved,charged', ['guessed_order']]);
-});
-
-test('a listener that the run has begun before its step does not end the wait for a slow promise', async () => {
-  const world = await LedgerWorld.create();
-  const code =
-    (isDeployed: boolean): Code =>
-    (orders) =>
-      orders.flow('checkout', async (run) => {
-        const packed = run.waitFor('packed');
-        const charge = async (): Promise<void> => {
-          if (isDeployed) await world.delay(25_000);
-          await run.step('charge', world.effect('charged'), isDeployed ? { undo: world.effect('refunded') } : {});
-        };
-        await Promise.all([packed, charge()]);
-      });
-  await world.up(code(false), EXACT);
-  await world.start();
-  await world.down();
-  await world.up(code(true), EXACT);
-  await world.cancel();
-  await world.cluster.advance('45s');
-  expect(await books(world)).toBe('cancelled: charged,refunded');
 });
