@@ -56,6 +56,12 @@ test.each<[string, StepOptions]>([
   expect([await pass(), [...world.doubts]]).toEqual([['finished', 1], []]);
 });
 
+test('a step with an undo does not fail when its wait has outlasted retryFor', async () => {
+  const { world } = await waitingStep(undefined, { undo: () => undefined, retryFor: '30s' });
+  await world.cluster.advance('2m');
+  expect((await world.order()).state).toBe('stuck');
+});
+
 test('a cancel after a day of waiting neither pays nor needs an operator', async () => {
   const { world, pass } = await waitingStep(undefined, { undo: () => undefined });
   await pass(1);

@@ -344,7 +344,9 @@ export async function attempt(
       }
       lastError = error;
       if (!requests.hasThrown(error)) {
-        if (guard !== undefined && error === requests.firstWaitError && isRefusal(error)) hasWaited = true;
+        // At the end of `retryFor`, a certain step would fail, but an uncertain one is repeated.
+        const mayWait = guard !== undefined && retryForMs === Infinity;
+        if (mayWait && error === requests.firstWaitError && isRefusal(error)) hasWaited = true;
         else isUncertain = true;
       }
       const isRefused = (NonRetryableError.is(error) || (doubt !== undefined && isDeclined(error))) && !untilSuccess;

@@ -134,6 +134,10 @@ test.each<[string, (run: Run) => unknown]>([
   ['has renamed its step', (run) => run.step('book', () => undefined)],
   ['throws', () => Promise.reject(new Error('a bad release'))],
   ['has dropped its first step', (run) => run.step('charge', () => undefined)],
+  [
+    'has a wrong option was',
+    (run) => run.step('reserve', () => 1).then(() => run.step('book', () => 1, { was: 'reserve' })),
+  ],
   ['has dropped its steps', (run) => run.waitFor('packed')],
 ])('a cancel ends an exact run with a warning if its function %s', async (_, changed) => {
   const world = await LedgerWorld.create();
