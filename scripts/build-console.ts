@@ -87,8 +87,8 @@ async function build(): Promise<void> {
   ].join('\n');
   const files = {
     [fontName]: 'font/woff2',
-    [stylesName]: 'text/css',
-    ...Object.fromEntries(scripts.map(({ fileName }) => [fileName, 'text/javascript'])),
+    [stylesName]: 'text/css; charset=utf-8',
+    ...Object.fromEntries(scripts.map(({ fileName }) => [fileName, 'text/javascript; charset=utf-8'])),
   };
   writeFileSync(list, `${JSON.stringify({ version, page, files }, null, 2)}\n`);
 }

@@ -66,6 +66,7 @@ test('its files are compressed, small, and cached for ever', async () => {
     const { status, headers, bytes } = await send(name, { headers: { 'accept-encoding': 'gzip, br' } });
     expect(status).toBe(200);
     expect(headers).toMatchObject({
+      'content-type': expect.stringMatching(/^text\/(?:css|javascript); charset=utf-8$/u),
       'content-encoding': 'gzip',
       'cache-control': 'public, max-age=31536000, immutable',
       'x-content-type-options': 'nosniff',

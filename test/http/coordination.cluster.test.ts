@@ -156,7 +156,7 @@ test('observing an election', async () => {
   const { node, listen } = await serve();
   const stream = await listen('/v1/elections/a/observe');
   expect(stream.response.headers).toMatchObject({
-    'content-type': 'text/event-stream',
+    'content-type': 'text/event-stream; charset=utf-8',
     'cache-control': 'no-store',
     'x-served-by': 'n1',
   });

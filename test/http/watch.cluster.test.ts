@@ -40,7 +40,8 @@ test('the events as a client parses them', async () => {
   const { node, listen } = await serve();
   const stream = await listen('/v1/watch?prefix=a&from=5', { 'x-request-id': 'r-1' });
   expect(stream.response.headers).toMatchObject({
-    'content-type': 'text/event-stream',
+    'content-type': 'text/event-stream; charset=utf-8',
+    'transfer-encoding': 'chunked',
     'cache-control': 'no-store',
     'x-accel-buffering': 'no',
     'x-content-type-options': 'nosniff',
@@ -50,7 +51,6 @@ test('the events as a client parses them', async () => {
     'x-served-by': 'n1',
     'x-request-id': 'r-1',
   });
-  expect(stream.response.headers['transfer-encoding']).toBeUndefined();
   const gone = { ...entry('ab', 6, ''), createRevision: 0, version: 0, contentType: null };
   node.watches[0]!.push(
     put('ab', 5, 'two\nlines\r\n'),

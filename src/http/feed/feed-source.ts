@@ -7,7 +7,7 @@ import { Buffer } from 'node:buffer';
 import { KvorumError } from '../../errors.ts';
 import type { Permission } from '../../node/api/access/permission.ts';
 import type { VisibleDetails } from '../../node/api/access/visible-details.ts';
-import type { EventSource } from '../request/event-stream.ts';
+import { encodeEvent, type EventSource } from '../request/event-stream.ts';
 import type { FeedHub, FullStats } from './feed-hub.ts';
 import type { Topic } from './topics.ts';
 
@@ -150,7 +150,7 @@ export class FeedSource implements EventSource {
 
   #frame(event: string, json: string): Buffer {
     const id = Buffer.from(JSON.stringify([this.#lastEvent, ...this.#digests, this.#lastKey])).toString('base64url');
-    return Buffer.from(`id: ${id}\nevent: ${event}\ndata: ${json}\n\n`);
+    return encodeEvent(`id: ${id}\nevent: ${event}\ndata: ${json}\n\n`);
   }
 }
 

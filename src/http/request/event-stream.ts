@@ -12,8 +12,9 @@ import { clearInterval, setImmediate, setInterval, setTimeout } from 'node:timer
 import type { Budget } from '../../base/budget.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Logger } from '../../api/kvorum-node.ts';
-import { Outflow } from '../../base/outflow.ts';
+import { Outflow, type Sink } from '../../base/outflow.ts';
 import { problemOf, reportable } from '../problem.ts';
+import { ChunkedSink, isChunked } from './chunked-sink.ts';
 
 /** Source of the events of a stream. */
 export interface EventSource {
@@ -43,6 +44,12 @@ export interface StreamRequest {
   onStreamEnd(): void;
 }
 
+/** Without the charset, some libraries read a stream as Latin-1. */
+export const EVENT_STREAM_TYPE = 'text/event-stream; charset=utf-8';
+
+/** JSON permits these characters in a string, but Python's libraries end a line at them. */
+const UNICODE_LINE_ENDS = /[\u0085\u2028\u2029]/gu;
+
 const HEARTBEAT = Buffer.from(': alive\n\n');
 
 /** Number of groups of streams. Their heartbeats are spread over the interval to avoid a stall. */
@@ -57,9 +64,17 @@ const MAX_EVENTS_A_TURN = 64;
 /** Time for the client to read the error event before its connection is closed, ms. */
 const LINGER_MS = 1000;
 
+/** Returns the bytes of an event whose data is JSON, or of a piece of it. */
+export function encodeEvent(text: string): Buffer {
+  const bytes = Buffer.from(text);
+  if (bytes.length === text.length) return bytes;
+  const escaped = text.replaceAll(UNICODE_LINE_ENDS, (end) => `\\u${end.charCodeAt(0).toString(16).padStart(4, '0')}`);
+  return escaped.length === text.length ? bytes : Buffer.from(escaped);
+}
+
 /** Returns the last event of a stream that fails with this problem document. */
 export function errorEvent(problemJson: string): Buffer {
-  return Buffer.from(`event: error\ndata: ${problemJson}\n\n`);
+  return encodeEvent(`event: error\ndata: ${problemJson}\n\n`);
 }
 
 /** All event streams of a server. */
@@ -132,6 +147,7 @@ export class EventStreams {
 export class EventStream {
   readonly #streams: EventStreams;
   readonly #response: ServerResponse;
+  readonly #sink: Sink;
   readonly #outflow: Outflow;
   readonly #source: EventSource;
   readonly #request: StreamRequest;
@@ -148,7 +164,8 @@ export class EventStream {
     this.#response = response;
     this.#source = source;
     this.#request = request;
-    this.#outflow = new Outflow(streams.limits.budget, response, () => this.#drained());
+    this.#sink = isChunked(response) ? new ChunkedSink(response) : response;
+    this.#outflow = new Outflow(streams.limits.budget, this.#sink, () => this.#drained());
     response.req.socket.setMaxListeners(0).once('close', () => this.#outflow.close());
     response.on('close', () => this.#close());
     // The response of a pipelined request does not learn that its socket has closed.
@@ -161,14 +178,14 @@ export class EventStream {
   pump(): void {
     this.#queued = false;
     if (this.#ended || this.#full) return;
-    this.#response.cork();
+    this.#sink.cork();
     let failure: { readonly thrown: unknown } | null = null;
     try {
       this.#send();
     } catch (thrown) {
       failure = { thrown };
     }
-    this.#response.uncork();
+    this.#sink.uncork();
     if (failure !== null) this.fail(failure.thrown);
   }
 
@@ -211,11 +228,12 @@ export class EventStream {
     }
     this.#close();
     const response = this.#response;
-    // A client drops an incomplete event, and learns of a lasting error when it continues.
-    if (this.#source.isMidEvent === true) response.end();
-    else response.end(errorEvent(problemOf(error, requestId).json));
-    // Frees the connection of a client that neither reads nor closes.
     const { socket } = response;
+    // Half an event must not look like an orderly end, so it gets no last chunk. The client learns
+    // of a lasting error when it continues.
+    if (this.#source.isMidEvent === true && socket !== null) socket.end();
+    else response.end(this.#source.isMidEvent === true ? undefined : errorEvent(problemOf(error, requestId).json));
+    // Frees the connection of a client that neither reads nor closes.
     if (socket !== null) setTimeout(() => socket.destroy(), LINGER_MS).unref();
   }
 

@@ -18,7 +18,8 @@ import { DEFAULT_TIMEOUT_MS } from '../../api/limits.ts';
 import type { BodyParser } from './body.ts';
 import type { BodyReader } from '../connection.ts';
 import { sendParts, sendPieces, type Download } from './download.ts';
-import { errorEvent, EventStream } from './event-stream.ts';
+import { isChunked } from './chunked-sink.ts';
+import { errorEvent, EVENT_STREAM_TYPE, EventStream } from './event-stream.ts';
 import type { EventSource } from './event-stream.ts';
 import { KEY_PREFIX, keyOfPath } from './key-path.ts';
 import type { KeyEncoding } from './key-path.ts';
@@ -467,7 +468,7 @@ export class RequestContext implements BodyReader, Applicant {
     const problem = problemOf(error, this.requestId);
     if (this.isBatched) return this.#finish(problem.status, Buffer.from(problem.json, 'utf8'), problem.retryAfter);
     const isEvent = PASSING_STATUSES.has(problem.status) && this.#isEventSource;
-    headers.push('Content-Type', isEvent ? 'text/event-stream' : PROBLEM_TYPE, 'X-Content-Type-Options', 'nosniff');
+    headers.push('Content-Type', isEvent ? EVENT_STREAM_TYPE : PROBLEM_TYPE, 'X-Content-Type-Options', 'nosniff');
     if (error.details['replayed'] === true) headers.push(...REPLAYED);
     if (problem.retryAfter !== null) headers.push('Retry-After', String(problem.retryAfter));
     if (this.#isReading) this.request.resume();
@@ -516,16 +517,15 @@ export class RequestContext implements BodyReader, Applicant {
 
   #startStream(source: EventSource): void {
     const { streams, node } = this.server;
-    const headers = ['Content-Type', 'text/event-stream', 'X-Accel-Buffering', 'no'];
+    const headers = ['Content-Type', EVENT_STREAM_TYPE, 'X-Accel-Buffering', 'no'];
     headers.push('X-Content-Type-Options', 'nosniff', 'Connection', 'close');
     if (this.request.method === 'HEAD') {
       this.sendNothing(200, headers);
       return;
     }
     const response = this.#response;
-    // Not chunked: a stream lasts as long as its connection, and each event is written in one
-    // piece.
-    response.removeHeader('Transfer-Encoding');
+    // Node.js would also send chunks to a client of HTTP/1.0 that has the header `TE`.
+    if (!isChunked(response)) response.removeHeader('Transfer-Encoding');
     const head = node.head();
     response.writeHead(200, this.#head(200, headers, head, head.revision));
     this.#source = null;

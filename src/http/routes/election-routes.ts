@@ -1,11 +1,10 @@
 /** Routes of elections: /v1/elections. */
-import { Buffer } from 'node:buffer';
-
 import { needingLeader } from '../../api/needs-leader.ts';
 import { ARGUMENT_FIELDS, OPTION_FIELDS } from '../../api/fields.ts';
 import { callParser } from '../openapi/body-fields.ts';
 import type { ElectionInfo } from '../../api/coordination.ts';
 import { callOptions, mutationOptions } from '../request/call.ts';
+import { encodeEvent } from '../request/event-stream.ts';
 import type { RequestContext } from '../request/request-context.ts';
 import { ACQUIRE_ERRORS, answerAcquired, checkAcquire, nameIn } from './acquire-fields.ts';
 import { ONCE_ERRORS } from '../request/idempotency.ts';
@@ -79,7 +78,7 @@ function observeElection(context: RequestContext): void {
   const options = needingLeader(callOptions(context, timeout));
   const observation = context.server.node.elections.observe(nameIn(context, PREFIX), options);
   context.settle(firstOf(observation), (self, first) =>
-    self.stream(new ObservationSource(observation, first, (info) => Buffer.from(`data: ${electionJson(info)}\n\n`))),
+    self.stream(new ObservationSource(observation, first, (info) => encodeEvent(`data: ${electionJson(info)}\n\n`))),
   );
 }
 

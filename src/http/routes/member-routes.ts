@@ -8,6 +8,7 @@ import { textOfMembers } from '../../node/membership/member-api.ts';
 import type { MemberAnswer, MemberInfo, NewMember } from '../../api/kvorum-node.ts';
 import { bodyParser } from '../request/body.ts';
 import { callOptions } from '../request/call.ts';
+import { encodeEvent } from '../request/event-stream.ts';
 import type { RequestContext } from '../request/request-context.ts';
 import { nameIn } from './acquire-fields.ts';
 import { firstOf, ObservationSource } from './observation-source.ts';
@@ -37,7 +38,7 @@ function watchMembers(context: RequestContext): void {
     // A client that reconnects, here or from another node, does not get the same list again.
     const isKnown = isFirst && id === seen;
     isFirst = false;
-    return isKnown ? AS_KNOWN : Buffer.from(`id: ${id}\ndata: ${JSON.stringify({ members })}\n\n`);
+    return isKnown ? AS_KNOWN : encodeEvent(`id: ${id}\ndata: ${JSON.stringify({ members })}\n\n`);
   };
   context.settle(firstOf(observation), (self, first) =>
     self.stream(new ObservationSource(observation, first, frameOf)),

@@ -4,7 +4,7 @@
  * number. If the list changes several times before a stream has room, the stream sends only the
  * last state.
  */
-import { Buffer } from 'node:buffer';
+import type { Buffer } from 'node:buffer';
 
 import { needingLeader } from '../../api/needs-leader.ts';
 import { MAX_PAGE } from '../../api/limits.ts';
@@ -21,7 +21,7 @@ import { runAs } from '../../node/platform/caller.ts';
 import { accessOf } from '../../api/access.ts';
 import type { Watch } from '../../api/coordination.ts';
 import type { CallOptions, KvorumNode, ListAnswer, ListOptions } from '../../api/kvorum-node.ts';
-import type { EventSource } from '../request/event-stream.ts';
+import { encodeEvent, type EventSource } from '../request/event-stream.ts';
 
 /**
  * Converts an entry for the client library. A key that is not UTF-8 becomes '', which is no
@@ -182,7 +182,7 @@ class Feed {
   }
 
   #eventOf(view: ServiceView, number: number): SharedEvent {
-    const frame = Buffer.from(`data: ${serviceJson(view)}\n\n`);
+    const frame = encodeEvent(`data: ${serviceJson(view)}\n\n`);
     return { instances: instancesJson(view.instances), frame, number };
   }
 }

@@ -1,5 +1,5 @@
 /** Routes of shard spaces: /v1/shards. */
-import { Buffer } from 'node:buffer';
+import type { Buffer } from 'node:buffer';
 
 import { needingLeader } from '../../api/needs-leader.ts';
 import { OPTION_FIELDS } from '../../api/fields.ts';
@@ -9,6 +9,7 @@ import { shardOfKey } from '../../base/key-hash.ts';
 import { MAX_SHARDS } from '../../shard/hash.ts';
 import { bodyParser, isId } from '../request/body.ts';
 import { callOptions, mutationOptions } from '../request/call.ts';
+import { encodeEvent } from '../request/event-stream.ts';
 import type { RequestContext } from '../request/request-context.ts';
 import { nameOfSegment, spaceOfSegment } from '../request/name-path.ts';
 import { ONCE_ERRORS, onceOf } from '../request/idempotency.ts';
@@ -128,7 +129,7 @@ const frames = new WeakMap<ShardUpdate, Buffer>();
 function frameOf(update: ShardUpdate): Buffer {
   let frame = frames.get(update);
   if (frame === undefined) {
-    frame = Buffer.from(`data: ${JSON.stringify(update)}\n\n`);
+    frame = encodeEvent(`data: ${JSON.stringify(update)}\n\n`);
     frames.set(update, frame);
   }
   return frame;

@@ -17,7 +17,7 @@ import type { Watch, WatchBatch, WatchEvent, WatchOptions } from '../../api/coor
 import { callOptions } from '../request/call.ts';
 import type { Open } from '../request/call.ts';
 import { entryJson } from '../request/entry-json.ts';
-import type { EventSource } from '../request/event-stream.ts';
+import { encodeEvent, type EventSource } from '../request/event-stream.ts';
 import type { RequestContext } from '../request/request-context.ts';
 import { keyOfOption } from '../request/key-path.ts';
 import { flag, integer, invalidOption, oneOf, text, TIMEOUT } from '../request/query.ts';
@@ -102,7 +102,7 @@ function frameOf(batch: WatchBatch, group: number, isFirst = true, isLast = true
     const id = isLast ? `id: ${positionOf(group, revision)}\n` : '';
     const head = isFirst ? `${id}data: {"revision":${revision},"events":[` : ',';
     const tail = isLast ? `]}\n${isFirst ? '' : id}\n` : '';
-    frame = Buffer.from(`${head}${events.map(eventJson).join(',')}${tail}`);
+    frame = encodeEvent(`${head}${events.map(eventJson).join(',')}${tail}`);
     frames.set(batch, frame);
   }
   return frame;

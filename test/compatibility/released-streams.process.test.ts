@@ -1,0 +1,70 @@
+/** The client and the console of the last release read this node's streams, also through nginx. */
+import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
+
+import { expect, onTestFinished, test } from 'vitest';
+
+import type * as client from '../../src/client/index.ts';
+import { startNode } from '../../src/index.ts';
+import { needs } from '../support/needs.ts';
+import { NGINX, Nginx } from '../support/processes/nginx.ts';
+import { freePorts } from '../support/processes/ports.ts';
+import { history, releasedVersion } from '../support/processes/released-version.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
+
+/** The last release whose streams had neither chunks nor a charset. */
+const RELEASE = '5805204';
+const VALUE = 'Grüße\u2028';
+
+interface Console {
+  readonly Connection: new (
+    home: string,
+    token: null,
+  ) => {
+    follow(path: string, onEvent: (event: { readonly data: string }) => void, signal: AbortSignal): Promise<void>;
+  };
+}
+
+test.for(['none', '1.0', '1.1'])(
+  'streams go on after a restart of the node (HTTP version of a proxy: %s)',
+  { ...needs('posix', NGINX, history(RELEASE)), timeout: 120_000 },
+  async (version) => {
+    const release = releasedVersion(RELEASE, 'console');
+    onTestFinished(() => release.remove());
+    const load = (path: string): Promise<unknown> => import(pathToFileURL(join(release.root, path)).href);
+    const { connect } = (await load('src/client/index.ts')) as typeof client;
+    const { Connection } = (await load('console/net/connection.ts')) as Console;
+    const options = { dataDir: testDirectory(), http: { port: (await freePorts(1))[0]! } };
+    let node = await startNode(options);
+    onTestFinished(() => node.close());
+    let url = node.url!;
+    if (version !== 'none') {
+      const nginx = await Nginx.start(testDirectory(), url);
+      onTestFinished(() => nginx.stop());
+      await nginx.restart(`proxy_http_version ${version}; proxy_pass ${url}/`);
+      ({ url } = nginx);
+    }
+    const old = connect(url);
+    onTestFinished(() => old.close());
+    const from = (await node.put('start', '')).revision + 1;
+    const [watch, leaders] = [old.watch({ prefix: 'keys/', from }), old.election('relay').observe()];
+    const shown: unknown[] = [];
+    const page = new AbortController();
+    const onEvent = ({ data }: { readonly data: string }): void =>
+      void shown.push(...((JSON.parse(data) as { readonly events?: unknown[] }).events ?? []));
+    const followed = new Connection(url, null).follow(`/v1/watch?prefix=keys/&from=${from}`, onEvent, page.signal);
+    onTestFinished(() => (page.abort(), followed));
+    expect((await leaders.next()).value).toMatchObject({ value: null });
+
+    const events = ['keys/1', 'keys/2'].map((key) => ({ key, value: VALUE }));
+    for (const [at, event] of events.entries()) {
+      if (at > 0) node = await node.close().then(() => startNode(options));
+      await node.put(event.key, VALUE);
+      expect((await watch.next()).value).toMatchObject({ events: [event] });
+      await expect.poll(() => shown).toMatchObject(events.slice(0, at + 1));
+    }
+    await node.elections.campaign('relay', { value: VALUE });
+    for await (const { value } of leaders) if (value !== null) return void expect(value).toBe(VALUE);
+    expect.unreachable('the observer has ended');
+  },
+);
