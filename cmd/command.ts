@@ -22,6 +22,8 @@ export interface Invocation<O extends Options> {
   /** Source and text of each option that was given by flag, environment or file, by key. */
   readonly given: ReadonlyMap<string, string>;
   readonly overridden: Resolved<O>['overridden'];
+  /** Already printed, unless the command is a node. */
+  readonly warnings: Resolved<O>['warnings'];
   /** Command line after `--`, if the command takes one. */
   readonly command: readonly string[];
   readonly knownKeys: ReadonlySet<string>;
@@ -160,6 +162,8 @@ export function buildCommand<O extends Options>(
         knownKeys: context.knownKeys,
         workingDirectory: context.workingDirectory,
       });
+      // A node writes them to its log.
+      if (declaration.isNode !== true) printWarnings(resolved);
       warnOfCells(resolved, context);
       await warnOfAdminToken(resolved);
       process.exitCode = await declaration.run({
@@ -167,6 +171,7 @@ export function buildCommand<O extends Options>(
         values: resolved.values,
         given: resolved.given,
         overridden: resolved.overridden,
+        warnings: resolved.warnings,
         command: words,
         knownKeys: context.knownKeys,
         saveCodeCache: context.saveCodeCache,
@@ -187,6 +192,11 @@ export function buildCommand<O extends Options>(
     if (declaration.isNode === true || declaration.endsAtOnce === true) process.exit();
   });
   return command;
+}
+
+/** With `--output json`, a script may parse the standard error as a problem document. */
+function printWarnings({ values, warnings }: Resolved<Options>): void {
+  if (values['output'] !== 'json') for (const warning of warnings) console.error(`kvorum: warning: ${warning}`);
 }
 
 /** Warns if a command for one cluster calls the default endpoints, although there are cells. */

@@ -15,7 +15,7 @@ if (refusal !== null) {
   process.exitCode = 1;
 } else {
   const args = process.argv.slice(2);
-  if (['true', '1'].includes(process.env['KVORUM_GROW_HEAP'] ?? '')) {
+  if (process.env['KVORUM_GROW_HEAP'] !== undefined) {
     const { restartWithLargerHeap } = await import('./v8/heap-size.ts');
     restartWithLargerHeap(args);
   }

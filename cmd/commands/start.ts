@@ -218,7 +218,7 @@ const OPTIONS = {
   keepHistory: option({
     flags: '--keep-history <duration>',
     description: 'how long old versions are kept; 0 for no limit by time',
-    parse: duration(0, 365 * 86_400_000),
+    parse: duration(0, 365 * 86_400_000, { unit: 'h', leastMs: 10_000 }),
     fallback: undefined,
     shown: '24h',
     group: STORE,
@@ -291,7 +291,8 @@ function limit(flags: string, what: string, shown: string, min: number, max: num
 }
 
 function timing(flags: string, what: string, shown: string, min: number, max: number) {
-  return option({ flags, description: what, parse: duration(min, max), fallback: undefined, shown, group: TIMING });
+  const parse = duration(min, max, { unit: 's', leastMs: 0 });
+  return option({ flags, description: what, parse, fallback: undefined, shown, group: TIMING });
 }
 
 type StartValues = Values<typeof OPTIONS>;
@@ -337,7 +338,8 @@ second is ignored too, because a Ctrl-C often arrives twice.`,
   },
 };
 
-async function runNode({ values, given, overridden, saveCodeCache }: Invocation<typeof OPTIONS>): Promise<ExitCode> {
+async function runNode(invocation: Invocation<typeof OPTIONS>): Promise<ExitCode> {
+  const { values, given, overridden, warnings, saveCodeCache } = invocation;
   const options = nodeOptions(values);
   limitYoungGeneration();
   tolerateFullHeap();
@@ -351,6 +353,7 @@ async function runNode({ values, given, overridden, saveCodeCache }: Invocation<
   const format = values.logFormat ?? (process.stderr.isTTY ? 'text' : 'json');
   const nodeLogger = createLogger({ level: values.logLevel, format });
   const logger = nodeLogger.child({ node: options.name });
+  for (const warning of warnings) logger.warn({}, warning);
   for (const { key, shown } of overridden) logger.warn({}, `option ignored: ${given.get(key)} overrides ${shown}`);
   for (const [key, variable] of Object.entries({ secretFile: 'KVORUM_SECRET', httpTokenFile: 'KVORUM_HTTP_TOKEN' })) {
     if (!given.has(key) || readVariable(process.env, variable) === undefined) continue;

@@ -7,9 +7,10 @@ import { existsSync } from 'node:fs';
 import path from 'node:path';
 
 import { parseDuration } from '../../src/base/duration.ts';
-import { showDuration } from '../../src/base/duration-text.ts';
+import { bothReadings, showDuration, type UsualDuration } from '../../src/base/duration-text.ts';
 import { isWildcardHost } from '../../src/base/hosts.ts';
 import { cleanText, completeEndpoint, splitList } from '../../src/base/outside-text.ts';
+import { parseFlag } from './flag-text.ts';
 import { parseJsonText } from './json-reader.ts';
 
 export interface ParseContext {
@@ -25,6 +26,8 @@ export interface Parse<T> {
   readonly files?: true;
   /** The flag may be repeated. The text has its values, separated by NUL, which no argument has. */
   readonly repeats?: true;
+  /** Returns a warning about a valid text that was probably meant otherwise, or null. */
+  readonly doubt?: (text: string) => string | null;
 }
 
 export const text: Parse<string> = (value) => {
@@ -61,7 +64,7 @@ export const port = integer(1, 65_535, 'a port,');
 
 export function oneOf<const T extends string>(...choices: readonly T[]): Parse<T> {
   const parse = (value: string): T => {
-    const found = choices.find((choice) => choice === value);
+    const found = choices.find((choice) => choice.toLowerCase() === value.toLowerCase());
     if (found === undefined) throw new Error(`is not one of ${choices.join(', ')}`);
     return found;
   };
@@ -100,14 +103,17 @@ export const nodeId: Parse<string> = (value) => {
 };
 
 export const flag: Parse<boolean> = (value) => {
-  if (value === 'true' || value === '1') return true;
-  if (value === 'false' || value === '0') return false;
-  throw new Error('is not true or false');
+  const isSet = parseFlag(value);
+  if (isSet === null) throw new Error('is not true or false');
+  return isSet;
 };
 
-/** Milliseconds from `250ms`, `1.5s`, `5m`, `1h`, `2d`, or a bare number of milliseconds. */
-export function duration(minMs: number, maxMs: number): Parse<number> {
-  return (value) => {
+/** Most options take seconds, and hardly work with less than a tenth of a second. */
+const SECONDS: UsualDuration = { unit: 's', leastMs: 100 };
+
+/** Milliseconds from `250ms`, `1.5s`, `1m30s`, `1h`, `2d`, or a bare number of milliseconds. */
+export function duration(minMs: number, maxMs: number, usual = SECONDS): Parse<number> {
+  const parse = (value: string): number => {
     const milliseconds = parseDuration(value);
     if (milliseconds === null) throw new Error('is not a duration such as 250ms, 2s or 5m');
     if (milliseconds < minMs || milliseconds > maxMs) {
@@ -115,6 +121,7 @@ export function duration(minMs: number, maxMs: number): Parse<number> {
     }
     return milliseconds;
   };
+  return Object.assign(parse, { doubt: (value: string) => bothReadings(value, usual) });
 }
 
 /**
@@ -135,7 +142,7 @@ export type TimeOrAge = number | { readonly agoMs: number };
 
 /** A number without a unit is refused: it may be a revision, or seconds since 1970. */
 export const timeOrAge: Parse<TimeOrAge> = (value, context) => {
-  const age = /^-?([\d.]+) ?([a-z]+)(?: ago)?$/u.exec(value.trim().toLowerCase());
+  const age = /^-?([\d.]+) ?(\p{L}[\p{L}\d.]*)(?: ago)?$/u.exec(value.trim().toLowerCase());
   const agoMs = age === null ? null : parseDuration(age[1]! + age[2]!);
   try {
     return agoMs === null ? moment(value, context) : { agoMs };
@@ -147,11 +154,14 @@ export const timeOrAge: Parse<TimeOrAge> = (value, context) => {
 const MAX_WAIT_MS = 365 * 24 * 3_600_000;
 
 /** Returns milliseconds, and Infinity for `forever`. */
-export const wait: Parse<number> = (value) => {
-  const milliseconds = parseDuration(value, true);
-  if (milliseconds === Infinity || (milliseconds !== null && milliseconds <= MAX_WAIT_MS)) return milliseconds;
-  throw new Error('is neither a duration such as 30s or 5m nor forever');
-};
+export const wait: Parse<number> = Object.assign(
+  (value: string) => {
+    const milliseconds = parseDuration(value, true);
+    if (milliseconds === Infinity || (milliseconds !== null && milliseconds <= MAX_WAIT_MS)) return milliseconds;
+    throw new Error('is neither a duration such as 30s or 5m nor forever');
+  },
+  { doubt: (value: string) => bothReadings(value, SECONDS) },
+);
 
 const BYTE_UNITS: Readonly<Record<string, number>> = { B: 1, KIB: 1024, MIB: 1024 ** 2, GIB: 1024 ** 3 };
 

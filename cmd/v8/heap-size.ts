@@ -9,7 +9,9 @@
  */
 import { getHeapStatistics } from 'node:v8';
 
+import { cleanVariable } from '../../src/base/outside-text.ts';
 import { MEMORY_LIMIT_BYTES } from '../../src/node/platform/machine/default-budget.ts';
+import { parseFlag } from '../parsing/flag-text.ts';
 
 const MIB = 2 ** 20;
 
@@ -23,11 +25,11 @@ const RESERVE_MIB = 384;
 const COMMANDS = ['start', 'found', 'recover', 'snapshot'];
 
 /**
- * Starts the command again with a larger old generation, and then does not return. Call it before
- * the process has opened or written anything.
+ * With `KVORUM_GROW_HEAP`, starts the command again with a larger old generation, and then does not
+ * return. Call it before the process has opened or written anything.
  */
 export function restartWithLargerHeap(args: readonly string[]): void {
-  if (!COMMANDS.includes(args[0] ?? '') || !canRestart(args)) return;
+  if (!COMMANDS.includes(args[0] ?? '') || !isWanted() || !canRestart(args)) return;
   // This test also ends the recursion.
   const flags = `${process.env['NODE_OPTIONS'] ?? ''} ${process.execArgv.join(' ')}`;
   if (/max[-_](?:old[-_]space|heap)[-_]size/u.test(flags)) return;
@@ -39,6 +41,15 @@ export function restartWithLargerHeap(args: readonly string[]): void {
   if (sizeMib * MIB <= getHeapStatistics().heap_size_limit) return;
   const { execPath, argv0, execArgv, argv, env } = process;
   process.execve?.(execPath, [argv0, `--max-old-space-size=${sizeMib}`, ...execArgv, ...argv.slice(1)], env);
+}
+
+/** Earlier releases start with any value of the variable, so a wrong one only causes a warning. */
+function isWanted(): boolean {
+  const text = cleanVariable(process.env, 'KVORUM_GROW_HEAP') ?? 'false';
+  const isSet = parseFlag(text);
+  if (isSet === null)
+    console.error(`kvorum: warning: KVORUM_GROW_HEAP: "${text}" is not true or false, and is ignored`);
+  return isSet === true;
 }
 
 function canRestart(args: readonly string[]): boolean {

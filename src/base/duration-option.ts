@@ -4,7 +4,7 @@ import { invalidOption } from '../errors.ts';
 
 /**
  * Duration: milliseconds, or a number with a unit, such as `250`, `'250ms'`, `'1.5s'`, `'5m'`,
- * `'1h'` or `'2d'`.
+ * `'1h30m'` or `'2d'`.
  */
 export type Duration = number | string;
 

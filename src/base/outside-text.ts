@@ -68,6 +68,14 @@ export function readVariable(
   return /^(?:""|'')?$/u.test(cleanText(raw).text) ? undefined : raw;
 }
 
+/** Like `readVariable`, without quotes and invisible characters. */
+export function cleanVariable(
+  variables: Readonly<Record<string, string | undefined>>,
+  name: string,
+): string | undefined {
+  return cleanText(readVariable(variables, name) ?? '').text || undefined;
+}
+
 /** Splits at commas, and at line breaks as in YAML. The list or its parts may have quotes. */
 export function splitList(raw: string): string[] {
   return cleanText(raw)

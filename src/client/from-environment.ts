@@ -1,6 +1,13 @@
 /** Options that `connect()` and services read from the variables of the command line. */
 import { KvorumError } from '../errors.ts';
-import { cleanText, completeEndpoint, firstToken, readVariable, splitLists, trimText } from '../base/outside-text.ts';
+import {
+  cleanVariable,
+  completeEndpoint,
+  firstToken,
+  readVariable,
+  splitLists,
+  trimText,
+} from '../base/outside-text.ts';
 import { currentOf, following } from './credential-file.ts';
 import type { ConnectOptions } from './options.ts';
 import { isStreamEndpoint } from './transport/stream-endpoints.ts';
@@ -21,7 +28,7 @@ export function fromEnvironment(
 ): { readonly endpoints: readonly string[]; readonly options: ConnectOptions } {
   const { process } = globalThis as { readonly process?: Process };
   const variables = process?.env ?? {};
-  const read = (name: string): string | undefined => cleanText(readVariable(variables, name) ?? '').text || undefined;
+  const read = (name: string): string | undefined => cleanVariable(variables, name);
   // The readers of tokens and secrets remove the quotes.
   const readSecret = (name: string): string | undefined => {
     const file = read(`${name}_FILE`);

@@ -1,5 +1,7 @@
 /** Options of a service and of its start, and their validation. */
 import type { CellEndpoints, Cells, Client, ConnectOptions, Duration } from '../client/index.ts';
+import { bothReadings } from '../base/duration-text.ts';
+import { warn } from '../base/warning.ts';
 import { invalidOption } from '../errors.ts';
 import type { ActiveTracer } from '../base/tracing.ts';
 import type { Database } from './database/types.ts';
@@ -231,6 +233,10 @@ export function checkServiceOptions(options: ServiceOptions): void {
   const { db, onBug = 'fail', publishes, strict = false, tracer } = options;
   if (typeof strict !== 'boolean' && strict !== 'exact')
     throw invalidOption('strict', "must be true or false, or 'exact'");
+  for (const name of ['keepRuns', 'outboxRetention'] as const) {
+    const readings = bothReadings(options[name], { unit: 'd', leastMs: 1000 });
+    if (readings !== null) warn(`the option ${name} of a service ${readings}`);
+  }
   if (onBug !== 'fail' && onBug !== 'hold') throw invalidOption('onBug', "must be 'fail' or 'hold'");
   if (tracer !== undefined && typeof (tracer as Partial<ActiveTracer> | null)?.startActiveSpan !== 'function') {
     throw invalidOption('tracer', "must be a Tracer of OpenTelemetry, such as trace.getTracer('orders')");

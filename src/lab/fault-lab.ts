@@ -3,6 +3,7 @@ import { existsSync } from 'node:fs';
 import path from 'node:path';
 
 import { durationMs, type Duration } from '../base/duration-option.ts';
+import { cleanVariable } from '../base/outside-text.ts';
 import { KvorumError } from '../errors.ts';
 import { Random } from '../testing/random.ts';
 import { lagNode, loseAnswers } from './faults/aimed-faults.ts';
@@ -48,7 +49,7 @@ const AIM_TIMEOUT_MS = 10_000;
 export async function faultLab(options: Api.FaultLabOptions = {}): Promise<Api.FaultLab> {
   checkNames(options, LAB_OPTIONS);
   const count = wholeNumber('nodes', options.nodes ?? 3, 1, MAX_NODES);
-  const variable = process.env['KVORUM_LAB_SEED']?.trim() || undefined;
+  const variable = cleanVariable(process.env, 'KVORUM_LAB_SEED');
   const given = options.seed ?? Number(variable ?? Math.trunc(Math.random() * 1e6));
   const seed = wholeNumber(options.seed === undefined ? 'KVORUM_LAB_SEED' : 'seed', given, 0, Number.MAX_SAFE_INTEGER);
   const ports = new PortPool();

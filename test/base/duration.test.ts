@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 
-import { duration, wait } from '../../cmd/parsing/parse.ts';
+import { duration, timeOrAge, wait } from '../../cmd/parsing/parse.ts';
 import { durationMs } from '../../src/base/duration-option.ts';
 import { parseDuration } from '../../src/base/duration.ts';
 import { showDuration } from '../../src/base/duration-text.ts';
@@ -39,6 +39,33 @@ test('a body and the client round every number in the same way, and its shown fo
   fc.assert(property, { numRuns: 300 });
 });
 
+/** Writes nanoseconds as `time.Duration.String` of Go does. */
+function printedByGo(ns: bigint): string {
+  const decimal = (count: bigint, digits: number): string => {
+    const text = String(count).padStart(digits + 1, '0');
+    return `${text.slice(0, -digits)}.${text.slice(-digits)}`.replace(/\.?0*$/u, '');
+  };
+  if (ns < 1000n) return ns === 0n ? '0s' : `${ns}ns`;
+  if (ns < 1_000_000_000n) return ns < 1_000_000n ? `${decimal(ns, 3)}µs` : `${decimal(ns, 6)}ms`;
+  const minutes = ns / 60_000_000_000n;
+  const before = minutes >= 60n ? `${minutes / 60n}h${minutes % 60n}m` : minutes > 0n ? `${minutes}m` : '';
+  return `${before}${decimal(ns % 60_000_000_000n, 9)}s`;
+}
+
+test('all that Go prints is a duration, wherever one is read', () => {
+  const property = fc.property(fc.bigInt(0n, 2n ** 63n - 1n), fc.integer({ min: 0, max: 62 }), (bits, shift) => {
+    const ns = bits >> BigInt(shift);
+    const text = printedByGo(ns);
+    const ms = durationMs('ttl', text);
+    expect(Math.abs(ms - Number(ns) / 1e6)).toBeLessThan(0.51);
+    expect(duration(0, MAX_MS)(text, context)).toBe(ms);
+    expect(timeOrAge(text, context)).toEqual({ agoMs: ms });
+    expect(durationField('', 0, MAX_MS, '1s').parse(text, 'ttl')).toBe(ms);
+    expect(durationOption('', 0, MAX_MS).parse(text)).toBe(ms);
+  });
+  fc.assert(property, { numRuns: 1000 });
+});
+
 test('a wait may last forever, on the command line and in the client', () => {
   expect([wait('forever', context), durationMs('wait', 'forever', { endless: true })]).toEqual([Infinity, Infinity]);
 });
@@ -53,6 +80,12 @@ test.each([
   ['5m', 300_000],
   ['1h', 3_600_000],
   ['2d', 172_800_000],
+  ['1m0s', 60_000],
+  ['1d2h', 93_600_000],
+  ['1h0m30.000000001s', 3_630_000],
+  ['2000µs', 2],
+  ['2000us', 2],
+  ['900ns', 0],
 ])('%j is %d ms', (value, ms) => {
   expect(parseDuration(value)).toBe(ms);
 });
@@ -68,6 +101,10 @@ test.each([
   '1 s',
   '1w',
   'soon',
+  '1m30',
+  '1m 30s',
+  '1.2.3',
+  '1.0000000001s',
   '1e3',
   '999999999999999h',
   -1,

@@ -29,14 +29,17 @@ interface Setting {
 }
 
 /** Returns the flags of Node.js with which a command has run. */
-async function flagsOf({ limitMib = 2048, args = ['start'], flags = [], env, stdio }: Setting): Promise<string[]> {
+async function flagsOf(
+  { limitMib = 2048, args = ['start'], flags = [], env, stdio }: Setting,
+  warning = '',
+): Promise<string[]> {
   const preload = `--import=data:text/javascript,${encodeURIComponent(container(limitMib))}`;
   const child = spawn(process.execPath, [preload, ...flags, ENTRY, ...args, '--help'], {
     env: cleanEnvironment({ KVORUM_GROW_HEAP: 'true', NODE_OPTIONS: '', ...env }),
     stdio,
   });
   const [stdout, stderr, ended] = await Promise.all([text(child.stdout!), text(child.stderr!), once(child, 'exit')]);
-  expect({ stderr, ended }).toEqual({ stderr: '', ended: [0, null] });
+  expect({ stderr, ended }).toEqual({ stderr: warning, ended: [0, null] });
   expect(stdout).toContain(`Usage: kvorum ${args[0]}`);
   const report = JSON.parse(stdout.trim().split('\n').at(-1)!) as { pid: number; flags: string[] };
   expect(report.pid).toBe(child.pid);
@@ -46,6 +49,15 @@ async function flagsOf({ limitMib = 2048, args = ['start'], flags = [], env, std
 describe.runIf(process.platform === 'linux' && MEMORY_LIMIT_BYTES >= 2048 * MIB)('KVORUM_GROW_HEAP', () => {
   test.for([['start'], ['found'], ['recover'], ['snapshot', 'verify']])('%s gets 1536 MiB of 2 GiB', async (args) => {
     expect(await flagsOf({ args })).toEqual(['--max-old-space-size=1536']);
+  });
+
+  test.for(['"true"', 'TRUE', ' 1\r'])('the variable may be written as %j, like every other', async (value) => {
+    expect(await flagsOf({ env: { KVORUM_GROW_HEAP: value } })).toEqual(['--max-old-space-size=1536']);
+  });
+
+  test('another value is ignored, with a warning', async () => {
+    const warning = 'kvorum: warning: KVORUM_GROW_HEAP: "off" is not true or false, and is ignored\n';
+    expect(await flagsOf({ env: { KVORUM_GROW_HEAP: 'off' } }, warning)).toEqual([]);
   });
 
   test('a small container keeps 384 MiB outside of the heap, and other flags stay', async () => {

@@ -20,6 +20,7 @@ import {
   oneOf,
   peerId,
   reachableAddress,
+  wait,
 } from '../../cmd/parsing/parse.ts';
 import { refuseHiddenDirectory } from '../../cmd/start/nested-directory.ts';
 import { KvorumError } from '../../src/errors.ts';
@@ -329,5 +330,45 @@ describe('values', () => {
     expect(() => oneOf('a', 'b')('c', context)).toThrow(/is not one of a, b/);
     expect(() => nodeName('a/b', context)).toThrow(/is not a node name/);
     expect(() => integer(1, 9)('1e0', context)).toThrow(/is not a whole number from 1 to 9/);
+  });
+});
+
+describe('texts as people type them', () => {
+  const TYPED = {
+    keep: option({ flags: '', description: '', parse: duration(0, 1e9, { unit: 'h', leastMs: 10_000 }), fallback: 0 }),
+    timeout: option({ flags: '', description: '', parse: duration(1, 60_000), fallback: 1 }),
+    wait: option({ flags: '', description: '', parse: wait, fallback: 0 }),
+    isOn: option({ flags: '', description: '', parse: flag, fallback: false }),
+    level: option({ flags: '', description: '', parse: oneOf('info', 'debug'), fallback: 'info' }),
+  };
+  const resolveIn = (environment: Record<string, string>) =>
+    resolveOptions(TYPED, {
+      flags: {},
+      environment,
+      configFile: undefined,
+      knownKeys: new Set(),
+      workingDirectory: '/',
+    });
+
+  test('a number without a unit that is implausibly short keeps its meaning, and shows both readings', () => {
+    const { values, warnings } = resolveIn({ KVORUM_KEEP: '24', KVORUM_TIMEOUT: ' "5" ', KVORUM_WAIT: '60' });
+    expect(values).toMatchObject({ keep: 24, timeout: 5, wait: 60 });
+    expect(warnings).toEqual([
+      'KVORUM_KEEP: "24" means 24 ms, because it has no unit. For 24 hours, write 24h. For milliseconds, write 24ms',
+      expect.stringContaining('means 5 ms, because it has no unit. For 5 seconds, write 5s'),
+      expect.stringContaining('For 60 seconds, write 60s'),
+    ]);
+  });
+
+  test.for([{ KVORUM_KEEP: '0' }, { KVORUM_KEEP: '24ms' }, { KVORUM_KEEP: '60000' }, { KVORUM_TIMEOUT: '250' }])(
+    '%o causes no warning',
+    (environment) => {
+      expect(resolveIn(environment as Record<string, string>).warnings).toEqual([]);
+    },
+  );
+
+  test('flags and choices may have any case, quotes and spaces', () => {
+    const { values } = resolveIn({ KVORUM_IS_ON: '"True"\r', KVORUM_LEVEL: ' DEBUG' });
+    expect(values).toMatchObject({ isOn: true, level: 'debug' });
   });
 });

@@ -1,5 +1,5 @@
 import { DatabaseSync } from 'node:sqlite';
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 
 import { postgres, runInContext, service, sqlite, topic } from '../../src/kit/index.ts';
 import { simCluster } from '../../src/testing/index.ts';
@@ -83,4 +83,13 @@ test('a database that the kit cannot use, and a topic without a list, are refuse
   const events = topic('orders', { paid: { type: 'object' } }, { key: 'id' });
   expect(() => service('payments', { publishes: untyped(events) })).toThrow('must be a list of topics');
   db.close();
+});
+
+test('a retention that is a small number causes a warning with both readings', () => {
+  const warn = vi.spyOn(process, 'emitWarning').mockReturnValue();
+  onTestFinished(() => warn.mockRestore());
+  for (const keepRuns of [30, 0, '30ms', 60_000]) service('payments', { keepRuns, cluster: 'http://127.0.0.1:1' });
+  expect(warn.mock.calls.map(([message]) => message)).toEqual([
+    expect.stringMatching(/keepRuns .* means 30 ms.* For 30 days, write 30d/u),
+  ]);
 });

@@ -13,7 +13,7 @@
 import { readFile } from 'node:fs/promises';
 import { homedir } from 'node:os';
 import path from 'node:path';
-import { cleanText, readVariable } from '../../../base/outside-text.ts';
+import { cleanText, cleanVariable } from '../../../base/outside-text.ts';
 import { messageOf } from '../../../errors.ts';
 import { exchange, fieldOf, textOf, type Exchange } from './http-exchange.ts';
 import { failure, reasonOf } from './repository.ts';
@@ -32,8 +32,7 @@ const METADATA_IDLE_MS = 2000;
 
 /** Returns the first of these variables that is set, without quotes and white space. */
 export function variableOf(variables: Variables, ...names: readonly string[]): string | undefined {
-  const raw = names.map((name) => readVariable(variables, name)).find((value) => value !== undefined);
-  return raw === undefined ? undefined : cleanText(raw).text;
+  return names.map((name) => cleanVariable(variables, name)).find((value) => value !== undefined);
 }
 
 /** Like `variableOf`, for a URL. Throws ERR_CONFIG, without the text: it may have a password. */
