@@ -57,7 +57,7 @@ async function check(isQuick: boolean, only: string | undefined): Promise<void> 
     .map(({ path }) => path)
     .filter(
       (path) =>
-        /node_modules|^docs\/(?:adr|internals)\//.test(path) ||
+        /node_modules|__pycache__|^examples\/go\/worker$|^docs\/(?:adr|internals)\//.test(path) ||
         !/^(?:dist\/(?:src|client|cmd|console|examples)\/|(?:docs|examples|ops)\/|package\.json$|llms\.txt$|[A-Z]+(?:\.md)?$)/.test(
           path,
         ),
@@ -69,6 +69,8 @@ async function check(isQuick: boolean, only: string | undefined): Promise<void> 
     'dist/cmd/kvorum.js',
     'docs/operate/running-a-cluster.md',
     'docs/images/cluster.svg',
+    'examples/go/go.mod',
+    'examples/python/kvorum.py',
     'examples/shop/README.md',
     'llms.txt',
     'README.md',
