@@ -10,7 +10,7 @@ import type { ServerResponse } from 'node:http';
 import type { Sink } from '../../base/outflow.ts';
 
 /** Largest event that is framed here. The copy of a larger one would cost more than it saves. */
-const MAX_FRAMED_BYTES = 16 * 1024;
+const MAX_FRAMED_BYTES = 64 * 1024;
 const CRLF = Buffer.from('\r\n');
 
 /** The chunk of each event, for as long as a source keeps the event. */
