@@ -156,7 +156,7 @@ test('observing an election', async () => {
   const { node, listen } = await serve();
   const stream = await listen('/v1/elections/a/observe');
   expect(stream.response.headers).toMatchObject({
-    'content-type': 'text/event-stream; charset=utf-8',
+    'content-type': 'text/event-stream',
     'cache-control': 'no-store',
     'x-served-by': 'n1',
   });

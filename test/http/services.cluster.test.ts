@@ -58,7 +58,7 @@ async function watching(
   path: string,
 ): Promise<{ next(): Promise<Record<string, unknown>>; all: string; close(): Promise<void> }> {
   const response = await fetch(`${server.url}/v1/services${path}`);
-  expect([response.status, response.headers.get('content-type')]).toEqual([200, 'text/event-stream; charset=utf-8']);
+  expect([response.status, response.headers.get('content-type')]).toEqual([200, 'text/event-stream']);
   const reader = response.body!.pipeThrough(new TextDecoderStream()).getReader();
   const stream = {
     all: '',

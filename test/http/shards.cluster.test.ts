@@ -186,7 +186,7 @@ describe('the lease of another instance', () => {
 test('a stream has the whole map, and then the changes', async () => {
   const { node, listen } = await serve();
   const stream = await listen('/v1/shards/a', { accept: 'text/event-stream' });
-  expect(stream.response.headers['content-type']).toBe('text/event-stream; charset=utf-8');
+  expect(stream.response.headers['content-type']).toBe('text/event-stream');
   await stream.until(({ data }) => data.length === 1);
   expect(stream.data[0]).toMatchObject({ space: 'a', shards: 0, since: null });
   await node.shards.create('a', { shards: 64 });

@@ -58,7 +58,7 @@ const STREAMS = ROUTES.filter(isStream).map(({ path }) => path.replace(/\{\w+\}/
 test.each(STREAMS)('an EventSource gets status 200 from %s', async (path) => {
   const answer = await get(path);
   await answer.body?.cancel();
-  expect([answer.status, answer.headers.get('content-type')]).toEqual([200, 'text/event-stream; charset=utf-8']);
+  expect([answer.status, answer.headers.get('content-type')]).toEqual([200, 'text/event-stream']);
 });
 
 test('its stream ends with the error, and has no id that would replace the last one', async () => {

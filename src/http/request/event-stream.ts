@@ -5,7 +5,7 @@
  * yields every few milliseconds, because the event loop also serves the heartbeats of Raft.
  */
 import { Buffer } from 'node:buffer';
-import type { ServerResponse } from 'node:http';
+import type { IncomingMessage, ServerResponse } from 'node:http';
 import { performance } from 'node:perf_hooks';
 import { clearInterval, setImmediate, setInterval, setTimeout } from 'node:timers';
 
@@ -44,9 +44,6 @@ export interface StreamRequest {
   onStreamEnd(): void;
 }
 
-/** Without the charset, some libraries read a stream as Latin-1. */
-export const EVENT_STREAM_TYPE = 'text/event-stream; charset=utf-8';
-
 /** JSON permits these characters in a string, but Python's libraries end a line at them. */
 const UNICODE_LINE_ENDS = /[\u0085\u2028\u2029]/gu;
 
@@ -63,6 +60,15 @@ const MAX_EVENTS_A_TURN = 64;
 
 /** Time for the client to read the error event before its connection is closed, ms. */
 const LINGER_MS = 1000;
+
+/**
+ * Returns the media type of a stream. Python's `requests` reads it as Latin-1 unless it names a
+ * charset. Other clients get none, because programs compare the whole header (ADR 0091).
+ */
+export function eventStreamType({ headers }: IncomingMessage): string {
+  const needsCharset = headers['user-agent']?.includes('python-requests/') === true;
+  return needsCharset ? 'text/event-stream; charset=utf-8' : 'text/event-stream';
+}
 
 /** Returns the bytes of an event whose data is JSON, or of a piece of it. */
 export function encodeEvent(text: string): Buffer {

@@ -19,7 +19,7 @@ import type { BodyParser } from './body.ts';
 import type { BodyReader } from '../connection.ts';
 import { sendParts, sendPieces, type Download } from './download.ts';
 import { isChunked } from './chunked-sink.ts';
-import { errorEvent, EVENT_STREAM_TYPE, EventStream } from './event-stream.ts';
+import { errorEvent, EventStream, eventStreamType } from './event-stream.ts';
 import type { EventSource } from './event-stream.ts';
 import { KEY_PREFIX, keyOfPath } from './key-path.ts';
 import type { KeyEncoding } from './key-path.ts';
@@ -468,7 +468,8 @@ export class RequestContext implements BodyReader, Applicant {
     const problem = problemOf(error, this.requestId);
     if (this.isBatched) return this.#finish(problem.status, Buffer.from(problem.json, 'utf8'), problem.retryAfter);
     const isEvent = PASSING_STATUSES.has(problem.status) && this.#isEventSource;
-    headers.push('Content-Type', isEvent ? EVENT_STREAM_TYPE : PROBLEM_TYPE, 'X-Content-Type-Options', 'nosniff');
+    const type = isEvent ? eventStreamType(this.request) : PROBLEM_TYPE;
+    headers.push('Content-Type', type, 'X-Content-Type-Options', 'nosniff');
     if (error.details['replayed'] === true) headers.push(...REPLAYED);
     if (problem.retryAfter !== null) headers.push('Retry-After', String(problem.retryAfter));
     if (this.#isReading) this.request.resume();
@@ -517,7 +518,7 @@ export class RequestContext implements BodyReader, Applicant {
 
   #startStream(source: EventSource): void {
     const { streams, node } = this.server;
-    const headers = ['Content-Type', EVENT_STREAM_TYPE, 'X-Accel-Buffering', 'no'];
+    const headers = ['Content-Type', eventStreamType(this.request), 'X-Accel-Buffering', 'no'];
     headers.push('X-Content-Type-Options', 'nosniff', 'Connection', 'close');
     if (this.request.method === 'HEAD') {
       this.sendNothing(200, headers);
