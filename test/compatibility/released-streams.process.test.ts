@@ -64,7 +64,11 @@ test.for(['none', '1.0', '1.1'])(
       await expect.poll(() => shown).toMatchObject(events.slice(0, at + 1));
     }
     await node.elections.campaign('relay', { value: VALUE });
-    for await (const { value } of leaders) if (value !== null) return void expect(value).toBe(VALUE);
-    expect.unreachable('the observer has ended');
+    let observed: unknown = null;
+    for await (const { value } of leaders) {
+      observed = value;
+      if (value !== null) break;
+    }
+    expect(observed).toBe(VALUE);
   },
 );
