@@ -225,6 +225,31 @@ describe('a lock', () => {
     await acquire('s', { permits: 2 });
     expect((await on(follower(), (node) => node.locks.list())).map(({ name }) => name)).toEqual(['rw', 's']);
   });
+
+  it('is granted to a waiter whose node installs a snapshot from before the wait', async () => {
+    let isSending = false;
+    const delayMs = (_from: string, _to: string, traffic: string): number => {
+      if (traffic === 'snapshot') isSending = true;
+      return traffic === 'snapshot' ? 200 : 1;
+    };
+    cluster = await simCluster({ seed: 9, limits: { logKeepBytes: 1 << 16 }, network: { delayMs } });
+    const [leader, behind] = [cluster.leader!, follower()];
+    const held = await on(leader, (node) => node.locks.acquire('a', { ttlMs: 600_000 }));
+    const others = cluster.nodes.filter((node) => node !== behind).map(({ name }) => name);
+    cluster.partition([behind.name], others);
+    for (let i = 0; i < 40; i++) await on(leader, (node) => node.put(`large/${i}`, new Uint8Array(100_000)));
+    await cluster.advance(20_000);
+    cluster.heal();
+    await cluster.until(() => isSending, 'a snapshot');
+    const waiting = behind.call((node) => node.locks.acquire('a', { waitMs: 60_000 }));
+    const outcome = waiting.catch((error: unknown) => error);
+    await queued('a', 1);
+    await on(behind, (node) => node.get('large/0', { timeoutMs: 30_000 }));
+    await on(leader, (node) => node.locks.release('a', held));
+    const granted = await cluster.run(outcome);
+    const { holders } = await on(leader, (node) => node.locks.get('a'));
+    expect(granted).toMatchObject({ token: holders[0]!.token });
+  });
 });
 
 describe('an election', () => {

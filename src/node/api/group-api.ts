@@ -213,7 +213,8 @@ export class GroupApi implements Coordination, MemberPart {
   stateReplaced(): void {
     this.#keeper.stateReplaced();
     this.#shardFeed.stateReplaced();
-    this.#waits.stateReplaced(this.#options.replica.machine.coordinator.locks);
+    const { coordinator, appliedNumber } = this.#options.replica.machine;
+    this.#waits.stateReplaced(coordinator.locks, appliedNumber);
     this.#places.stateReplaced();
     this.watches.stateReplaced();
   }

@@ -133,12 +133,16 @@ export class LockWaits {
     for (const { calls } of waits) for (const settle of calls) settle({ type: 'closed' });
   }
 
-  /** Decides the waits again after a snapshot has replaced the state. */
-  stateReplaced(locks: LockTable): void {
+  /**
+   * Decides the waits again after a snapshot has replaced the state. The leader answers a request
+   * while this node catches up, so a wait may be missing only because the snapshot is older.
+   */
+  stateReplaced(locks: LockTable, appliedNumber: number): void {
     this.#unclaimed.clear();
     for (const { name, waitId } of this.#waits.values()) {
       const decision = decisionOf(locks, name, waitId);
-      if (decision !== null) this.#settle(name, waitId, decision);
+      if (decision === null || (decision.type === 'gone' && waitId > appliedNumber)) continue;
+      this.#settle(name, waitId, decision);
     }
     this.wakeObservers();
   }
