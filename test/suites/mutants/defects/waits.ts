@@ -40,4 +40,11 @@ export const waits = inArea('replica', [
     find: 'wait.calls.size === 0 && ',
     replace: '',
   },
+  {
+    name: 'older-snapshot-ends-a-wait',
+    file: 'src/node/api/lock-waits.ts',
+    about: 'A wait that is missing in a snapshot from before its request is still in the queue.',
+    find: 'waitId > appliedNumber',
+    replace: 'appliedNumber < 0',
+  },
 ]);
