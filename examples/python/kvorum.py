@@ -7,7 +7,9 @@ import base64
 import http.client
 import json
 import logging
+import mmap
 import os
+import signal
 import threading
 import time
 import urllib.parse
@@ -29,8 +31,11 @@ for _kind in "Proxy", "HTTP", "HTTPS", "Unknown":
 
 class KvorumError(Exception):
     def __init__(self, code, detail):
-        super().__init__(f"{code}: {detail}")
+        super().__init__(code, detail)  # lets a worker of multiprocessing pass on the error
         self.code = code
+
+    def __str__(self):
+        return ": ".join(map(str, self.args))
 
 
 # Calls
@@ -48,6 +53,12 @@ def call(method, path, body=None):
 def put(key, value):
     """Stores a text, and returns the revision of the write."""
     return call("POST", "/v1/txn", {"then": [{"put": {"key": key, "value": value}}]})["revision"]
+
+
+def post(path, body, deadline, timeout):
+    """Like `call`, but tries each node for `timeout`, until `deadline` of `time.monotonic()`."""
+    headers = {"Idempotency-Key": str(uuid.uuid4())}
+    return _send("POST", path, body, headers, timeout, deadline - time.monotonic())
 
 
 def _send(method, path, body=None, headers=None, timeout=5, retry_for=15):
@@ -111,12 +122,33 @@ def hold(name, ttl=15, wait=0, value=None):
     """Holds a lock; with a value, the leadership of an election. `wait` may be `math.inf`."""
     holder = Holder(name, ttl)
     try:
-        holder._acquire(wait, value)
-        holder._renew()  # the time of the grant is not known, so the TTL counts from here
+        with _before_sigterm(holder._release):
+            holder._acquire(wait, value)
+        holder.renew()  # the time of the grant is not known, so the TTL counts from here
         threading.Thread(target=holder._keep, daemon=True).start()
         yield holder
     finally:
         holder._release()
+
+
+@contextmanager
+def _before_sigterm(clean_up):
+    """SIGTERM skips `finally`, so a dead waiter would keep its place, and block the lock."""
+    is_main = threading.current_thread() is threading.main_thread()
+    if not is_main or signal.getsignal(signal.SIGTERM) != signal.SIG_DFL:
+        yield
+        return
+
+    def terminate(number, _frame):
+        signal.signal(number, signal.SIG_DFL)
+        clean_up()
+        signal.raise_signal(number)
+
+    signal.signal(signal.SIGTERM, terminate)
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGTERM, signal.SIG_DFL)
 
 
 class Holder:
@@ -128,15 +160,20 @@ class Holder:
         # Short enough to give up on a frozen node, and to reach another node within the TTL.
         self._timeout = min(ttl / 6, 5)
         self._pid, self._done = os.getpid(), threading.Event()
-        self._lease, self._expires, self._error = None, 0, None
+        self._lease, self._error = None, None
+        # The deadline, and 1 after the release. A forked child sees this memory change.
+        self._shared = memoryview(mmap.mmap(-1, 16)).cast("d")
+
+    @property
+    def expires(self):
+        """The time of `time.monotonic()` until which the lock is certainly held."""
+        return self._shared[0]
 
     def check(self):
-        """Raises ERR_LOCK_LOST unless this process still holds the lock."""
-        if os.getpid() != self._pid:  # a forked child sees neither renewals nor the release
-            raise KvorumError("ERR_LOCK_LOST", f"{self.name} belongs to process {self._pid}")
-        if self._done.is_set():
+        """Raises ERR_LOCK_LOST unless the lock is still held."""
+        if self._shared[1]:
             raise KvorumError("ERR_LOCK_LOST", f"{self.name} was released")
-        if time.monotonic() >= self._expires:
+        if time.monotonic() >= self.expires:
             raise KvorumError("ERR_LOCK_LOST", f"{self.name} was not renewed") from self._error
 
     def _acquire(self, wait, value):
@@ -173,23 +210,25 @@ class Holder:
             _send("POST", f"/v1/leases/{self._lease}/renew", timeout=self._timeout)
         return self._lease
 
-    def _renew(self):
+    def renew(self):
+        """Renews the lock now. `hold` does this in a thread."""
         sent = time.monotonic()
         path, body = f"/v1/locks/{self._segment}/renew", {"token": self.token}
         _send("POST", path, body, timeout=self._timeout, retry_for=self.ttl * 2 / 3)
-        self._expires = sent + self.ttl * 0.99  # the cluster's clock may run a little faster
+        self._shared[0] = sent + self.ttl * 0.99  # the cluster's clock may run a little faster
 
     def _keep(self):
         try:
-            while not self._done.wait(self._expires - self.ttl * 2 / 3 - time.monotonic()):
-                self._renew()
+            while not self._done.wait(self.expires - self.ttl * 2 / 3 - time.monotonic()):
+                self.renew()
         except Exception as error:
-            self._error, self._expires = error, 0
+            self._error, self._shared[0] = error, 0
 
     def _release(self):
         """Ends the lease, and with it the lock or the place in the queue."""
         if os.getpid() != self._pid or self._lease is None:
             return
+        self._shared[1] = 1
         self._done.set()
         with suppress(KvorumError):  # without a release, the lease expires after its TTL
             path = f"/v1/leases/{self._lease}"

@@ -202,22 +202,46 @@ describe('the samples in Python', { ...needs(pythonWith()), timeout: 60_000 }, (
     expect((await node.locks.get('reports/daily')).queue).toEqual([]);
   });
 
-  test('only the process that took a lock releases it, and passes its check until then', async () => {
+  test('only the process that took a lock releases it, and a child passes its check until then', async () => {
     const { python } = await runExample(`
 import sys
 from kvorum import KvorumError, call, hold
 def check(lock):
     try: print(lock.check())
     except KvorumError as error: print(error.code)
-with hold("forked") as lock:
-    if os.fork() == 0: sys.exit(check(lock))
+with hold("forked", ttl=1.5) as lock:
+    if os.fork() == 0: sys.exit(time.sleep(2) or check(lock))
     os.wait()
     check(lock)
     print(call("GET", "/v1/locks/forked")["holders"][0]["token"] == lock.token)
+    released, tell = os.pipe()
+    if os.fork() == 0: sys.exit(os.read(released, 1) and check(lock))
+os.write(tell, b"x")
+os.wait()
 check(lock)
 `);
-    expect(await python.output()).toBe('ERR_LOCK_LOST\nNone\nTrue\nERR_LOCK_LOST\n');
+    expect(await python.output()).toBe('None\nNone\nTrue\nERR_LOCK_LOST\nERR_LOCK_LOST\n');
     expect((await node.locks.get('forked')).holders).toEqual([]);
+  });
+
+  test('a waiter that gets SIGTERM leaves the queue, and ends by that signal', async () => {
+    await node.locks.acquire('reports/daily', { ttlMs: 60_000 });
+    const { python } = await runExample(LOCK.replace('ttl=15', 'ttl=60'));
+    await expect.poll(async () => (await node.locks.get('reports/daily')).queue, { timeout: 10_000 }).toHaveLength(1);
+    await python.stop('SIGTERM');
+    await expect(python.output()).rejects.toThrow('ended with SIGTERM');
+    expect((await node.locks.get('reports/daily')).queue).toEqual([]);
+  });
+
+  test('an error in a worker of multiprocessing reaches the parent', async () => {
+    const { python } = await runExample(`
+import multiprocessing
+from kvorum import KvorumError, post
+with multiprocessing.get_context("fork").Pool(1) as pool:
+    try: pool.apply(post, ("/v1/locks/free/renew", {"token": 1}, time.monotonic() + 10, 5))
+    except KvorumError as error: print(error.code, error)
+`);
+    expect(await python.output()).toMatch(/^ERR_LOCK_LOST ERR_LOCK_LOST: \w/u);
   });
 
   test('an observer learns of a leader', async () => {
