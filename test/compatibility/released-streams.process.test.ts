@@ -12,7 +12,6 @@ import { freePorts } from '../support/processes/ports.ts';
 import { history, releasedVersion } from '../support/processes/released-version.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
 
-/** The last release whose streams were not chunked. */
 const RELEASE = '5805204';
 const VALUE = 'Grüße\u2028';
 

@@ -6,6 +6,7 @@ import type { WatchBatch } from '../../src/api/coordination.ts';
 import type { LongBatch } from '../../src/node/api/watch/long-batch.ts';
 import { eventually, serve, Wire } from './wire.ts';
 
+const CHUNKED = 'Host: a\r\nPrefer: chunked';
 const LAST_CHUNK = '\r\n0\r\n\r\n';
 
 function put(revision: number, value = 'x', key = 'a'): WatchBatch {
@@ -14,7 +15,7 @@ function put(revision: number, value = 'x', key = 'a'): WatchBatch {
   return { revision, events: [{ type: 'put', entry }] };
 }
 
-async function open(port: number, request = 'GET /v1/watch HTTP/1.1\r\nHost: a'): Promise<Wire> {
+async function open(port: number, request = `GET /v1/watch HTTP/1.1\r\n${CHUNKED}`): Promise<Wire> {
   const wire = new Wire(port);
   wire.write(`${request}\r\n\r\n`);
   await wire.until(({ received }) => received.includes('data: '));
@@ -48,7 +49,7 @@ test('each event and heartbeat arrives at once as a chunk', async () => {
 
 test.for(['/v1/watch', '/v1/elections/a/observe'])('%s ends with the last chunk if the node closes', async (path) => {
   const { server, port } = await serve();
-  const wire = await open(port, `GET ${path} HTTP/1.1\r\nHost: a`);
+  const wire = await open(port, `GET ${path} HTTP/1.1\r\n${CHUNKED}`);
   await server.close();
   await wire.until(({ closed }) => closed);
   expect(chunksOf(wire).slice(-2)).toEqual([expect.stringMatching(/^event: error\ndata: .*ERR_CLOSED.*\n\n$/u), '']);
@@ -70,11 +71,21 @@ test('a stream that ends in the middle of an event has no last chunk', async () 
   expect(wire.received.endsWith(LAST_CHUNK)).toBe(false);
 });
 
-test.for(['', '\r\nTE: chunked'])(
-  'a stream of HTTP/1.0 has no chunks, and ends with its connection (%j)',
-  async (te) => {
+test.for(['User-Agent: python-requests/2.32.3', 'User-Agent: python-urllib3/2.2.3', 'Prefer: wait=5, Chunked'])(
+  'a client with %j gets chunks and a charset',
+  async (header) => {
+    const { port } = await serve();
+    const { received } = await open(port, `GET /v1/watch HTTP/1.1\r\nHost: a\r\n${header}`);
+    expect(received).toContain('Content-Type: text/event-stream; charset=utf-8\r\n');
+    expect(received).toContain('Transfer-Encoding: chunked\r\n');
+  },
+);
+
+test.for(['1.1\r\nHost: a', '1.1\r\nHost: a\r\nUser-Agent: curl/8.5.0', '1.0\r\nTE: chunked\r\nPrefer: chunked'])(
+  'any other stream has no chunks, and ends with its connection (%j)',
+  async (rest) => {
     const { server, port } = await serve();
-    const wire = await open(port, `GET /v1/watch HTTP/1.0${te}`);
+    const wire = await open(port, `GET /v1/watch HTTP/${rest}`);
     await server.close();
     await wire.until(({ closed }) => closed);
     expect(wire.received).not.toMatch(/transfer-encoding/iu);
@@ -99,7 +110,7 @@ test('small and large events keep their order in a stream that has waited behind
   wire.write('GET /v1/kv/a HTTP/1.1\r\nHost: a\r\n\r\n');
   await eventually(() => node.calls.length === 1);
   const held = node.hold();
-  wire.write('GET /v1/watch HTTP/1.1\r\nHost: a\r\n\r\n');
+  wire.write(`GET /v1/watch HTTP/1.1\r\n${CHUNKED}\r\n\r\n`);
   await eventually(() => node.calls.length === 2);
   held();
   await eventually(() => node.watches.length === 1);

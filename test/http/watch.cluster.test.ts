@@ -36,21 +36,11 @@ function optionsOf(node: FakeNode): WatchOptions {
   return options;
 }
 
-test.each([
-  ['python-requests/2.32.3', 'text/event-stream; charset=utf-8'],
-  ['python-httpx/0.28.1', 'text/event-stream'],
-])('the client %s gets a stream of the type %s', async (agent, type) => {
-  const { listen } = await serve();
-  const stream = await listen('/v1/watch?prefix=a', { 'user-agent': agent });
-  expect(stream.response.headers['content-type']).toBe(type);
-});
-
 test('the events as a client parses them', async () => {
   const { node, listen } = await serve();
   const stream = await listen('/v1/watch?prefix=a&from=5', { 'x-request-id': 'r-1' });
   expect(stream.response.headers).toMatchObject({
     'content-type': 'text/event-stream',
-    'transfer-encoding': 'chunked',
     'cache-control': 'no-store',
     'x-accel-buffering': 'no',
     'x-content-type-options': 'nosniff',
@@ -60,6 +50,7 @@ test('the events as a client parses them', async () => {
     'x-served-by': 'n1',
     'x-request-id': 'r-1',
   });
+  expect(stream.response.headers['transfer-encoding']).toBeUndefined();
   const gone = { ...entry('ab', 6, ''), createRevision: 0, version: 0, contentType: null };
   node.watches[0]!.push(
     put('ab', 5, 'two\nlines\r\n'),

@@ -5,7 +5,7 @@
  * time. So a small event is framed once for all its streams, and goes to the socket in one write.
  */
 import { Buffer } from 'node:buffer';
-import type { ServerResponse } from 'node:http';
+import type { IncomingMessage, ServerResponse } from 'node:http';
 
 import type { Sink } from '../../base/outflow.ts';
 
@@ -16,9 +16,18 @@ const CRLF = Buffer.from('\r\n');
 /** The chunk of each event, for as long as a source keeps the event. */
 const chunks = new WeakMap<Uint8Array, Buffer>();
 
-/** Many libraries pass on a chunk at once, but fill a buffer first if a body has no chunks. */
+/**
+ * Whether the client asks for chunks and a charset, or cannot do without them. Python's `requests`
+ * fills a buffer first if a body has no chunks, and reads it as Latin-1. Other clients get neither,
+ * because some would not notice that a chunked stream has broken (ADR 0091).
+ */
+export function wantsChunks({ headers }: IncomingMessage): boolean {
+  const { prefer = '', 'user-agent': agent = '' } = headers;
+  return /python-(?:requests|urllib3)\//u.test(agent) || /(?:^|,)\s*chunked\s*(?:,|$)/iu.test(String(prefer));
+}
+
 export function isChunked({ req }: ServerResponse): boolean {
-  return req.httpVersion === '1.1';
+  return req.httpVersion === '1.1' && wantsChunks(req);
 }
 
 export class ChunkedSink implements Sink {

@@ -14,7 +14,7 @@ import { KvorumError } from '../../errors.ts';
 import type { Logger } from '../../api/kvorum-node.ts';
 import { Outflow, type Sink } from '../../base/outflow.ts';
 import { problemOf, reportable } from '../problem.ts';
-import { ChunkedSink, isChunked } from './chunked-sink.ts';
+import { ChunkedSink, isChunked, wantsChunks } from './chunked-sink.ts';
 
 /** Source of the events of a stream. */
 export interface EventSource {
@@ -61,13 +61,8 @@ const MAX_EVENTS_A_TURN = 64;
 /** Time for the client to read the error event before its connection is closed, ms. */
 const LINGER_MS = 1000;
 
-/**
- * Returns the media type of a stream. Python's `requests` reads it as Latin-1 unless it names a
- * charset. Other clients get none, because programs compare the whole header (ADR 0091).
- */
-export function eventStreamType({ headers }: IncomingMessage): string {
-  const needsCharset = headers['user-agent']?.includes('python-requests/') === true;
-  return needsCharset ? 'text/event-stream; charset=utf-8' : 'text/event-stream';
+export function eventStreamType(request: IncomingMessage): string {
+  return wantsChunks(request) ? 'text/event-stream; charset=utf-8' : 'text/event-stream';
 }
 
 /** Returns the bytes of an event whose data is JSON, or of a piece of it. */
@@ -237,7 +232,7 @@ export class EventStream {
     const { socket } = response;
     // Half an event must not look like an orderly end, so it gets no last chunk. The client learns
     // of a lasting error when it continues.
-    if (this.#source.isMidEvent === true && socket !== null) socket.end();
+    if (this.#source.isMidEvent === true && this.#sink !== response && socket !== null) socket.end();
     else response.end(this.#source.isMidEvent === true ? undefined : errorEvent(problemOf(error, requestId).json));
     // Frees the connection of a client that neither reads nor closes.
     if (socket !== null) setTimeout(() => socket.destroy(), LINGER_MS).unref();

@@ -525,7 +525,7 @@ export class RequestContext implements BodyReader, Applicant {
       return;
     }
     const response = this.#response;
-    // Node.js would also send chunks to a client of HTTP/1.0 that has the header `TE`.
+    // Without chunks, a stream ends with its connection.
     if (!isChunked(response)) response.removeHeader('Transfer-Encoding');
     const head = node.head();
     response.writeHead(200, this.#head(200, headers, head, head.revision));
