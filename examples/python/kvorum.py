@@ -24,18 +24,18 @@ endpoints = os.environ.get("KVORUM_ENDPOINTS", "http://127.0.0.1:7101").replace(
 
 _log = logging.getLogger("kvorum")
 _FAILURES = (OSError, http.client.HTTPException, ValueError, KeyError)  # no or a garbled response
-_opener = urllib.request.OpenerDirector()  # follows no redirect
+opener = urllib.request.OpenerDirector()  # follows no redirect
 for _kind in "Proxy", "HTTP", "HTTPS", "Unknown":
-    _opener.add_handler(getattr(urllib.request, _kind + "Handler")())
+    opener.add_handler(getattr(urllib.request, _kind + "Handler")())
 
 
 class KvorumError(Exception):
     def __init__(self, code, detail):
-        super().__init__(code, detail)  # lets a worker of multiprocessing pass on the error
-        self.code = code
+        super().__init__(f"{code}: {detail}")
+        self.code, self.detail = code, detail
 
-    def __str__(self):
-        return ": ".join(map(str, self.args))
+    def __reduce__(self):  # lets a worker of multiprocessing pass on the error
+        return KvorumError, (self.code, self.detail)
 
 
 # Calls
@@ -80,7 +80,7 @@ def _open(endpoint, method, path, body, headers, timeout):
     headers = {"Content-Type": "application/json", **(headers or {}), **_authorization()}
     data = None if body is None else json.dumps(body).encode()
     request = urllib.request.Request(endpoint.rstrip("/") + path, data, headers, method=method)
-    response = _opener.open(request, timeout=timeout)
+    response = opener.open(request, timeout=timeout)
     is_node = "X-Raft-Term" in response.headers
     if is_node and response.status < 300:
         return response
@@ -143,6 +143,7 @@ def _before_sigterm(clean_up):
         signal.signal(number, signal.SIG_DFL)
         clean_up()
         signal.raise_signal(number)
+        raise SystemExit(128 + number)  # the first process of a container survives the signal
 
     signal.signal(signal.SIGTERM, terminate)
     try:
@@ -160,9 +161,13 @@ class Holder:
         # Short enough to give up on a frozen node, and to reach another node within the TTL.
         self._timeout = min(ttl / 6, 5)
         self._pid, self._done = os.getpid(), threading.Event()
-        self._lease, self._error = None, None
+        self._lease, self.error = None, None
         # The deadline, and 1 after the release. A forked child sees this memory change.
         self._shared = memoryview(mmap.mmap(-1, 16)).cast("d")
+
+    def __getstate__(self):
+        """A pickled copy keeps the present deadline. It sees no renewals, and no release."""
+        return {**vars(self), "_done": None, "error": None, "_shared": list(self._shared)}
 
     @property
     def expires(self):
@@ -174,7 +179,7 @@ class Holder:
         if self._shared[1]:
             raise KvorumError("ERR_LOCK_LOST", f"{self.name} was released")
         if time.monotonic() >= self.expires:
-            raise KvorumError("ERR_LOCK_LOST", f"{self.name} was not renewed") from self._error
+            raise KvorumError("ERR_LOCK_LOST", f"{self.name} was not renewed") from self.error
 
     def _acquire(self, wait, value):
         """Waits in slices, because a long wait looks the same as a frozen node.
@@ -204,7 +209,7 @@ class Holder:
     def _live_lease(self):
         if self._lease is None:
             # A retry may leave a second lease behind, which holds nothing and expires.
-            body = {"ttl": int(self.ttl * 1000)}
+            body = {"ttl": int(self.ttl * 1000), "owner": {"pid": self._pid}}
             self._lease = _send("POST", "/v1/leases", body, timeout=self._timeout)["id"]
         else:
             _send("POST", f"/v1/leases/{self._lease}/renew", timeout=self._timeout)
@@ -222,7 +227,7 @@ class Holder:
             while not self._done.wait(self.expires - self.ttl * 2 / 3 - time.monotonic()):
                 self.renew()
         except Exception as error:
-            self._error, self._shared[0] = error, 0
+            self.error, self._shared[0] = error, 0
 
     def _release(self):
         """Ends the lease, and with it the lock or the place in the queue."""

@@ -233,15 +233,16 @@ check(lock)
     expect((await node.locks.get('reports/daily')).queue).toEqual([]);
   });
 
-  test('an error in a worker of multiprocessing reaches the parent', async () => {
+  test('a lock reaches a worker of multiprocessing, and its error reaches the parent', async () => {
     const { python } = await runExample(`
 import multiprocessing
-from kvorum import KvorumError, post
-with multiprocessing.get_context("fork").Pool(1) as pool:
+from kvorum import Holder, KvorumError, hold, post
+with multiprocessing.get_context("fork").Pool(1) as pool, hold("passed") as lock:
+    print(pool.apply(Holder.check, (lock,)))
     try: pool.apply(post, ("/v1/locks/free/renew", {"token": 1}, time.monotonic() + 10, 5))
     except KvorumError as error: print(error.code, error)
 `);
-    expect(await python.output()).toMatch(/^ERR_LOCK_LOST ERR_LOCK_LOST: \w/u);
+    expect(await python.output()).toMatch(/^None\nERR_LOCK_LOST ERR_LOCK_LOST: \w/u);
   });
 
   test('an observer learns of a leader', async () => {
