@@ -71,15 +71,25 @@ test('a stream that ends in the middle of an event has no last chunk', async () 
   expect(wire.received.endsWith(LAST_CHUNK)).toBe(false);
 });
 
-test.for(['User-Agent: python-requests/2.32.3', 'User-Agent: python-urllib3/2.2.3', 'Prefer: wait=5, Chunked'])(
-  'a client with %j gets chunks and a charset',
+test.for(['Prefer: wait=5, Chunked', 'Prefer: chunked\r\nUser-Agent: python-requests/2.32.3'])(
+  'a client with %j gets chunks and a charset, and no padding',
   async (header) => {
     const { port } = await serve();
     const { received } = await open(port, `GET /v1/watch HTTP/1.1\r\nHost: a\r\n${header}`);
     expect(received).toContain('Content-Type: text/event-stream; charset=utf-8\r\n');
     expect(received).toContain('Transfer-Encoding: chunked\r\n');
+    expect(received).not.toContain(': alive');
   },
 );
+
+test("Python's requests gets a charset, and one block of padding after the events that are ready", async () => {
+  const { node, port } = await serve();
+  const wire = await open(port, 'GET /v1/watch HTTP/1.1\r\nHost: a\r\nUser-Agent: python-requests/2.32.3');
+  node.watches[0]!.push(put(1), put(2, 'v'.repeat(200_000)), put(3));
+  await wire.until(({ received }) => /"revision":3,.*\n\n: alive {503}\n\n$/u.test(received));
+  expect(wire.received).toContain('Content-Type: text/event-stream; charset=utf-8\r\n');
+  expect(bodyOf(wire)).toMatch(/^event: progress\n.*\n.*\n\n: alive +\n\n(?:id: .*\ndata: .*\n\n){3}: alive +\n\n$/u);
+});
 
 test.for(['1.1\r\nHost: a', '1.1\r\nHost: a\r\nUser-Agent: curl/8.5.0', '1.0\r\nTE: chunked\r\nPrefer: chunked'])(
   'any other stream has no chunks, and ends with its connection (%j)',

@@ -16,18 +16,9 @@ const CRLF = Buffer.from('\r\n');
 /** The chunk of each event, for as long as a source keeps the event. */
 const chunks = new WeakMap<Uint8Array, Buffer>();
 
-/**
- * Whether the client asks for chunks and a charset, or cannot do without them. Python's `requests`
- * fills a buffer first if a body has no chunks, and reads it as Latin-1. Other clients get neither,
- * because some would not notice that a chunked stream has broken (ADR 0091).
- */
-export function wantsChunks({ headers }: IncomingMessage): boolean {
-  const { prefer = '', 'user-agent': agent = '' } = headers;
-  return /python-(?:requests|urllib3)\//u.test(agent) || /(?:^|,)\s*chunked\s*(?:,|$)/iu.test(String(prefer));
-}
-
-export function isChunked({ req }: ServerResponse): boolean {
-  return req.httpVersion === '1.1' && wantsChunks(req);
+/** Chunks are opt-in, because some clients would not notice that the stream breaks (ADR 0091). */
+export function isChunked({ httpVersion, headers }: IncomingMessage): boolean {
+  return httpVersion === '1.1' && /(?:^|,)\s*chunked\s*(?:,|$)/iu.test(String(headers['prefer']));
 }
 
 export class ChunkedSink implements Sink {

@@ -14,7 +14,7 @@ import { KvorumError } from '../../errors.ts';
 import type { Logger } from '../../api/kvorum-node.ts';
 import { Outflow, type Sink } from '../../base/outflow.ts';
 import { problemOf, reportable } from '../problem.ts';
-import { ChunkedSink, isChunked, wantsChunks } from './chunked-sink.ts';
+import { ChunkedSink, isChunked } from './chunked-sink.ts';
 
 /** Source of the events of a stream. */
 export interface EventSource {
@@ -48,6 +48,8 @@ export interface StreamRequest {
 const UNICODE_LINE_ENDS = /[\u0085\u2028\u2029]/gu;
 
 const HEARTBEAT = Buffer.from(': alive\n\n');
+/** A heartbeat that fills the block in which `requests` holds back the events before it. */
+const PADDING = Buffer.from(`${': alive'.padEnd(510)}\n\n`);
 
 /** Number of groups of streams. Their heartbeats are spread over the interval to avoid a stall. */
 const SLOTS = 10;
@@ -61,8 +63,14 @@ const MAX_EVENTS_A_TURN = 64;
 /** Time for the client to read the error event before its connection is closed, ms. */
 const LINGER_MS = 1000;
 
+/** Python's `requests` reads text as Latin-1 by default, and a stream in blocks of 512 bytes. */
+function isPythonRequests({ headers }: IncomingMessage): boolean {
+  return headers['user-agent']?.includes('python-requests/') === true;
+}
+
+/** Most clients get no charset, because programs compare the whole header (ADR 0091). */
 export function eventStreamType(request: IncomingMessage): string {
-  return wantsChunks(request) ? 'text/event-stream; charset=utf-8' : 'text/event-stream';
+  return isChunked(request) || isPythonRequests(request) ? 'text/event-stream; charset=utf-8' : 'text/event-stream';
 }
 
 /** Returns the bytes of an event whose data is JSON, or of a piece of it. */
@@ -157,6 +165,9 @@ export class EventStream {
   slot = 0;
   /** The stream is in the queue of streams with pending events. */
   #queued = false;
+  readonly #isPadded: boolean;
+  /** An event has been written since the last padding. */
+  #owesPadding = false;
   #full = false;
   #ended = false;
 
@@ -165,7 +176,8 @@ export class EventStream {
     this.#response = response;
     this.#source = source;
     this.#request = request;
-    this.#sink = isChunked(response) ? new ChunkedSink(response) : response;
+    this.#sink = isChunked(response.req) ? new ChunkedSink(response) : response;
+    this.#isPadded = this.#sink === response && isPythonRequests(response.req);
     this.#outflow = new Outflow(streams.limits.budget, this.#sink, () => this.#drained());
     response.req.socket.setMaxListeners(0).once('close', () => this.#outflow.close());
     response.on('close', () => this.#close());
@@ -194,9 +206,14 @@ export class EventStream {
     for (let events = 0; events < MAX_EVENTS_A_TURN; events++) {
       const event = this.#source.take();
       if (event === null) {
+        if (this.#owesPadding && this.#source.isMidEvent !== true) {
+          this.#owesPadding = false;
+          this.#write(PADDING);
+        }
         this.#source.onMore(this.#wake);
         return;
       }
+      this.#owesPadding = this.#isPadded;
       this.#write(event);
       if (this.#full) return;
     }
@@ -213,7 +230,8 @@ export class EventStream {
       // A full stream needs no heartbeat: events are waiting, and it has a time-out.
       if (this.#full || this.#source.isMidEvent === true) return;
       const event = this.#source.heartbeatEvent();
-      this.#write(event === null ? HEARTBEAT : Buffer.concat([HEARTBEAT, event]));
+      const parts = event === null ? [] : [event];
+      this.#write(Buffer.concat(this.#isPadded ? [...parts, PADDING] : [HEARTBEAT, ...parts]));
     } catch (error) {
       this.fail(error);
     }

@@ -526,7 +526,7 @@ export class RequestContext implements BodyReader, Applicant {
     }
     const response = this.#response;
     // Without chunks, a stream ends with its connection.
-    if (!isChunked(response)) response.removeHeader('Transfer-Encoding');
+    if (!isChunked(this.request)) response.removeHeader('Transfer-Encoding');
     const head = node.head();
     response.writeHead(200, this.#head(200, headers, head, head.revision));
     this.#source = null;
