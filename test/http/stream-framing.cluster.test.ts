@@ -82,13 +82,17 @@ test.for(['Prefer: wait=5, Chunked', 'Prefer: chunked\r\nUser-Agent: python-requ
   },
 );
 
-test("Python's requests gets a charset, and one block of padding after the events that are ready", async () => {
+test("Python's requests gets a charset, and padding after its events, but not for each one", async () => {
   const { node, port } = await serve();
+  const startMs = performance.now();
   const wire = await open(port, 'GET /v1/watch HTTP/1.1\r\nHost: a\r\nUser-Agent: python-requests/2.32.3');
-  node.watches[0]!.push(put(1), put(2, 'v'.repeat(200_000)), put(3));
-  await wire.until(({ received }) => /"revision":3,.*\n\n: alive {503}\n\n$/u.test(received));
+  for (let revision = 1; revision <= 50; revision++) {
+    node.watches[0]!.push(put(revision));
+    await wire.until(({ received }) => received.includes(`"revision":${revision},`));
+  }
+  await wire.until(({ received }) => /\n\n: alive {503}\n\n$/u.test(received));
   expect(wire.received).toContain('Content-Type: text/event-stream; charset=utf-8\r\n');
-  expect(bodyOf(wire)).toMatch(/^event: progress\n.*\n.*\n\n: alive +\n\n(?:id: .*\ndata: .*\n\n){3}: alive +\n\n$/u);
+  expect(wire.received.match(/: alive /gu)!.length).toBeLessThan(1 + (performance.now() - startMs) / 200);
 });
 
 test.for(['1.1\r\nHost: a', '1.1\r\nHost: a\r\nUser-Agent: curl/8.5.0', '1.0\r\nTE: chunked\r\nPrefer: chunked'])(

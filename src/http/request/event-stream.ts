@@ -50,6 +50,8 @@ const UNICODE_LINE_ENDS = /[\u0085\u2028\u2029]/gu;
 const HEARTBEAT = Buffer.from(': alive\n\n');
 /** A heartbeat that fills the block in which `requests` holds back the events before it. */
 const PADDING = Buffer.from(`${': alive'.padEnd(510)}\n\n`);
+/** Time from an event to its padding. A busy stream therefore gets at most five in a second. */
+const PADDING_DELAY_MS = 200;
 
 /** Number of groups of streams. Their heartbeats are spread over the interval to avoid a stall. */
 const SLOTS = 10;
@@ -166,8 +168,7 @@ export class EventStream {
   /** The stream is in the queue of streams with pending events. */
   #queued = false;
   readonly #isPadded: boolean;
-  /** An event has been written since the last padding. */
-  #owesPadding = false;
+  #padding: 'none' | 'delayed' | 'due' = 'none';
   #full = false;
   #ended = false;
 
@@ -206,18 +207,26 @@ export class EventStream {
     for (let events = 0; events < MAX_EVENTS_A_TURN; events++) {
       const event = this.#source.take();
       if (event === null) {
-        if (this.#owesPadding && this.#source.isMidEvent !== true) {
-          this.#owesPadding = false;
+        if (this.#padding === 'due' && this.#source.isMidEvent !== true) {
+          this.#padding = 'none';
           this.#write(PADDING);
         }
         this.#source.onMore(this.#wake);
         return;
       }
-      this.#owesPadding = this.#isPadded;
+      if (this.#isPadded && this.#padding === 'none') this.#padSoon();
       this.#write(event);
       if (this.#full) return;
     }
     this.#enqueue();
+  }
+
+  #padSoon(): void {
+    this.#padding = 'delayed';
+    setTimeout(() => {
+      this.#padding = 'due';
+      this.#enqueue();
+    }, PADDING_DELAY_MS).unref();
   }
 
   /** Ends the stream instead if its token is not valid any more. */
@@ -230,8 +239,8 @@ export class EventStream {
       // A full stream needs no heartbeat: events are waiting, and it has a time-out.
       if (this.#full || this.#source.isMidEvent === true) return;
       const event = this.#source.heartbeatEvent();
-      const parts = event === null ? [] : [event];
-      this.#write(Buffer.concat(this.#isPadded ? [...parts, PADDING] : [HEARTBEAT, ...parts]));
+      this.#write(event === null ? HEARTBEAT : Buffer.concat([HEARTBEAT, event]));
+      if (this.#isPadded && this.#padding === 'none' && event !== null) this.#padSoon();
     } catch (error) {
       this.fail(error);
     }
