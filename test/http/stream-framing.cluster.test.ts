@@ -72,27 +72,26 @@ test('a stream that ends in the middle of an event has no last chunk', async () 
 });
 
 test.for(['Prefer: wait=5, Chunked', 'Prefer: chunked\r\nUser-Agent: python-requests/2.32.3'])(
-  'a client with %j gets chunks and a charset, and no padding',
+  'a client with %j gets chunks and a charset',
   async (header) => {
     const { port } = await serve();
     const { received } = await open(port, `GET /v1/watch HTTP/1.1\r\nHost: a\r\n${header}`);
     expect(received).toContain('Content-Type: text/event-stream; charset=utf-8\r\n');
     expect(received).toContain('Transfer-Encoding: chunked\r\n');
-    expect(received).not.toContain(': alive');
   },
 );
 
-test("Python's requests gets a charset, and padding after its events, but not for each one", async () => {
-  const { node, port } = await serve();
-  const startMs = performance.now();
-  const wire = await open(port, 'GET /v1/watch HTTP/1.1\r\nHost: a\r\nUser-Agent: python-requests/2.32.3');
-  for (let revision = 1; revision <= 50; revision++) {
-    node.watches[0]!.push(put(revision));
-    await wire.until(({ received }) => received.includes(`"revision":${revision},`));
+test("Python's requests gets the usual stream without the header, and causes one warning", async () => {
+  const warnings: string[] = [];
+  const quiet = (): void => {};
+  const warn = (_fields: unknown, message: string): void => void warnings.push(message);
+  const { port } = await serve({ logger: { debug: quiet, info: quiet, warn, error: quiet } });
+  for (let i = 0; i < 2; i++) {
+    const { received } = await open(port, 'GET /v1/watch HTTP/1.1\r\nHost: a\r\nUser-Agent: python-requests/2.32.3');
+    expect(received).toContain('Content-Type: text/event-stream\r\n');
+    expect(received).not.toMatch(/transfer-encoding/iu);
   }
-  await wire.until(({ received }) => /\n\n: alive {503}\n\n$/u.test(received));
-  expect(wire.received).toContain('Content-Type: text/event-stream; charset=utf-8\r\n');
-  expect(wire.received.match(/: alive /gu)!.length).toBeLessThan(1 + (performance.now() - startMs) / 200);
+  expect(warnings).toEqual([expect.stringContaining('Prefer: chunked')]);
 });
 
 test.for(['1.1\r\nHost: a', '1.1\r\nHost: a\r\nUser-Agent: curl/8.5.0', '1.0\r\nTE: chunked\r\nPrefer: chunked'])(

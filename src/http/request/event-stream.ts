@@ -48,10 +48,6 @@ export interface StreamRequest {
 const UNICODE_LINE_ENDS = /[\u0085\u2028\u2029]/gu;
 
 const HEARTBEAT = Buffer.from(': alive\n\n');
-/** A heartbeat that fills the block in which `requests` holds back the events before it. */
-const PADDING = Buffer.from(`${': alive'.padEnd(510)}\n\n`);
-/** Time from an event to its padding. A busy stream therefore gets at most five in a second. */
-const PADDING_DELAY_MS = 200;
 
 /** Number of groups of streams. Their heartbeats are spread over the interval to avoid a stall. */
 const SLOTS = 10;
@@ -65,14 +61,9 @@ const MAX_EVENTS_A_TURN = 64;
 /** Time for the client to read the error event before its connection is closed, ms. */
 const LINGER_MS = 1000;
 
-/** Python's `requests` reads text as Latin-1 by default, and a stream in blocks of 512 bytes. */
-function isPythonRequests({ headers }: IncomingMessage): boolean {
-  return headers['user-agent']?.includes('python-requests/') === true;
-}
-
-/** Most clients get no charset, because programs compare the whole header (ADR 0091). */
+/** The charset is opt-in, because programs compare the whole header (ADR 0091). */
 export function eventStreamType(request: IncomingMessage): string {
-  return isChunked(request) || isPythonRequests(request) ? 'text/event-stream; charset=utf-8' : 'text/event-stream';
+  return isChunked(request) ? 'text/event-stream; charset=utf-8' : 'text/event-stream';
 }
 
 /** Returns the bytes of an event whose data is JSON, or of a piece of it. */
@@ -97,6 +88,7 @@ export class EventStreams {
   #turn = 0;
   #timer: NodeJS.Timeout | null = null;
   #scheduled = false;
+  #hasWarned = false;
   size = 0;
 
   constructor(limits: StreamLimits) {
@@ -117,6 +109,17 @@ export class EventStreams {
     if (this.size > 0 || this.#timer === null) return;
     clearInterval(this.#timer);
     this.#timer = null;
+  }
+
+  /** Warns once of a client that, by default, holds back the events of a stream without chunks. */
+  warnOfBuffering(request: IncomingMessage): void {
+    if (this.#hasWarned || isChunked(request)) return;
+    if (request.headers['user-agent']?.includes('python-requests/') !== true) return;
+    this.#hasWarned = true;
+    this.limits.logger?.warn(
+      {},
+      "Python's requests may hold back the events of a stream: send the header Prefer: chunked",
+    );
   }
 
   /** Adds a stream to the queue. */
@@ -167,8 +170,6 @@ export class EventStream {
   slot = 0;
   /** The stream is in the queue of streams with pending events. */
   #queued = false;
-  readonly #isPadded: boolean;
-  #padding: 'none' | 'delayed' | 'due' = 'none';
   #full = false;
   #ended = false;
 
@@ -178,7 +179,7 @@ export class EventStream {
     this.#source = source;
     this.#request = request;
     this.#sink = isChunked(response.req) ? new ChunkedSink(response) : response;
-    this.#isPadded = this.#sink === response && isPythonRequests(response.req);
+    streams.warnOfBuffering(response.req);
     this.#outflow = new Outflow(streams.limits.budget, this.#sink, () => this.#drained());
     response.req.socket.setMaxListeners(0).once('close', () => this.#outflow.close());
     response.on('close', () => this.#close());
@@ -207,26 +208,13 @@ export class EventStream {
     for (let events = 0; events < MAX_EVENTS_A_TURN; events++) {
       const event = this.#source.take();
       if (event === null) {
-        if (this.#padding === 'due' && this.#source.isMidEvent !== true) {
-          this.#padding = 'none';
-          this.#write(PADDING);
-        }
         this.#source.onMore(this.#wake);
         return;
       }
-      if (this.#isPadded && this.#padding === 'none') this.#padSoon();
       this.#write(event);
       if (this.#full) return;
     }
     this.#enqueue();
-  }
-
-  #padSoon(): void {
-    this.#padding = 'delayed';
-    setTimeout(() => {
-      this.#padding = 'due';
-      this.#enqueue();
-    }, PADDING_DELAY_MS).unref();
   }
 
   /** Ends the stream instead if its token is not valid any more. */
@@ -240,7 +228,6 @@ export class EventStream {
       if (this.#full || this.#source.isMidEvent === true) return;
       const event = this.#source.heartbeatEvent();
       this.#write(event === null ? HEARTBEAT : Buffer.concat([HEARTBEAT, event]));
-      if (this.#isPadded && this.#padding === 'none' && event !== null) this.#padSoon();
     } catch (error) {
       this.fail(error);
     }

@@ -23,6 +23,7 @@ if NAME == "requests":
         return response.status_code, response.json()
 
     def lines(url, headers):
+        headers = {**headers, "Prefer": "chunked"}
         with requests.get(url, headers=headers, stream=True, timeout=15) as response:
             response.raise_for_status()
             yield from response.iter_lines(decode_unicode=True)
