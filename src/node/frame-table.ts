@@ -7,7 +7,7 @@ import { KvorumError } from '../errors.ts';
 import type { NodeId } from '../raft/types.ts';
 import { isMember, type JoinedNode } from './joined-node.ts';
 import { FRAME } from './peers/frame-kinds.ts';
-import { decodeAnswers, decodePropose, decodeStored } from './replica/forwarding.ts';
+import { decodeAnswers, decodePlaces, decodePropose, decodeStored } from './replica/forwarding.ts';
 
 /** Throws ERR_INVALID_ARGUMENT for a malformed frame. `bytes` begins with the kind. */
 type Handler = (node: JoinedNode, from: NodeId, bytes: Uint8Array) => void;
@@ -37,6 +37,8 @@ const TABLE: Readonly<Record<Exclude<keyof typeof FRAME, EarlyKind>, FrameRow>> 
   vitals: [4, ({ health }, from, bytes) => health.frame(from, bytes)],
   // Its senders look at the Hello, too.
   votes: [4, ({ members }, from, bytes) => members.voteFrame(from, bytes)],
+  // Version 5 also knows the vouches of Raft.
+  places: [5, ({ replica }, from, bytes) => replica.placesFrame(from, decodePlaces(bytes))],
 };
 
 const ROWS: ReadonlyMap<number | undefined, FrameRow> = new Map(

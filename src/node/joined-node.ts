@@ -60,6 +60,7 @@ export interface JoinedNode {
   /** See `ClusterInfo.isRestored`. */
   readonly isRestored: boolean;
   readonly replica: Replica;
+  readonly messenger: Messenger;
   readonly comparison: ReplicaComparison;
   readonly repairer: Repairer;
   readonly stalls: StallMonitor;
@@ -311,6 +312,7 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
       warn: (message, err) => logger.warn({ node: name, err }, message),
       fail: options.lost,
     }),
+    messenger,
     keptPolicy,
     diskChecker: new DiskChecker({
       name,

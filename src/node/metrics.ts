@@ -71,6 +71,12 @@ export function registerMetrics(registry: Registry, sources: MetricsSources): vo
   gauge('kvorum_raft_first_index', 'First index still in the log.', () => status().firstIndex);
   gauge('kvorum_raft_last_index', 'Last index in the log.', () => status().lastIndex);
   gauge('kvorum_raft_uncommitted_bytes', 'Bytes proposed and not yet committed.', () => status().uncommittedBytes);
+  metrics.totals(
+    'kvorum_raft_follower_commits_total',
+    'Commits that this follower has made without waiting for the leader.',
+    ['group'],
+    (report) => report({ group }, status().followerCommits),
+  );
   gauge('kvorum_proposals_pending', 'Writes that wait for an answer.', () => replica.pendingProposals);
   gauge('kvorum_reads_pending', 'Linearizable reads that wait for an answer.', () => replica.pendingReads);
   gauge('kvorum_snapshots_active', 'Snapshots being sent or received.', () => replica.activeSnapshots);

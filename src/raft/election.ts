@@ -36,8 +36,7 @@ export function startElection(state: RaftState, transfer: boolean): void {
   state.role = 'candidate';
   state.setLeader(null);
   state.crashHintIn = null;
-  state.term++;
-  state.vote = state.id;
+  state.enterTerm(state.term + 1, state.id);
   state.votes.clear();
   state.resetRetryTimer();
   requestVotes(state, false, transfer);

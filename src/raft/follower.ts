@@ -3,6 +3,8 @@
  * read requests.
  */
 import { invariant } from '../errors.ts';
+import { commitAsLeader } from './leader.ts';
+import { commitPair } from './pair-commit.ts';
 import type { RaftState } from './state.ts';
 import type { Append, Heartbeat, InstallSnapshot, NodeId, ReadIndexResponse, SnapshotMeta } from './types.ts';
 
@@ -43,6 +45,10 @@ export function onAppend(state: RaftState, message: Append): void {
     }
   }
   state.commitTo(Math.min(message.commit, lastNew));
+  if (message.vouches === true) {
+    state.vouchedIndex = Math.max(state.vouchedIndex, prevIndex);
+    commitPair(state);
+  }
   if (message.notice !== true) accept(state, message.from, lastNew);
 }
 
@@ -115,7 +121,9 @@ export function restore(state: RaftState, snapshot: SnapshotMeta, senderTerm: nu
   const { index, term } = snapshot;
   if (senderTerm > state.term || index < state.applying.applied) return false;
   if (state.log.matches(index, term)) {
-    state.commitTo(index);
+    // The donor may have committed a vouched entry before this leader.
+    if (state.leadership === null) state.commitTo(index);
+    else if (index > state.commit) commitAsLeader(state, state.leadership, index);
     state.applying.skipTo(index);
     state.restored = snapshot;
   } else if (state.role === 'follower') install(state, snapshot);
@@ -135,7 +143,7 @@ function install(state: RaftState, snapshot: SnapshotMeta): void {
   state.log.reset(index, term, kept);
   state.configurations.reset(index, configuration);
   state.applying.skipTo(index);
-  state.commit = index;
+  state.commitTo(index);
   state.snapshot = snapshot;
 }
 
@@ -145,7 +153,10 @@ export function onReadIndexResponse(state: RaftState, message: ReadIndexResponse
   if (message.bootEpoch !== state.options.bootEpoch || message.from !== state.leader) return;
   const { token, index } = message;
   const tokens = index === null ? state.followerReads.refused(token) : state.followerReads.answered(token);
-  for (const released of tokens) state.readStates.push({ token: released, index });
+  for (const released of tokens) {
+    if (index !== null && message.isVouched === true) state.releaseRead(released, index);
+    else state.readStates.push({ token: released, index });
+  }
 }
 
 /** Sends one request for all reads of this turn. Called when a Ready is built. */

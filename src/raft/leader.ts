@@ -5,6 +5,7 @@
 import { invariant } from '../errors.ts';
 import { isVoter, members } from './configuration.ts';
 import { Leadership } from './leadership.ts';
+import { isQuorumWith, readableIndex } from './pair-commit.ts';
 import type { Progress } from './progress.ts';
 import { quorumIndex } from './quorum.ts';
 import type { PendingRead } from './read-index.ts';
@@ -40,12 +41,20 @@ export function becomeLeader(state: RaftState): void {
 export function advanceCommit(state: RaftState, leadership: Leadership): boolean {
   const index = quorumIndex(state.configuration, leadership.matchOf);
   if (index <= state.commit || index < leadership.firstIndex) return false;
-  state.commitTo(index);
-  leadership.uncommitted.committed(index);
+  commitAsLeader(state, leadership, index);
   leadership.committedInTerm = true;
   leadership.committedAtMs = state.nowMs;
-  leadership.appendsDue = true;
   return true;
+}
+
+export function commitAsLeader(state: RaftState, leadership: Leadership, index: number): void {
+  const wasVouched = leadership.vouchedIndex > state.commit;
+  state.commitTo(index);
+  leadership.uncommitted.committed(index);
+  leadership.commitLag.committed(index, state.nowMs);
+  leadership.appendsDue = true;
+  // Reads may wait for this index at followers that have got no vouch.
+  if (wasVouched) announceCommit(state, leadership);
 }
 
 /** Sends the commit index with the next Ready to every follower that lacks it. */
@@ -163,7 +172,7 @@ export function sendRound(state: RaftState, leadership: Leadership): void {
     };
     state.send(heartbeat);
   }
-  if (leadership.committedInTerm) leadership.reads.attach(round, state.commit);
+  if (leadership.committedInTerm) leadership.reads.attach(round, readableIndex(state, leadership));
   leadership.roundSent(round, state.nowMs);
   // A single voter is its own quorum.
   confirmRounds(state, leadership);
@@ -181,13 +190,11 @@ export function confirmRounds(state: RaftState, leadership: Leadership): void {
 
 function answerRead(state: RaftState, read: PendingRead, index: number): void {
   const { from, bootEpoch, token } = read;
-  if (from === null) {
-    state.readStates.push({ token, index });
-    return;
-  }
+  if (from === null) return state.releaseRead(token, index);
   const { id, term, options, leadership } = state;
   const { group } = options;
-  state.send({ type: 'ReadIndexResponse', group, from: id, to: from, term, bootEpoch, token, index });
+  const response = { type: 'ReadIndexResponse', group, from: id, to: from, term, bootEpoch, token, index } as const;
+  state.send(index > state.commit ? { ...response, isVouched: true } : response);
   // The follower serves the read when it has applied this index.
   if (leadership !== null) requestNotice(leadership, leadership.progress.get(from), index);
 }
@@ -207,22 +214,19 @@ export function readIndex(state: RaftState, token: number): void {
   else state.followerReads.add(token);
 }
 
+/**
+ * If this leader and the sender are a quorum, as in a group of three, the request replaces a round
+ * of heartbeats: neither node had voted in a later term when the request was sent, so there was no
+ * later leader. The reads are older than their request.
+ */
 export function onReadIndexRequest(state: RaftState, request: ReadIndexRequest): void {
   const { leadership } = state;
   const { from, bootEpoch, token } = request;
   const read = { from, bootEpoch, token };
   if (leadership === null) state.refuseRead(from, bootEpoch, token);
-  else if (leadership.committedInTerm && isQuorumWith(state, from)) answerRead(state, read, state.commit);
+  else if (leadership.committedInTerm && isQuorumWith(state, from))
+    answerRead(state, read, readableIndex(state, leadership));
   else addRead(state, leadership, read);
-}
-
-/**
- * Whether this leader and the sender of a read request are a quorum, as in a group of three. If so,
- * the request replaces a round of heartbeats: neither node had voted in a later term when the
- * request was sent, so there was no later leader. The reads are older than their request.
- */
-function isQuorumWith({ configuration, id }: RaftState, sender: NodeId): boolean {
-  return quorumIndex(configuration, (voter) => (voter === id || voter === sender ? 1 : 0)) === 1;
 }
 
 export function onHeartbeatResponse(state: RaftState, leadership: Leadership, response: HeartbeatResponse): void {

@@ -2,6 +2,7 @@
  * State that only a leader has (Raft paper, figure 2, "volatile state on leaders"). It is created
  * by the election and dropped when the leader steps down.
  */
+import { CommitLag } from './commit-lag.ts';
 import { members } from './configuration.ts';
 import type { RaftLog } from './log.ts';
 import { Progress } from './progress.ts';
@@ -89,6 +90,11 @@ export class Leadership {
    * may be served (§6.4, step 1).
    */
   committedInTerm = false;
+  /** Last entry for which a caller at a follower waits (pair-commit.ts). */
+  awaitedIndex = 0;
+  /** Highest index that a follower may commit by itself. */
+  vouchedIndex = 0;
+  readonly commitLag = new CommitLag();
   heartbeatElapsed = 0;
   heartbeatDue = false;
   /** Whether something changed since Appends were last built. */

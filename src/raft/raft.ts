@@ -5,10 +5,10 @@
  * to disk, network, clock or randomness except through its inputs. So the same inputs always give
  * the same outputs.
  *
- * Handlers, one file for each subject: election.ts, leader.ts, replication.ts, reconfiguration.ts
- * and follower.ts. They act on the state in state.ts; ready.ts collects the effects. The state is
- * made of log.ts, writes.ts, applying.ts, progress.ts, read-index.ts and configuration.ts.
- * change.ts and quorum.ts are calculations without state.
+ * Handlers, one file for each subject: election.ts, leader.ts, replication.ts, reconfiguration.ts,
+ * follower.ts and pair-commit.ts. They act on the state in state.ts; ready.ts collects the effects.
+ * The state is made of log.ts, writes.ts, applying.ts, progress.ts, read-index.ts, commit-lag.ts
+ * and configuration.ts. change.ts and quorum.ts are calculations without state.
  *
  * @example
  * const raft = createRaft(options, log, initial);
@@ -32,6 +32,7 @@ import { refuseVote, tickElection } from './election.ts';
 import { onAppend, onHeartbeat, onInstallSnapshot, onReadIndexResponse, restore, tickReads } from './follower.ts';
 import { announceCommit, appendNoop, onHeartbeatResponse, onReadIndexRequest } from './leader.ts';
 import { propose, readIndex, tickLeader, transferLeadership } from './leader.ts';
+import { awaitAt, commitPair, vouch } from './pair-commit.ts';
 import { ticksUntilDue } from './quiet-ticks.ts';
 import { ReadyBuilder } from './ready.ts';
 import { advance, proposeConfig, tickReconfiguration } from './reconfiguration.ts';
@@ -121,6 +122,11 @@ class Raft implements RaftCore {
     if (leadership !== null) announceCommit(this.#state, leadership);
   }
 
+  awaitAt(follower: NodeId, index: number): boolean {
+    const { leadership } = this.#state;
+    return leadership !== null && awaitAt(this.#state, leadership, follower, index);
+  }
+
   step(message: Message): void {
     const state = this.#state;
     invariant(message.group === state.options.group, 'A message reached the core of another group');
@@ -195,6 +201,8 @@ class Raft implements RaftCore {
     state.log.persistTo(state.writes.lastIndex);
     countOwnVote(state);
     if (state.leadership !== null) advance(state, state.leadership);
+    if (state.leadership !== null) vouch(state, state.leadership);
+    else commitPair(state);
   }
 
   applied(index: number): void {
@@ -245,6 +253,7 @@ class Raft implements RaftCore {
       persistedIndex: log.persisted,
       persistedTerm: writes.term,
       uncommittedBytes: leadership?.uncommitted.total ?? 0,
+      followerCommits: this.#state.followerCommits,
       round: this.#state.round,
       isTransferring: leadership !== null && leadership.transferTo !== null,
       configuration,

@@ -99,7 +99,8 @@ function sendAppend(state: RaftState, progress: Progress, shared: readonly Entry
   let bytes = 0;
   for (const entry of entries) bytes += entry.data.length;
   if (notice) progress.commitNotices++;
-  progress.sentCommit = state.commit;
+  // A vouch is ahead of the commit index, but may be lost if the follower needs a probe.
+  progress.sentCommit = Math.max(state.commit, progress.state === 'probe' ? 0 : progress.sentCommit);
   progress.isNoticeDue = false;
   progress.sent(entries.length, prevIndex + entries.length, bytes, state.ticks);
   return entries.length === 0 ? shared : entries;

@@ -17,6 +17,7 @@
  * | TimeoutNow,            | disk before it was counted  | term on disk. Own entries need not be |
  * | ReadIndexResponse      |                             | (thesis §10.2.1): the leader counts   |
  * |                        |                             | itself only once they are             |
+ * | Append that vouches    | entries up to `prevIndex`   | at once, as it follows their write    |
  * | VoteRequest, pre-vote  | nothing                     | at once                               |
  * | VoteResponse, pre-vote | nothing                     | at once                               |
  * | any refusal            | nothing but the term        | at once                               |
@@ -67,6 +68,13 @@ export class RaftState {
   leader: NodeId | null = null;
   /** Not null exactly while `role` is leader. */
   leadership: Leadership | null = null;
+
+  /** Highest index for which the leader of `term` has vouched (pair-commit.ts). */
+  vouchedIndex = 0;
+  /** See `RaftStatus.followerCommits`. */
+  followerCommits = 0;
+  /** Confirmed reads whose index is vouched for, but not known to be committed. */
+  #heldReads: { readonly token: number; readonly index: number }[] = [];
 
   /** Ticks since the start. */
   ticks = 0;
@@ -155,10 +163,7 @@ export class RaftState {
   becomeFollower(term: number, leader: NodeId | null): void {
     invariant(term >= this.term, `Term ${this.term} would fall back to ${term}`);
     const wasFollower = this.role === 'follower';
-    if (term > this.term) {
-      this.term = term;
-      this.vote = null;
-    }
+    if (term > this.term) this.enterTerm(term, null);
     this.#endLeadership();
     this.role = 'follower';
     this.votes.clear();
@@ -169,6 +174,14 @@ export class RaftState {
     if (!wasFollower) this.resetRetryTimer();
   }
 
+  /** A vouch holds only in its term, because a later leader may replace the entry. */
+  enterTerm(term: number, vote: NodeId | null): void {
+    this.term = term;
+    this.vote = vote;
+    this.vouchedIndex = 0;
+    this.#refuseHeldReads();
+  }
+
   setLeader(leader: NodeId | null): void {
     if (leader === this.leader) return;
     this.leader = leader;
@@ -176,6 +189,16 @@ export class RaftState {
     if (leader !== null) this.passedTimeouts = 0;
     if (leader !== null) this.blocksCandidate = false;
     for (const token of this.followerReads.drain()) this.readStates.push({ token, index: null });
+    this.#refuseHeldReads();
+  }
+
+  /** Hands a confirmed read to the driver once `index` is committed, which it may never be. */
+  releaseRead(token: number, index: number): void {
+    (index <= this.commit ? this.readStates : this.#heldReads).push({ token, index });
+  }
+
+  #refuseHeldReads(): void {
+    for (const { token } of this.#heldReads.splice(0)) this.readStates.push({ token, index: null });
   }
 
   #endLeadership(): void {
@@ -343,6 +366,8 @@ export class RaftState {
       invariant(false, `Commit index ${index} is beyond the end of the log, ${this.log.lastIndex}: was the log lost?`);
     }
     this.commit = index;
+    if (this.#heldReads.length === 0) return;
+    for (const read of this.#heldReads.splice(0)) this.releaseRead(read.token, read.index);
   }
 
   /**

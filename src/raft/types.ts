@@ -206,6 +206,8 @@ export interface Append extends Envelope {
    * Nodes that do not know this field answer every Append.
    */
   readonly notice?: boolean;
+  /** The leader has the entry at `prevIndex` on its disk, and is a quorum with the receiver. */
+  readonly vouches?: boolean;
 }
 
 export interface AppendResponse extends Envelope {
@@ -252,6 +254,8 @@ export interface ReadIndexResponse extends Envelope {
   readonly token: number;
   /** Null: refused, since the receiver does not lead any more; ask again. */
   readonly index: number | null;
+  /** The leader has vouched for `index`, but not committed it, so its entry may still be lost. */
+  readonly isVouched?: boolean;
 }
 
 /**
@@ -452,6 +456,8 @@ export interface RaftStatus {
   /** Term on disk. While it is behind `term`, this node sends nothing. */
   readonly persistedTerm: number;
   readonly uncommittedBytes: number;
+  /** Times that this node has raised its commit index without a verdict of its leader. */
+  readonly followerCommits: number;
   /** Last heartbeat round that this node has sent as a leader. */
   readonly round: number;
   readonly isTransferring: boolean;
@@ -496,6 +502,12 @@ export interface RaftCore {
    * Otherwise a busy leader leaves that to its next entries, or to the next tick.
    */
   announceCommit(): void;
+  /**
+   * Tells a leader that a caller at this follower waits for the entry at `index`. If both are a
+   * quorum, it returns true, and may let the follower commit the entry by itself (pair-commit.ts).
+   * Call it only if all members know `Append.vouches`.
+   */
+  awaitAt(follower: NodeId, index: number): boolean;
   /**
    * Shortest recent time, by `clock`, in which a quorum has answered a heartbeat of this leader. 0
    * before the first answer, and if this node does not lead.

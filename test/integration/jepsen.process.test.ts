@@ -30,6 +30,7 @@ test('three nodes under partitions, kills and pauses keep every promise', async 
     rate: RATE,
     clients: 6,
     network: 'auto',
+    delayMs: 2,
     out,
     say: (text) => lines.push(text),
     entry,
@@ -49,6 +50,7 @@ test('three nodes under partitions, kills and pauses keep every promise', async 
   );
   expect(ok).toBeGreaterThan(SECONDS * RATE * 0.1);
   expect(result.acknowledgedWrites).toBeGreaterThan(100);
+  expect(result.followerCommits).toBeGreaterThan(0);
   expect(faults.length).toBeGreaterThan(0);
   await rm(out, { recursive: true });
 }, 240_000);

@@ -52,18 +52,18 @@ describe('the protocol', () => {
   });
 
   test('is shared by a newer peer that also supports the older versions', () => {
-    expect(speaks(1, 5)).toEqual({ ok: true });
+    expect(speaks(1, 6)).toEqual({ ok: true });
   });
 
   test('with a version that this node does not support: refused with both ranges and the side to upgrade', () => {
-    expect(speaks(5, 6)).toEqual({
+    expect(speaks(6, 7)).toEqual({
       ok: false,
       code: 'ERR_WRONG_PROTOCOL',
       message:
-        'b speaks versions 5 to 6 of the protocol, this node versions 1 to 4: upgrade this node to the version of b',
+        'b speaks versions 6 to 7 of the protocol, this node versions 1 to 5: upgrade this node to the version of b',
     });
     expect(speaks(0, 0)).toMatchObject({
-      message: 'b speaks version 0 of the protocol, this node versions 1 to 4: upgrade b to the version of this node',
+      message: 'b speaks version 0 of the protocol, this node versions 1 to 5: upgrade b to the version of this node',
     });
   });
 });
@@ -125,7 +125,7 @@ describe('a member of a formed cluster', () => {
 
   const refused: [string, PeerRecord | undefined, Partial<Hello>, string, RegExp][] = [
     ['an older protocol', undefined, { protocol: 0 }, 'ERR_WRONG_PROTOCOL', /upgrade b to the version of this node/],
-    ['a newer protocol', undefined, { protocol: 5 }, 'ERR_WRONG_PROTOCOL', /upgrade this node to the version of b/],
+    ['a newer protocol', undefined, { protocol: 6 }, 'ERR_WRONG_PROTOCOL', /upgrade this node to the version of b/],
     [
       'another cluster',
       undefined,
@@ -257,7 +257,7 @@ describe('a client', () => {
   });
 
   test.each([
-    [{ protocol: 5 }, 'ERR_WRONG_PROTOCOL'],
+    [{ protocol: 6 }, 'ERR_WRONG_PROTOCOL'],
     [{ clusterId: '43' }, 'ERR_WRONG_CLUSTER'],
     [{ name: 'b' }, 'ERR_FORBIDDEN'],
     [{ peerId: 'p-b' }, 'ERR_FORBIDDEN'],

@@ -69,6 +69,14 @@ describe('the next batch', () => {
     expect(gate.delay(1, 100, 2)).toBe(0);
   });
 
+  test('does not wait again for callers that a follower has answered', () => {
+    const gate = new BatchGate();
+    gate.appended(20, 20, 0, true);
+    gate.stored(20, 5);
+    gate.applied(20, 20, { queued: 0, granted: 0 }, 2);
+    expect([22, 23].map((queued) => gate.delay(queued, 100, 2))).toEqual([2, 0]);
+  });
+
   test('does not wait for callers that wait for a lock', () => {
     expect(afterBatch(20, { waiters: { queued: 19, granted: 0 } }).delay(1, 100, 2)).toBe(0);
   });

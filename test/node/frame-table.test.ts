@@ -54,3 +54,14 @@ test('a question ends with the last answer of the asked members, or when its tim
 test.each([[[]], [[0]], [[FRAME.answers]], [[255]]])('the frame %j is refused as of an unknown kind', (bytes) => {
   expect(() => handleFrame({} as JoinedNode, 'n2', Uint8Array.from(bytes))).toThrow('frame of unknown kind');
 });
+
+test.each([
+  [[1, 1, 1, 2]],
+  [[1, 1, 1, -2, []]],
+  [[1, 1, 1, 2, [7]]],
+  [[1, 1, 1, 2, [[0]]]],
+  [[1, 1, 1, 2, [[0.5, 7]]]],
+])('the places %j are refused as malformed', (body) => {
+  const node = { replica: { placesFrame: () => {} } } as unknown as JoinedNode;
+  expect(() => handleFrame(node, 'n2', Buffer.concat(packFrame(FRAME.places, body)))).toThrow('malformed places frame');
+});

@@ -18,6 +18,7 @@ test('each traced command of a frame gets the span of its caller, and each trace
     id: 'n1',
     bootEpoch: 1,
     tracer,
+    core: { roundTripMs: () => 0 },
     costOf: () => NO_COST,
     proposals: { add: (proposal: Proposal) => added.push(proposal) },
   } as unknown as ProposalPipelineOptions);

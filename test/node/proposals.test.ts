@@ -30,6 +30,41 @@ describe('Proposals', () => {
     expect(proposals.pending).toBe(0);
   });
 
+  it('answers a forwarded proposal once, from the entry at its place or from the leader', () => {
+    const proposals = new Proposals(limits);
+    const [a, b] = [probe(), probe()];
+    const request = proposals.forward('n1', [a, b]);
+    const frame = { group: 1, bootEpoch: 1, request, term: 2 };
+    proposals.placed('n3', { ...frame, places: [[1, 5]] });
+    proposals.placed('n1', {
+      ...frame,
+      places: [
+        [0, 5],
+        [1, 6],
+        [1, 7],
+        [2, 8],
+      ],
+    });
+    expect(proposals.placedCount).toBe(2);
+    proposals.answerPlaced(5, 2, result);
+    proposals.answerPlaced(6, 3, result);
+    expect([a.ends, b.ends]).toEqual([[{ error: null, result }], []]);
+    const answer = { error: null, result: null, retry: false };
+    proposals.answered('n1', request, 0, [answer, answer]);
+    expect([a.ends.length, b.ends.length, proposals.pending, proposals.placedCount]).toEqual([1, 1, 0, 0]);
+  });
+
+  it.each<[string, (proposals: Proposals) => void]>([
+    ['its deadline', (proposals) => proposals.sweep(1000)],
+    ['the loss of its link', (proposals) => proposals.peerGone('n1')],
+  ])('forgets the places of a request at %s', (_, end) => {
+    const proposals = new Proposals(limits);
+    const request = proposals.forward('n1', [probe()]);
+    proposals.placed('n1', { group: 1, bootEpoch: 1, request, term: 2, places: [[0, 5]] });
+    end(proposals);
+    expect(proposals.placedCount).toBe(0);
+  });
+
   it('reports outcome none when an entry of another term was committed at its index', () => {
     const proposals = new Proposals(limits);
     const a = probe();

@@ -19,12 +19,14 @@ const messages: WireMessage[] = [
   { ...base, type: 'VoteResponse', preVote: false, granted: true },
   { ...base, type: 'Append', prevIndex: 0, prevTerm: 0, commit: 0, entries: [] },
   { ...base, type: 'Append', prevIndex: 9, prevTerm: 2, commit: 8, entries: [entry(10, ''), entry(11, 'eleven')] },
+  { ...base, type: 'Append', prevIndex: 9, prevTerm: 3, commit: 8, entries: [], notice: true, vouches: true },
   { ...base, type: 'AppendResponse', rejected: true, index: 9, hintIndex: 4, hintTerm: 1 },
   { ...base, type: 'Heartbeat', commit: 8, round: 77 },
   { ...base, type: 'HeartbeatResponse', round: 77 },
   { ...base, type: 'ReadIndexRequest', bootEpoch: 4, token: 12 },
   { ...base, type: 'ReadIndexResponse', bootEpoch: 4, token: 12, index: 0 },
   { ...base, type: 'ReadIndexResponse', bootEpoch: 4, token: 12, index: null },
+  { ...base, type: 'ReadIndexResponse', bootEpoch: 4, token: 12, index: 9, isVouched: true },
   { ...base, type: 'TimeoutNow' },
 ];
 

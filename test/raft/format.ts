@@ -44,6 +44,7 @@ export function formatMessage(message: Message): string {
       return `${head(message.preVote ? 'PreVoteResponse' : 'VoteResponse')} ${message.granted ? 'granted' : 'refused'}`;
     case 'Append': {
       const at = `prev:${message.prevTerm}/${message.prevIndex} commit:${message.commit}`;
+      if (message.vouches === true) return `${head('Append')} ${at} vouches`;
       return `${head('Append')} ${at} ${message.notice === true ? 'notice' : `entries:${formatEntries(message.entries)}`}`;
     }
     case 'AppendResponse':
@@ -57,7 +58,7 @@ export function formatMessage(message: Message): string {
     case 'ReadIndexRequest':
       return `${head('ReadIndexRequest')} boot:${message.bootEpoch} token:${message.token}`;
     case 'ReadIndexResponse':
-      return `${head('ReadIndexResponse')} boot:${message.bootEpoch} token:${message.token} index:${message.index ?? 'refused'}`;
+      return `${head('ReadIndexResponse')} boot:${message.bootEpoch} token:${message.token} index:${message.index ?? 'refused'}${message.isVouched === true ? ' vouched' : ''}`;
     case 'InstallSnapshot':
       return `${head('InstallSnapshot')} snapshot:${message.snapshot.term}/${message.snapshot.index}`;
     case 'TimeoutNow':

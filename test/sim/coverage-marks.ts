@@ -9,6 +9,7 @@ import type { Space } from '../../src/shard/space.ts';
 import type { SimNode } from '../../src/testing/sim-node.ts';
 import type { Message } from '../../src/raft/types.ts';
 import type { ObservedNode, Observer } from './observer.ts';
+import { PairMarks } from './pair-marks.ts';
 
 /** Moments that a fault can wait for. */
 export const MOMENTS = [
@@ -82,6 +83,7 @@ export class CoverageMarks {
   readonly #joined = new Set<SimNode>();
   /** Nodes that have ever joined. */
   readonly #members = new Set<SimNode>();
+  readonly #pairs = new PairMarks((what) => this.hit(what));
   #highestApplied = 0;
   /** Newest version of each shard space on any replica, and the number of its draining shards. */
   readonly #shards = new Map<string, { readonly version: number; readonly draining: number }>();
@@ -143,6 +145,7 @@ export class CoverageMarks {
     const node = event.node as ObservedNode;
     const { simNode } = node;
     if (simNode === null) return;
+    this.#pairs.event(event);
     switch (event.type) {
       case 'started':
         this.#joined.add(simNode);

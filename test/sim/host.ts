@@ -207,6 +207,13 @@ export class Host implements NodeView {
     return result;
   }
 
+  /** A caller at `follower` waits for the last entry. */
+  awaitAt(follower: NodeId): boolean {
+    const canCommit = this.core.awaitAt(follower, this.status.lastIndex);
+    this.#touched();
+    return canCommit;
+  }
+
   /**
    * `done` is called for the entry that is appended first. After a joint configuration the change
    * is not finished.

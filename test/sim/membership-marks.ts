@@ -7,6 +7,7 @@ import { isJoint } from '../../src/raft/change.ts';
 import type { Configuration, IndexedConfiguration, Message, NodeId, Ready } from '../../src/raft/types.ts';
 import type { WorldEvent } from '../support/invariants/world.ts';
 import type { Host } from './host.ts';
+import { PAIR_MARKS, PairMarks } from './pair-marks.ts';
 
 /** Marks that a run over many seeds must hit, by name for the report. */
 export const RARE = [
@@ -33,6 +34,7 @@ export const RARE = [
   'refused: unknownMember',
   'refused: noVoters',
   'unchanged',
+  ...PAIR_MARKS,
 ] as const;
 
 type Rare = (typeof RARE)[number];
@@ -44,6 +46,7 @@ export class MembershipMarks {
   /** Terms in which a leader outside of its configuration was counted. */
   readonly #outside = new Set<string>();
   readonly #told = new Set<NodeId>();
+  readonly #pairs = new PairMarks((what) => this.hit(what));
 
   hit(what: Rare | `refused: ${string}`): void {
     this.counts[what] = (this.counts[what] ?? 0) + 1;
@@ -51,6 +54,7 @@ export class MembershipMarks {
 
   event(event: WorldEvent, configurationOf: (id: NodeId) => Configuration | null): void {
     const host = event.node as Host;
+    this.#pairs.event(event);
     switch (event.type) {
       case 'started':
         this.#known.set(host.id, host.log.configurations);

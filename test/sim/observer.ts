@@ -375,6 +375,7 @@ export class ObservedNode implements NodeView {
         input(() => core.step(message));
       },
       announceCommit: () => input(() => core.announceCommit()),
+      awaitAt: (follower, index) => input(() => core.awaitAt(follower, index)),
       roundTripMs: () => core.roundTripMs(),
       listensTo: (from) => core.listensTo(from),
       propose: (data) => input(() => this.#propose(core, data)),

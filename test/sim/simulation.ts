@@ -389,7 +389,11 @@ export class Simulation {
       this.#proposals += 1;
       return new TextEncoder().encode(`${this.#proposals}${'.'.repeat(this.#random.pick([0, 0, 10, 80]))}`);
     });
-    this.#input(id, (host) => host.up && void host.propose(data), this.#random.chance(0.5));
+    const caller = this.#membership.ids[this.#proposals % this.#membership.ids.length]!;
+    const propose = (host: Host): void => {
+      if (host.up && host.propose(data).status === 'accepted' && caller !== id) host.awaitAt(caller);
+    };
+    this.#input(id, propose, this.#random.chance(0.5));
   }
 
   #read(): void {

@@ -30,6 +30,7 @@ export const FRAME = {
   vitals: 20,
   votes: 21,
   pledge: 22,
+  places: 23,
 } as const;
 
 export function packFrame(kind: number, body: readonly unknown[]): Uint8Array[] {

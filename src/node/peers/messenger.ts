@@ -59,6 +59,11 @@ export class Messenger {
     return (this.protocolOf(id) ?? 0) >= this.#options.leastProtocolOf(kind);
   }
 
+  /** True if all members that are linked know this kind of frame. */
+  allKnow(kind: number): boolean {
+    return this.others().every((id) => !this.isLinked(id) || this.canSend(id, kind));
+  }
+
   /** Sends a frame of `packFrame`. Returns false, and sends nothing, unless `canSend`. */
   send(to: NodeId, parts: readonly Uint8Array[]): boolean {
     if (!this.canSend(to, parts[0]![0]!)) return false;

@@ -28,6 +28,10 @@ interface Batch {
   readonly lastIndex: number;
   readonly count: number;
   readonly appendedAt: number;
+  /** Followers answer some of its callers, before the leader has applied it. */
+  readonly isAnsweredEarly: boolean;
+  /** Proposals that were queued before any such caller could return. */
+  queuedBefore?: number;
 }
 
 /** Changes that applied entries have made to the queues of locks. */
@@ -61,9 +65,16 @@ export class BatchGate {
     return Math.max(0, this.#waitUntil - now);
   }
 
-  appended(lastIndex: number, count: number, now: number): void {
-    this.#open.push({ lastIndex, count, appendedAt: now });
+  appended(lastIndex: number, count: number, now: number, isAnsweredEarly = false): void {
+    this.#open.push({ lastIndex, count, appendedAt: now, isAnsweredEarly });
     this.#wanted = 0;
+  }
+
+  /** Everything up to `index` is on the leader's disk, and `queued` proposals wait. */
+  stored(index: number, queued: number): void {
+    for (const batch of this.#open) {
+      if (batch.isAnsweredEarly && batch.lastIndex <= index) batch.queuedBefore ??= queued;
+    }
   }
 
   /** Everything up to `index` is applied, and `queued` proposals wait. */
@@ -75,7 +86,8 @@ export class BatchGate {
     // After a grant, wait even for few callers: the old holder's next request and the new holder's
     // release then share a batch, so a contended lock costs one batch a handoff instead of two.
     if (callers < MIN_CALLERS && waiters.granted === 0) return;
-    this.#wanted = queued + callers * RETURNING;
+    // Callers that have returned already must not count twice.
+    this.#wanted = Math.min(queued, last.queuedBefore ?? queued) + callers * RETURNING;
     this.#waitMs = Math.min(MAX_WAIT_MS, now - last.appendedAt);
     // If the first proposal comes later than this, the last batch's callers have stopped writing.
     this.#waitUntil = now + 2 * this.#waitMs;

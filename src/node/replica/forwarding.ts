@@ -137,6 +137,33 @@ function resultOf(bytes: Uint8Array): CommandResult {
   }
 }
 
+/** Tells a follower where its commands are in the log, so that it can answer from its own apply. */
+export interface PlacesFrame {
+  readonly group: number;
+  readonly bootEpoch: number;
+  readonly request: number;
+  readonly term: number;
+  readonly places: readonly Place[];
+}
+
+/** The position of a command in its request, and the index of its entry. */
+export type Place = readonly [position: number, index: number];
+
+export function encodePlaces({ group, bootEpoch, request, term, places }: PlacesFrame): Uint8Array[] {
+  return packFrame(FRAME.places, [group, bootEpoch, request, term, places]);
+}
+
+export function decodePlaces(bytes: Uint8Array): PlacesFrame {
+  const [group, bootEpoch, request, term, places] = unpackBody(bytes, 'places');
+  if (!isCount(group) || !isCount(bootEpoch) || !isCount(request) || !isCount(term)) throw malformedFrame('places');
+  if (!Array.isArray(places) || !places.every(isPlace)) throw malformedFrame('places');
+  return { group, bootEpoch, request, term, places };
+}
+
+function isPlace(value: unknown): value is Place {
+  return Array.isArray(value) && isCount(value[0]) && isCount(value[1]);
+}
+
 export interface TransferFrame {
   readonly group: number;
   readonly bootEpoch: number;

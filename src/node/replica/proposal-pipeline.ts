@@ -13,7 +13,14 @@ import { parseTraceparent, startRemoteChild } from '../../base/remote-parent.ts'
 import { endWithError, traceparentOf, type Span, type Tracer } from '../../base/tracing.ts';
 import type { Environment } from '../platform/env.ts';
 import { BatchGate } from './batch-gate.ts';
-import { encodePropose, type Answer, type ProposeFrame, type ResultFrame } from './forwarding.ts';
+import {
+  encodePlaces,
+  encodePropose,
+  type Answer,
+  type Place,
+  type ProposeFrame,
+  type ResultFrame,
+} from './forwarding.ts';
 import type { Applier } from './pacing/applier.ts';
 import { ForwardedAnswers } from './pacing/forwarded-answers.ts';
 import { isLongCommand, ProposalWindow } from './pacing/proposal-window.ts';
@@ -33,6 +40,8 @@ const RETRY: Answer = { error: null, result: null, retry: true };
  * too, and a batch that misses their write would wait for a further one.
  */
 const SLOW_DISK_MS = 100;
+/** Below this round trip, a follower's own commit saves less time than its frames cost. */
+const MIN_PAIR_ROUND_TRIP_MS = 1;
 
 export interface ProposalPipelineOptions {
   readonly env: Environment;
@@ -58,6 +67,8 @@ export interface ProposalPipelineOptions {
   readonly costOf: (operation: Operation) => Cost;
   /** Returns the error for a command that this leader could not apply; null for any other. */
   readonly refusalOf?: (command: Uint8Array) => KvorumError | null;
+  /** True if no linked member runs a release from before followers could commit. */
+  readonly allKnowVouches: () => boolean;
   /** Asks the loop for a turn. */
   readonly wake: () => void;
 }
@@ -118,7 +129,7 @@ export class ProposalPipeline {
     switch (result.status) {
       case 'accepted':
         proposals.appended(taken, result.firstIndex, result.term);
-        this.#appended(taken, result.firstIndex + taken.length - 1, now);
+        this.#appended(taken, result.firstIndex, result.term, now);
         return;
       case 'notLeader':
         proposals.putBack(taken);
@@ -130,11 +141,34 @@ export class ProposalPipeline {
     }
   }
 
-  #appended(batch: readonly Proposal[], lastIndex: number, now: number): void {
+  #appended(batch: readonly Proposal[], firstIndex: number, term: number, now: number): void {
+    const lastIndex = firstIndex + batch.length - 1;
     const window = new ProposalWindow();
     for (const proposal of batch) window.add(proposal);
     this.#unapplied.push({ lastIndex, window });
-    this.#gate.appended(lastIndex, batch.length, now);
+    this.#gate.appended(lastIndex, batch.length, now, this.#sendPlaces(batch, firstIndex, term));
+  }
+
+  /** Tells followers where their commands are, if they can commit them. Returns true if any can. */
+  #sendPlaces(batch: readonly Proposal[], firstIndex: number, term: number): boolean {
+    const { core, send } = this.#options;
+    let requests: Map<ProposeFrame, { readonly from: NodeId; readonly places: Place[] }> | undefined;
+    for (let at = 0; at < batch.length; at++) {
+      const { origin } = batch[at]!;
+      if (origin === undefined || !core.awaitAt(origin.from, firstIndex + at)) continue;
+      requests ??= new Map();
+      if (!requests.has(origin.frame)) requests.set(origin.frame, { from: origin.from, places: [] });
+      requests.get(origin.frame)!.places.push([origin.position, firstIndex + at]);
+    }
+    for (const [{ group, bootEpoch, request }, { from, places }] of requests ?? []) {
+      send(from, 'client', encodePlaces({ group, bootEpoch, request, term, places }));
+    }
+    return requests !== undefined;
+  }
+
+  /** The leader has everything up to `index` on its disk. */
+  stored(index: number): void {
+    this.#gate.stored(index, this.#options.proposals.queued);
   }
 
   /** Ends a proposal that is refused. */
@@ -227,7 +261,7 @@ export class ProposalPipeline {
 
   /** Takes proposals that another node forwards. `leads`: this node is the leader. */
   proposeFrame(from: NodeId, frame: ProposeFrame, leads: boolean): void {
-    const { costOf, env, proposals, send } = this.#options;
+    const { allKnowVouches, core, costOf, env, proposals, send } = this.#options;
     const { commands } = frame;
     const answers = new ForwardedAnswers(frame, (parts) => send(from, 'client', parts));
     const answer: ForwardedAnswers['add'] = (position, given) => {
@@ -237,6 +271,7 @@ export class ProposalPipeline {
     };
     const deadline = env.now() + Math.min(frame.timeoutMs, MAX_FORWARD_WAIT_MS);
     const traces = new Map(frame.traces);
+    const sendsPlaces = leads && core.roundTripMs() >= MIN_PAIR_ROUND_TRIP_MS && allKnowVouches();
     commands.forEach((data, position) => {
       if (!leads) return answer(position, RETRY);
       // A command that cannot be applied would stop every replica, so it must never enter the log.
@@ -251,7 +286,8 @@ export class ProposalPipeline {
         span?.end();
         answer(position, RETRY);
       };
-      proposals.add({ data, cost: costOf(command.operation), deadline, handBack, span, done });
+      const origin = sendsPlaces ? { from, frame, position } : undefined;
+      proposals.add({ data, cost: costOf(command.operation), deadline, handBack, origin, span, done });
     });
   }
 

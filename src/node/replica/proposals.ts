@@ -9,6 +9,7 @@ import { isKeepAlive, isUpgrade } from '../../machine/command.ts';
 import type { CommandResult } from '../../machine/types.ts';
 import type { Span } from '../../base/tracing.ts';
 import { TransientMap } from '../../base/transient-map.ts';
+import type { PlacesFrame, ProposeFrame } from './forwarding.ts';
 import { isPriorityCommand, ProposalWindow, type CostedCommand } from './pacing/proposal-window.ts';
 
 export interface Proposal extends CostedCommand {
@@ -22,10 +23,18 @@ export interface Proposal extends CostedCommand {
   readonly isAbandoned?: (() => boolean) | undefined;
   /** Returns a forwarded proposal without an effect to its node. It is called instead of `done`. */
   readonly handBack?: (() => void) | undefined;
+  /** Set if the node that has forwarded the proposal should learn the index of its entry. */
+  readonly origin?: Origin | undefined;
   /** Span of the call, if it is traced: gets an event for each wait that ends. */
   readonly span?: Span | undefined;
   /** Called exactly once. */
   readonly done: (error: KvorumError | null, result: CommandResult | null) => void;
+}
+
+export interface Origin {
+  readonly from: NodeId;
+  readonly frame: ProposeFrame;
+  readonly position: number;
 }
 
 interface Waiter {
@@ -39,6 +48,14 @@ interface Forwarded {
   /** Which of `proposals` still wait: a sweep ends those past their deadline. */
   readonly open: boolean[];
   openCount: number;
+  /** Indexes of the entries that the leader has reported, by position. */
+  indexes?: number[];
+}
+
+interface Placed {
+  readonly request: number;
+  readonly position: number;
+  readonly term: number;
 }
 
 export interface ProposalLimits {
@@ -70,6 +87,8 @@ export class Proposals {
   readonly #waiting = new TransientMap<number, Waiter>();
   readonly #forwarded = new TransientMap<number, Forwarded>();
   #forwardedCount = 0;
+  /** Forwarded proposals by log index. The leader answers them too, and the first answer counts. */
+  readonly #placed = new TransientMap<number, Placed>();
   /** Term of the last applied entry. */
   #appliedTerm = 0;
   #nextRequest = 1;
@@ -196,6 +215,32 @@ export class Proposals {
     else waiter.proposal.done(null, result);
   }
 
+  /** Number of forwarded proposals whose entries are known. */
+  get placedCount(): number {
+    return this.#placed.size;
+  }
+
+  /** Takes the indexes of forwarded proposals. They are forgotten together with their request. */
+  placed(from: NodeId, { request, term, places }: PlacesFrame): void {
+    const forwarded = this.#forwarded.get(request);
+    if (forwarded?.to !== from) return;
+    const indexes = (forwarded.indexes ??= []);
+    for (const [position, index] of places) {
+      if (forwarded.open[position] !== true || indexes[position] !== undefined) continue;
+      indexes[position] = index;
+      this.#placed.set(index, { request, position, term });
+    }
+  }
+
+  /** Answers the forwarded proposal of an entry that this node has applied, if there is one. */
+  answerPlaced(index: number, term: number, result: CommandResult | null): void {
+    const placed = this.#placed.get(index);
+    // An entry of another term has replaced that of the proposal.
+    if (placed?.term !== term) return;
+    const { to } = this.#forwarded.get(placed.request)!;
+    this.answered(to, placed.request, placed.position, [{ error: null, result, retry: false }]);
+  }
+
   /** The entry at `index` is committed, and will have this result. */
   foreseen(index: number, term: number, result: CommandResult): void {
     const waiter = this.#waiting.get(index);
@@ -293,7 +338,7 @@ export class Proposals {
       if (answer.retry) back.push(proposal);
       else proposal.done(answer.error, answer.result);
     }
-    if (forwarded.openCount === 0) this.#forwarded.delete(request);
+    if (forwarded.openCount === 0) this.#forget(request, forwarded);
     this.putBack(back);
   }
 
@@ -327,6 +372,9 @@ export class Proposals {
   #forget(request: number, forwarded: Forwarded): void {
     this.#forwarded.delete(request);
     this.#forwardedCount -= forwarded.openCount;
+    forwarded.indexes?.forEach((index) => {
+      if (this.#placed.get(index)?.request === request) this.#placed.delete(index);
+    });
   }
 
   /** Ends the proposals past their deadline. `unsent` returns the error for a queued one. */
@@ -358,7 +406,7 @@ export class Proposals {
         this.#forwardedCount--;
         proposal.done(outcomeUnknown(why, details), null);
       }
-      if (forwarded.openCount === 0) this.#forwarded.delete(request);
+      if (forwarded.openCount === 0) this.#forget(request, forwarded);
     }
   }
 

@@ -15,7 +15,6 @@ import type {
   Entry,
   GroupId,
   InitialState,
-  Message,
   NodeId,
   ProposeConfigResult,
   RaftCore,
@@ -25,7 +24,7 @@ import type {
 } from '../../raft/types.ts';
 import type { GroupStore } from '../../storage/types.ts';
 import type { Environment } from '../platform/env.ts';
-import type { ProposeFrame, ResultFrame } from './forwarding.ts';
+import type { PlacesFrame, ProposeFrame, ResultFrame } from './forwarding.ts';
 import { IndexInvariants } from './index-invariants.ts';
 import { Applier } from './pacing/applier.ts';
 import { answerBytesOf, costOfCommand } from './pacing/command-cost.ts';
@@ -34,6 +33,7 @@ import { outcomeUnknown, Proposals, type Proposal } from './proposals.ts';
 import { Reads, type PendingRead } from './reads.ts';
 import type { ReplicaOptions } from './replica-options.ts';
 import { LogCompactor } from './log-compactor.ts';
+import { MessageSender } from './message-sender.ts';
 import { Snapshots } from './snapshots.ts';
 import { StateClock } from './state-clock.ts';
 import { StateFlusher } from './state-flusher.ts';
@@ -43,7 +43,7 @@ import { describeDamage } from './repair/verified-snapshot.ts';
 import { SnapshotInstaller } from './snapshot-installer.ts';
 import { ProposalPipeline } from './proposal-pipeline.ts';
 import { MAX_SLEEP_MS } from './ticker.ts';
-import { clusterIdBytes, decodeMessage, MessageEncoder } from './wire.ts';
+import { clusterIdBytes, decodeMessage } from './wire.ts';
 
 /**
  * Result of a turn for the loop: whether to write, and actions to take once the write is on disk.
@@ -87,7 +87,7 @@ export class Replica {
   readonly #env: Environment;
   readonly #store: GroupStore;
   readonly #core: RaftCore;
-  readonly #encoder: MessageEncoder;
+  readonly #sender: MessageSender;
   readonly #cluster: Uint8Array;
   readonly #proposals: Proposals;
   readonly #pipeline: ProposalPipeline;
@@ -108,7 +108,6 @@ export class Replica {
   #lastSweep = 0;
   /** Proposals were pending at the last tick, or the leader has changed since. */
   #watchesProposals = false;
-  #unreachable = new Set<NodeId>();
   #term: number;
   /** A read was confirmed since this node last lost its leader or its state. */
   #caughtUp = false;
@@ -155,7 +154,7 @@ export class Replica {
     );
     this.#term = initial.hardState.term;
     this.#invariants = new IndexInvariants(options.store, initial.appliedIndex);
-    this.#encoder = new MessageEncoder(options.clusterId);
+    this.#sender = new MessageSender(options);
     this.#cluster = clusterIdBytes(options.clusterId);
     const { maxPending, maxUncommittedBytes, maxOverlayBytes } = options.limits;
     this.#flusher = new StateFlusher(state, maxOverlayBytes);
@@ -190,6 +189,7 @@ export class Replica {
       budget: options.budget,
       costOf: (operation) => costOfCommand(operation, this.#machine.kv),
       refusalOf: (command) => (this.trust.mark === null ? null : damage.refusalOf(command)),
+      allKnowVouches: () => options.allKnowVouches?.() === true,
       wake: () => options.wake(),
     });
     this.#reads = new Reads({ maxPending, retryAfterMs: READ_RETRY_MS }, options);
@@ -475,6 +475,11 @@ export class Replica {
     this.#options.wake();
   }
 
+  /** Takes the log indexes of forwarded proposals. */
+  placesFrame(from: NodeId, frame: PlacesFrame): void {
+    if (frame.group === this.group && frame.bootEpoch === this.#options.bootEpoch) this.#proposals.placed(from, frame);
+  }
+
   /** The link to a peer closed: frames in flight are lost. */
   peerDown(peer: NodeId): void {
     this.#guard(() => {
@@ -561,7 +566,7 @@ export class Replica {
   get needsTurn(): boolean {
     // If one engine has both log and state, the next flush may be due.
     if (!this.#store.state.isApart) return true;
-    return this.#applier.pending > 0 || this.#unreachable.size > 0 || this.#core.hasReady();
+    return this.#applier.pending > 0 || this.#sender.unreachable.size > 0 || this.#core.hasReady();
   }
 
   /**
@@ -586,8 +591,8 @@ export class Replica {
       }
       this.#handle(this.#core.ready(), work, now);
     }
-    for (const peer of this.#unreachable) this.#core.peerUnreachable(peer);
-    this.#unreachable.clear();
+    for (const peer of this.#sender.unreachable) this.#core.peerUnreachable(peer);
+    this.#sender.unreachable.clear();
     if (this.#proposals.hasWaiting) this.#applier.lookAhead(this.#machine, this.#foreseen);
     this.#pipeline.sendAnswers();
     this.#refuseReads();
@@ -644,13 +649,15 @@ export class Replica {
     // A changed commit index alone is not written. It goes with the next write.
     if (ready.mustSync || ready.entries.length > 0 || ready.configurations !== null) work.staged = true;
     work.sync ||= ready.mustSync;
-    this.#sendAll(ready.messages);
+    this.#sender.sendAll(ready.messages);
     const { seq, messagesAfterPersist } = ready;
     const lastIndex = log.lastIndex();
     work.persisted.push(() => {
       this.#invariants.recordSynced(lastIndex);
+      this.#core.clock(this.#env.now());
       this.#core.persisted(seq);
-      this.#sendAll(messagesAfterPersist);
+      this.#pipeline.stored(lastIndex);
+      this.#sender.sendAll(messagesAfterPersist);
     });
     this.#applier.add(ready.committed);
     for (const state of ready.readStates) this.#reads.confirmed(state, now);
@@ -682,23 +689,17 @@ export class Replica {
     this.#options.softStateChanged(next);
   }
 
-  #sendAll(messages: readonly Message[]): void {
-    for (const message of messages) {
-      invariant(message.type !== 'InstallSnapshot', 'a snapshot travels in chunks, not as a message');
-      const sent = this.#options.send(message.to, 'raft', this.#encoder.encode(message));
-      if (!sent && message.type === 'Append') this.#unreachable.add(message.to);
-      if (message.type === 'Heartbeat') this.#options.heartbeatSent?.(message.to, message.round);
-    }
-  }
-
   #entryApplied({ index, term }: Entry, result: CommandResult | null): void {
     this.#options.entryApplied?.(this.#machine);
     if (this.#soft.role === 'leader') this.#pipeline.entryApplied(result);
-    if (!this.#proposals.hasWaiting) return;
+    if (!this.#proposals.hasWaiting && this.#proposals.placedCount === 0) return;
     // Proposals wait for room by an estimate. If the keys have grown since then, the estimate is
     // too low, and the results that nobody reads must not add up.
     const isDropped = result !== null && this.budget.isOverrun && answerBytesOf(result) > SMALL_ANSWER_BYTES;
     this.#proposals.applied(index, term, isDropped ? outcomeUnknown('the node has no memory for the answer') : result);
+    // A state that may be wrong answers nobody. The leader's answer follows.
+    if (this.#proposals.placedCount > 0 && !isDropped && this.#maySpread)
+      this.#proposals.answerPlaced(index, term, result);
   }
 
   readonly #foreseen = ({ index, term }: Entry, result: CommandResult): void =>

@@ -74,7 +74,7 @@ export class MessageEncoder {
       case 'Append': {
         const head = this.#head(
           message,
-          message.notice === true ? FLAG_A : 0,
+          (message.notice === true ? FLAG_A : 0) | (message.vouches === true ? FLAG_B : 0),
           message.prevIndex,
           message.prevTerm,
           message.commit,
@@ -94,7 +94,7 @@ export class MessageEncoder {
         return [
           this.#head(
             message,
-            message.index === null ? FLAG_A : 0,
+            (message.index === null ? FLAG_A : 0) | (message.isVouched === true ? FLAG_B : 0),
             message.bootEpoch,
             message.token,
             message.index ?? 0,
@@ -178,6 +178,7 @@ export function decodeMessage(frame: Uint8Array, from: NodeId, to: NodeId, clust
         commit: field(2),
         entries: decodeRecords(bytes.subarray(HEAD_BYTES + 32), field(3), prevIndex),
         ...((flags & FLAG_A) !== 0 ? { notice: true } : {}),
+        ...((flags & FLAG_B) !== 0 ? { vouches: true } : {}),
       };
     }
     case TYPES.AppendResponse:
@@ -209,6 +210,7 @@ export function decodeMessage(frame: Uint8Array, from: NodeId, to: NodeId, clust
         bootEpoch: field(0),
         token: field(1),
         index: (flags & FLAG_A) !== 0 ? null : index,
+        ...((flags & FLAG_B) !== 0 ? { isVouched: true } : {}),
       };
     }
     case TYPES.TimeoutNow:

@@ -8,7 +8,7 @@ import type { Hello } from '../types.ts';
 export type ProtocolRange = readonly [oldest: number, newest: number];
 
 /** Versions that this release supports. `node/frame-table.ts` has the frames that each adds. */
-export const PROTOCOL_RANGE: ProtocolRange = [1, 4];
+export const PROTOCOL_RANGE: ProtocolRange = [1, 5];
 
 /**
  * Returns the versions that a peer supports, from `extra.protocols` in its Hello. A peer of the

@@ -22,16 +22,27 @@ interface Scene {
   readonly learners?: string;
   readonly inputs: readonly Input[];
   readonly compacts?: boolean;
+  /** A follower must be the first to commit an entry in some states. */
+  readonly hasPairs?: boolean;
 }
 
 function change(roles: Readonly<Record<string, MemberChange['to']>>): Input[] {
   return [{ type: 'change', changes: Object.entries(roles).map(([id, to]) => ({ id, to })) }];
 }
 
+const FORWARDED: Input = { type: 'forwarded', from: 'b' };
+
 const SCENES: Readonly<Record<string, Scene>> = {
   'a spare replaces a follower': { voters: 'abc', learners: 'd', inputs: change({ c: 'learner', d: 'voter' }) },
   'a spare replaces the leader': { voters: 'abc', learners: 'd', inputs: change({ a: 'learner', d: 'voter' }) },
   'the leader hands over': { voters: 'abc', inputs: [{ type: 'write' }, { type: 'transfer', to: 'b' }] },
+  'a follower commits': { voters: 'abc', inputs: [FORWARDED, { type: 'sync' }, FORWARDED], hasPairs: true },
+  'a follower commits, and a spare replaces it': {
+    voters: 'abc',
+    learners: 'd',
+    inputs: [FORWARDED, { type: 'sync' }, ...change({ b: 'learner', d: 'voter' }), FORWARDED],
+    hasPairs: true,
+  },
   'a founder withdraws': { voters: 'a', learners: 'bc', inputs: change({ a: 'removed', b: 'voter', c: 'voter' }) },
   'a voter is removed': { voters: 'abc', inputs: change({ c: 'removed' }), compacts: true },
   'one voter remains': { voters: 'abc', inputs: change({ b: 'learner', c: 'learner' }) },
@@ -50,8 +61,17 @@ function setUp({ voters, learners = '', inputs, compacts = false }: Scene): [Nod
   return [states, inputs.reduce((state, input) => state.after('a', eventOf(input)), calm)];
 }
 
-/** Returns the number of states. Throws at the first violation, with the steps to it. */
-function search(states: NodeStates, start: ClusterState): number {
+/** Whether a follower has committed an entry before the leader that has appended it. */
+function isFollowerAhead({ nodes }: ClusterState): boolean {
+  const leaders = nodes.filter(({ isLeader }) => isLeader);
+  return nodes.some(({ commit, log }) =>
+    leaders.some((leader) => commit > leader.commit && log[commit - 1]!.term === leader.term),
+  );
+}
+
+/** Counts the states. Throws at the first violation, with the steps to it. */
+function search(states: NodeStates, start: ClusterState): { readonly all: number; readonly ahead: number } {
+  let ahead = 0;
   const [visited, checked] = [new Set<string>(), new Set<string>()];
   const isNew = (set: Set<string>, key: string): boolean => set.size < set.add(key).size;
   const histories = new WeakMap<History, string>();
@@ -73,6 +93,7 @@ function search(states: NodeStates, start: ClusterState): number {
       const state = next;
       if (!isNew(visited, hash('md5', state.key + keyOf(state.history), 'binary'))) return;
       state.check(() => check(state));
+      if (isFollowerAhead(state)) ahead++;
       yield state;
     }
   }
@@ -84,11 +105,15 @@ function search(states: NodeStates, start: ClusterState): number {
         for (const state of run(disturbed)) if (level < DISTURBANCES) reached.push(state);
     frontier = reached;
   }
-  return visited.size;
+  return { all: visited.size, ahead };
 }
 
 test.each(Object.entries(SCENES))(
   `while %s, no ${DISTURBANCES} disturbances break safety, and each smallest quorum recovers`,
   { timeout: DISTURBANCES > 1 ? 3_600_000 : 120_000 },
-  (_, scene) => expect(search(...setUp(scene))).toBeGreaterThan(1000),
+  (_, scene) => {
+    const { all, ahead } = search(...setUp(scene));
+    expect(all).toBeGreaterThan(1000);
+    expect(ahead > 0).toBe(scene.hasPairs === true);
+  },
 );

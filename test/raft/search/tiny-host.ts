@@ -29,7 +29,7 @@ const OPTIONS = {
   maxCachedBytes: MIB,
 };
 /** Fields that do not tell two states apart: constants, a cache, and the origins of counters. */
-const IGNORED = new Set(['options', '$options', '$reader', 'matchOf', '$members', 'ticks', '$seq']);
+const IGNORED = new Set(['options', '$options', '$reader', 'matchOf', '$members', 'ticks', '$seq', 'followerCommits']);
 
 /** Content of a disk. The checks see the whole log, and the core only the entries after `base`. */
 export interface Image {
@@ -44,6 +44,8 @@ export type Input =
   | { readonly type: 'crash' | 'read' | 'suspect' | 'sync' | 'tick' | 'timeout' | 'write' }
   | { readonly type: 'step'; readonly message: Message }
   | { readonly type: 'transfer'; readonly to: NodeId }
+  /** A write whose caller waits at a follower. */
+  | { readonly type: 'forwarded'; readonly from: NodeId }
   | { readonly type: 'change'; readonly changes: readonly MemberChange[] };
 
 type Snapshot = SnapshotMeta & Pick<Image, 'log'>;
@@ -116,6 +118,9 @@ export class TinyHost {
         return core.step(input.message);
       case 'write':
         return void core.propose([Uint8Array.of(1)]);
+      case 'forwarded':
+        core.propose([Uint8Array.of(1)]);
+        return void core.awaitAt(input.from, core.status().lastIndex);
       case 'transfer':
         return void core.transferLeadership(input.to);
       case 'change':

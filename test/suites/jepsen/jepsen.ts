@@ -27,6 +27,7 @@ const USAGE = `npm run jepsen -- [options]
   --rate N            operations a second, all workloads together (default 250)
   --clients N         clients of each workload (default 2 for each node)
   --network KIND      namespaces (needs root), proxy, or auto (default)
+  --delay MS          one-way delay between the nodes, with which followers of three commit by themselves (default 0)
   --seed N            chooses faults, their times and the operations (default: a new one, printed)
   --out DIR           histories, verdict.json and report.html (default: a new directory, printed)
   --stale-reads       clients read stale: with cuts, the run has to end as a violation
@@ -59,6 +60,7 @@ function parse(args: readonly string[]) {
         rate: { type: 'string', default: '250' },
         clients: { type: 'string' },
         network: { type: 'string', default: 'auto' },
+        delay: { type: 'string', default: '0' },
         seed: { type: 'string' },
         out: { type: 'string' },
         'stale-reads': { type: 'boolean', default: false },
@@ -187,6 +189,7 @@ async function main(): Promise<number> {
     rate: number('rate', given.rate, 1, 10_000),
     clients: number('clients', given.clients ?? String(2 * nodes), 1, 1000),
     network,
+    delayMs: number('delay', given.delay, 0, 50),
     staleReads: given['stale-reads'],
   };
   try {
@@ -199,6 +202,7 @@ async function main(): Promise<number> {
   const command =
     `npm run jepsen -- --nodes ${nodes} --time ${options.seconds} --nemesis ${given.nemesis} --workload ${given.workload}` +
     ` --rate ${options.rate} --clients ${options.clients} --network ${kind} --seed ${seed}` +
+    (options.delayMs === 0 ? '' : ` --delay ${options.delayMs}`) +
     (options.staleReads === true ? ' --stale-reads' : '');
   const result = await run({ ...options, out, command, say });
   for (const line of [result.summary, ...result.coverage]) say(line);
@@ -206,6 +210,7 @@ async function main(): Promise<number> {
   for (const text of result.errors) say(`ERROR ${text}`);
   for (const text of result.voids) say(`VOID ${text}`);
   say(`${result.ok} ok, ${result.fail} fail, ${result.unknown} unknown; ${result.faults.length} faults`);
+  if (result.followerCommits > 0) say(`followers have committed ${result.followerCommits} times by themselves`);
   say(path.join(out, 'report.html'));
   say(result.verdict === 'ok' ? 'ok' : `${result.verdict}, seed ${seed}; once more: ${command}`);
   return EXIT_CODES[result.verdict];

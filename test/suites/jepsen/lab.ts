@@ -36,6 +36,8 @@ export interface LabOptions {
   readonly seed: number;
   /** Default `auto`. */
   readonly network?: NetworkChoice;
+  /** One-way delay of every link that no fault shapes. Default 0. */
+  readonly delayMs?: number;
   /** Additional arguments of every node. */
   readonly args?: readonly string[];
   /** Default: no output. */
@@ -72,7 +74,19 @@ export async function startLab(options: LabOptions): Promise<RunningLab> {
     entry: ENTRY,
   }));
   for (const node of lab.nodes) node.listeners.add(() => lab.noteEnd(node));
+  if ((options.delayMs ?? 0) > 0) await keepDelayed(network, lab.nodes, options.delayMs!);
   return lab;
+}
+
+/** Delays all links, and makes each healing return to that delay. */
+async function keepDelayed(network: HostNetwork, nodes: readonly LabNode[], delayMs: number): Promise<void> {
+  const [shape, healAll] = [network.shape.bind(network), network.healAll.bind(network)];
+  network.shape = (from, to, given) => shape(from, to, { delayMs, ...given });
+  network.healAll = async () => {
+    await healAll();
+    for (const from of nodes) for (const to of nodes) if (to !== from) await network.shape(from, to, null);
+  };
+  await network.healAll();
 }
 
 export class RunningLab extends NodeLab {

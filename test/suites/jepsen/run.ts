@@ -9,6 +9,7 @@ import { probeAll, Run } from '../../../src/lab/run/run.ts';
 import type { Second } from '../../../src/lab/run/timeline.ts';
 import type { ListedNemesis } from '../../../src/lab/types.ts';
 import { until } from '../../integration/until.ts';
+import { metricOf } from './faults/metric.ts';
 import { compareReplicas, findInLogs, waitUntilWhole, type Replicas } from './final-checks.ts';
 import { KvClient } from './kv-client.ts';
 import { startLab, type RunningLab } from './lab.ts';
@@ -29,6 +30,8 @@ export interface JepsenResult extends RunResult {
   /** Requested operations a second. */
   readonly rate: number;
   readonly acknowledgedWrites: number;
+  /** Commits that followers have made by themselves, since the last start of each node. */
+  readonly followerCommits: number;
   /** Seconds without a fault, and their throughput. */
   readonly quiet: { readonly seconds: number; readonly okPerSecond: number };
   readonly replicas: { readonly revision: number; readonly entries: number } | null;
@@ -49,6 +52,8 @@ export interface RunOptions {
   /** Number of clients of each workload. */
   readonly clients: number;
   readonly network: NetworkChoice;
+  /** One-way delay between the nodes, also without a fault. Default 0. */
+  readonly delayMs?: number;
   /** File of the command line that the nodes run. Default: the sources. */
   readonly entry?: string;
   /** True: all gets are stale reads, to test that the lab detects them. Default false. */
@@ -104,6 +109,7 @@ export async function run(options: RunOptions): Promise<JepsenResult> {
     nodes: options.nodes,
     seed: options.seed,
     network: options.network,
+    delayMs: options.delayMs ?? 0,
     log: say,
     args: ['--log-keep-bytes', String(LOG_KEEP_BYTES)],
     ...(options.signal === undefined ? {} : { signal: options.signal }),
@@ -200,7 +206,10 @@ async function runOn(
   const checked = trial.checkHistories();
   const quiet = quietSeconds(load.timeline.seconds(), trial.faultRecords(), loadMs);
   trial.voids.push(...tooLittle(options, load, checked, quiet, loadMs));
-  const { command, nodes, rate } = options;
+  const { command, delayMs = 0, nodes, rate } = options;
+  const counts = await Promise.all(lab.nodes.map((node) => metricOf(node, 'kvorum_raft_follower_commits_total')));
+  const followerCommits = counts.reduce<number>((sum, count) => sum + (count ?? 0), 0);
+  if (delayMs > 0 && nodes === 3 && followerCommits === 0) trial.voids.push('no follower has committed by itself');
   const network = { kind: lab.network.kind, why: lab.networkReason };
   const used = versions();
   const acknowledgedWrites = revisionLog.acknowledgedCount;
@@ -216,6 +225,7 @@ async function runOn(
       replicas === null
         ? 'The replicas were not compared.'
         : `In the end every node had the same ${replicas.entries} entries, at revision ${replicas.revision}.`,
+      `Followers have committed by themselves ${followerCommits} times since their last start.`,
       command,
     ],
     more: {
@@ -225,6 +235,7 @@ async function runOn(
       versions: used,
       rate,
       acknowledgedWrites,
+      followerCommits,
       quiet,
       replicas: replicas === null ? null : { revision: replicas.revision, entries: replicas.entries },
     },

@@ -12,6 +12,7 @@ import { learnersPassive } from './learners-passive.ts';
 import { logMatching } from './log-matching.ts';
 import { matchIsTrue } from './match-is-true.ts';
 import { monotonic } from './monotonic.ts';
+import { pairCommit } from './pair-commit.ts';
 import { promisesKept } from './promises-kept.ts';
 import { quorumCommit } from './quorum-commit.ts';
 import { readLinearizability } from './read-linearizability.ts';
@@ -33,6 +34,7 @@ export function allInvariants(): Invariant[] {
     promisesKept(),
     appendContiguous(),
     quorumCommit(),
+    pairCommit(),
     matchIsTrue(),
     readLinearizability(),
     boundedUncommitted(),

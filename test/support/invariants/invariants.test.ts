@@ -59,6 +59,7 @@ function fake({ id = '1', status = {}, log = [], durable = log, term = 1, vote =
       persistedTerm: 0,
       isTransferring: false,
       uncommittedBytes: 0,
+      followerCommits: 0,
       round: 0,
       configuration: THREE,
       configurationIndex: 0,
@@ -129,6 +130,7 @@ const append = (from: NodeId, more: Partial<Append> = {}): Omit<Append, 'group'>
   entries: [],
   ...more,
 });
+const PAIR = 'a pair commits only what both have stored';
 const granted = { type: 'VoteResponse', from: '1', term: 1, preVote: false, granted: true } as const;
 const readyOf = (node: NodeView, more: Partial<Ready>): WorldEvent => ({ type: 'ready', node, ready: ready(more) });
 const ack = {
@@ -231,6 +233,9 @@ describe('every invariant can fail', () => {
         status: { ...node.status, configuration: { ...THREE, voters: ['1', '2', '3'] } },
       })),
     ],
+    [PAIR, [sent(leader({ log: long, durable: [] }), append('1', { to: '2', prevIndex: 2, vouches: true }))]],
+    [PAIR, [sent(leader({ log: long }), append('1', { to: '9', prevIndex: 2, vouches: true }))]],
+    [PAIR, [0, 2].map((commit) => fake({ log: long, status: { commit, leader: '2' } }))],
     ['match is true', [leader({ log: long, status: { progress: [{ ...peer, match: 2, next: 3 }] } })]],
     [
       'reads are linearizable',

@@ -81,8 +81,8 @@ export const elections = inArea('raft', [
     name: 'term-not-raised',
     file: ELECTION,
     about: 'To begin an election a node increments its current term (Raft §5.2).',
-    find: '  state.term++;\n  state.vote = state.id;',
-    replace: '  state.vote = state.id;',
+    find: 'state.enterTerm(state.term + 1, state.id);',
+    replace: 'state.enterTerm(state.term, state.id);',
   },
   {
     name: 'higher-term-in-answers-ignored',

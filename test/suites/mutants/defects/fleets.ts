@@ -32,7 +32,7 @@ export const changingVoters = inArea('raft', [
   },
   {
     name: 'read-request-ignores-old-voters',
-    file: 'src/raft/leader.ts',
+    file: 'src/raft/pair-commit.ts',
     about: 'A read request replaces a round only with a quorum of both halves.',
     find: 'return quorumIndex(configuration, (voter)',
     replace: 'return quorumIndex({ ...configuration, votersOutgoing: [] }, (voter)',
@@ -46,7 +46,7 @@ export const changingVoters = inArea('raft', [
   },
   {
     name: 'read-request-of-a-learner-counts',
-    file: 'src/raft/leader.ts',
+    file: 'src/raft/pair-commit.ts',
     about: 'The read request of a learner confirms no leadership.',
     find: 'return quorumIndex(configuration, (voter)',
     replace:

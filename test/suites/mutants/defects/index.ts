@@ -19,6 +19,7 @@ import { machine } from './machine.ts';
 import { members } from './members.ts';
 import { membership } from './membership.ts';
 import { nested } from './nested.ts';
+import { pairs } from './pairs.ts';
 import { reads } from './reads.ts';
 import { renewals } from './renewals.ts';
 import { replica } from './replica.ts';
@@ -35,6 +36,7 @@ export const DEFECTS: readonly Defect[] = [
   ...elections,
   ...replication,
   ...reads,
+  ...pairs,
   ...membership,
   ...machine,
   ...heap,

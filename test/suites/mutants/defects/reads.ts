@@ -26,15 +26,15 @@ export const reads = inArea('raft', [
     name: 'read-request-counts-as-a-quorum',
     file: LEADER,
     about: 'The request of a follower confirms the leader only if both are a quorum.',
-    find: 'else if (leadership.committedInTerm && isQuorumWith(state, from)) answerRead',
-    replace: 'else if (leadership.committedInTerm) answerRead',
+    find: 'else if (leadership.committedInTerm && isQuorumWith(state, from))',
+    replace: 'else if (leadership.committedInTerm)',
   },
   {
     name: 'read-request-before-first-commit',
     file: LEADER,
     about: 'A read request confirms the leadership, but not a commit index that the leader does not know yet.',
-    find: 'else if (leadership.committedInTerm && isQuorumWith(state, from)) answerRead',
-    replace: 'else if (isQuorumWith(state, from)) answerRead',
+    find: 'else if (leadership.committedInTerm && isQuorumWith(state, from))',
+    replace: 'else if (isQuorumWith(state, from))',
   },
   {
     name: 'old-heartbeat-answers-count',
@@ -48,8 +48,8 @@ export const reads = inArea('raft', [
     file: LEADER,
     about:
       'Until an entry of its own term is committed a leader does not know the commit index (thesis §6.4; etcd#7331).',
-    find: 'if (leadership.committedInTerm) leadership.reads.attach(round, state.commit);',
-    replace: 'leadership.reads.attach(round, state.commit);',
+    find: 'if (leadership.committedInTerm) leadership.reads.attach(',
+    replace: 'leadership.reads.attach(',
   },
   {
     name: 'stale-heartbeat-answer-echoes-its-round',

@@ -25,14 +25,14 @@ export const replica = inArea('replica', [
     name: 'messages-overtake-the-disk',
     file: REPLICA,
     about: 'Messages that vouch for a write leave after it.',
-    find: 'this.#sendAll(ready.messages);\n    const',
-    replace: 'this.#sendAll(ready.messages);\n    this.#sendAll(ready.messagesAfterPersist);\n    const',
+    find: 'this.#sender.sendAll(ready.messages);\n    const',
+    replace: 'this.#sender.sendAll(ready.messages);\n    this.#sender.sendAll(ready.messagesAfterPersist);\n    const',
   },
   {
     name: 'core-told-before-the-disk',
     file: REPLICA,
     about: 'The core hears that a write is done when it is.',
-    find: 'work.persisted.push(() => {\n      this.#invariants.recordSynced(lastIndex);\n      this.#core.persisted(seq);',
+    find: 'work.persisted.push(() => {\n      this.#invariants.recordSynced(lastIndex);\n      this.#core.clock(this.#env.now());\n      this.#core.persisted(seq);',
     replace:
       'this.#core.persisted(seq);\n    work.persisted.push(() => {\n      this.#invariants.recordSynced(lastIndex);',
   },

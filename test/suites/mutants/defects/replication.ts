@@ -145,8 +145,8 @@ export const replication = inArea('raft', [
     name: 'snapshot-does-not-move-apply',
     file: FOLLOWER,
     about: 'Entries that a snapshot covers are not applied again.',
-    find: '  state.applying.skipTo(index);\n  state.commit = index;',
-    replace: '  state.commit = index;',
+    find: '  state.applying.skipTo(index);\n  state.commitTo(index);',
+    replace: '  state.commitTo(index);',
   },
   {
     name: 'lost-appends-unnoticed',
