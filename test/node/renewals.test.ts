@@ -35,10 +35,14 @@ async function renew(id: string, timeoutMs?: number): Promise<number> {
   return cluster.now - start;
 }
 
+function appliedAt({ name, node }: SimNode): number {
+  return node.cluster().members.find((other) => other.name === name)!.appliedIndex!;
+}
+
 /** Resolves with the number of log entries that `action` caused. */
 async function entriesOf(action: () => Promise<unknown>): Promise<number> {
-  const leader = cluster.leader!;
-  const applied = (): number => leader.node.cluster().members.find(({ name }) => name === leader.name)!.appliedIndex!;
+  // A follower may answer its callers before the leader has applied their entry, or the reverse.
+  const applied = (): number => Math.max(appliedAt(cluster.leader!), appliedAt(member));
   const before = applied();
   await action();
   return applied() - before;
