@@ -1,7 +1,7 @@
 /**
  * Quiet phase: no faults are injected. Within a bound of ticks all members must follow one leader,
- * a write, a read on each member and some membership changes must succeed, and all logs must be
- * equal. After that nothing may disturb the leader.
+ * and serve a read before any further write. Then a write, more reads and some membership changes
+ * must succeed, and all logs must be equal. After that nothing may disturb the leader.
  */
 import { EMPTY_CONFIGURATION } from '../../src/raft/configuration.ts';
 import type { NodeId } from '../../src/raft/types.ts';
@@ -77,12 +77,11 @@ export class QuietPhase {
       return leader !== undefined && this.#members.every((host) => host.up && follows(host, leader));
     });
     const leaderTicks = this.#ticks;
+    this.#readAll();
+    this.#until(CONVERGENCE_TICKS, 'a read on each member without a further write', () => this.#haveAllRead());
     this.#write();
     this.#change();
-    for (const { id } of this.#members) {
-      this.#unread.add(id);
-      this.#read(id);
-    }
+    this.#readAll();
     this.#until(CONVERGENCE_TICKS, 'everything resolved and equal', () => this.#isWhole());
     cluster.checkConverged();
     const [first, ...others] = this.#members;
@@ -121,10 +120,21 @@ export class QuietPhase {
     const leader = this.#environment.cluster.leader();
     if (leader === undefined) return false;
     const members = this.#members;
-    // A member that was removed meanwhile does not have to read.
-    for (const id of this.#unread) if (!members.some((host) => host.id === id)) this.#unread.delete(id);
-    if (!this.#written || this.#unread.size > 0 || this.#changesLeft > 0 || !isSettled(leader)) return false;
+    if (!this.#written || !this.#haveAllRead() || this.#changesLeft > 0 || !isSettled(leader)) return false;
     return members.every((host) => follows(host, leader) && rests(host, leader.status.lastIndex));
+  }
+
+  /** A member that was removed meanwhile does not have to read. */
+  #haveAllRead(): boolean {
+    const members = this.#members;
+    return members.length > 0 && !members.some(({ id }) => this.#unread.has(id));
+  }
+
+  #readAll(): void {
+    for (const { id } of this.#members) {
+      this.#unread.add(id);
+      this.#read(id);
+    }
   }
 
   /** Writes through the current leader, and retries as a client would. */

@@ -166,6 +166,7 @@ export class ClusterState {
       for (const packet of sent) if (this.#passes(packet)) this.#enqueue(packet);
       assert(readIndex === null || readIndex >= this.history.readFloor!, 'a read is stale');
       this.#record(before, state);
+      assert(readIndex === null || readIndex <= this.history.commit, 'a read may wait for a further write');
     });
     return this;
   }
