@@ -7,7 +7,7 @@ import { accessSync, constants, existsSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { etcdVersion } from './machine.ts';
 
-export type LoadProgram = 'kv' | 'bulk' | 'failover' | 'lock' | 'shape' | 'steady';
+export type LoadProgram = 'kv' | 'bulk' | 'failover' | 'lock' | 'lone' | 'shape' | 'steady';
 
 export interface EtcdTools {
   readonly server: string;

@@ -14,7 +14,7 @@ export type System = (typeof SYSTEMS)[number];
 export const isService = (system: System): system is 'http' | 'stream' => system === 'http' || system === 'stream';
 
 export interface HostCase {
-  readonly kind: 'distance' | 'fault' | 'return';
+  readonly kind: 'distance' | 'lone' | 'fault' | 'return';
   readonly systems: readonly System[];
   /** `scale` multiplies delays and losses. */
   readonly title: (scale: number) => string;
@@ -38,6 +38,7 @@ const KIB = 1024;
 const ZONES = { roundTripMs: 2 };
 const CUT = { ...ZONES, loss: 1 };
 const REGIONS_MS = 40;
+const FAR_MS = 30;
 const SLOW_LINK_MS = 300;
 const SLOW_DISK_MS = 400;
 const PAUSE_MS = 400;
@@ -56,6 +57,8 @@ const scaled = (value: number, scale: number): number => Number((value * scale).
 export const HOST_CASES = {
   zones: distance(ZONES.roundTripMs, 2),
   regions: distance(REGIONS_MS),
+  'follower-near': loneCaller(ZONES.roundTripMs, 101),
+  'follower-far': loneCaller(FAR_MS, 21),
   'leader-vanishes': fault({
     title: () => "the leader's host vanishes",
     inject: ({ network }, { leader }) => network.setLinksOf(leader, CUT),
@@ -141,6 +144,18 @@ function distance(roundTripMs: number, diskMs?: number): HostCase {
         failed += countFailed(calls);
       }
       return [{ ...figures, failed, elections: (await cluster.term()) - term }];
+    },
+  };
+}
+
+function loneCaller(roundTripMs: number, samples: number): HostCase {
+  return {
+    kind: 'lone',
+    systems: SERVERS,
+    title: (scale) => `one caller at a follower, round trip of ${scaled(roundTripMs, scale)} ms`,
+    measure: async (cluster, scale) => {
+      const { followers } = await cluster.start({ roundTripMs: roundTripMs * scale });
+      return [await cluster.callOneByOne(followers, samples)];
     },
   };
 }

@@ -6,6 +6,7 @@ import type { ProcessCluster } from '../../src/lab/processes/process-cluster.ts'
 import { etcdArguments, kvorumArguments, membersAt } from '../members.ts';
 import { until, type ProcessSandbox } from '../process-sandbox.ts';
 import type { Program } from '../program.ts';
+import type { Figures } from '../result.ts';
 import type { ShapeResult } from '../shape-table.ts';
 import type { Call } from './calls.ts';
 import { addressOf, CALLER, MEMBERS, Network, OBSERVER } from './network.ts';
@@ -191,6 +192,12 @@ export class HostCluster {
     const finish = await this.startLoad(load);
     await sleep(durationMs);
     return await finish();
+  }
+
+  /** Makes calls one by one at the first member, and returns their medians. */
+  async callOneByOne(members: readonly [number, number], samples: number): Promise<Figures> {
+    const words = [join(this.#programs.load, 'lone'), ...members.map(clientAddress), `${samples}`];
+    return JSON.parse(await this.#sandbox.run(...this.network.on(CALLER, words))) as Figures;
   }
 
   /** Starts a service with Kvorum's own client, which knows all members. */

@@ -41,6 +41,12 @@ const TABLES: readonly Table[] = [
     },
   },
   {
+    caption: 'One caller at a follower, p50 of a call',
+    kind: 'lone',
+    systems: ['kvorum', 'etcd'],
+    columns: { putMs: 'put', handoffMs: 'handoff of a lock', orderMs: 'order' },
+  },
+  {
     caption: "A sick host, puts of etcd's client",
     kind: 'fault',
     systems: ['kvorum', 'etcd'],

@@ -137,7 +137,7 @@ async function providePrograms(sandbox: ProcessSandbox, runs: readonly Run[], lo
     return program;
   };
   return {
-    load: provideLoadPrograms(['steady', 'shape'], load, say),
+    load: provideLoadPrograms(['lone', 'steady', 'shape'], load, say),
     etcd: systems.includes('etcd') ? provideEtcd(say) : '',
     kvorum: systems.some((system) => system !== 'etcd') ? await bundleCommand(sandbox) : '',
     router: await compile('router'),

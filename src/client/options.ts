@@ -38,8 +38,9 @@ export interface ConnectOptions {
    */
   readonly name?: string | undefined;
   /**
-   * Sends calls to the leader if possible, which saves a hop between nodes. The client then reads
-   * the cluster state every 5 s while there are calls. Default false.
+   * Sends calls to the leader if possible, which saves forwarding them. But if one of three voters
+   * is much nearer than the leader, that voter is faster. With this option, the client reads the
+   * cluster state every 5 s while there are calls. Default false.
    */
   readonly preferLeader?: boolean | undefined;
   /**

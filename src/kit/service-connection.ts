@@ -83,7 +83,7 @@ export class ServiceConnection {
     }
   }
 
-  /** Each step and event waits for a commit, and a call to a follower adds two hops to it. */
+  /** Each step and event waits for a commit, and a follower is not known to be nearer. */
   get #connectOptions(): ConnectOptions {
     const { connect: given = {} } = this.#options;
     return { ...given, preferLeader: given.preferLeader ?? true };

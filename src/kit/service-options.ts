@@ -46,8 +46,8 @@ export interface ServiceOptions<Db = unknown> {
   readonly previousCluster?: string | readonly string[] | Client | null | undefined;
   /**
    * Options of the connection to `cluster`. `token`, `secret` and `timeout` default to the
-   * environment variables that `connect()` reads. `preferLeader` defaults to true, which saves each
-   * step and event two hops between nodes.
+   * environment variables that `connect()` reads. `preferLeader` defaults to true. Set it to false
+   * if `cluster` is the voter in the service's own zone, and there are three voters.
    */
   readonly connect?: ConnectOptions | undefined;
   /** Database of the service, the primary. Without it, everything works except `tx`. */

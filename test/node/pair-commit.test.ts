@@ -16,8 +16,8 @@ afterEach(() => cluster.close());
 
 interface Setup extends SimClusterOptions {
   readonly roundTripMs?: number;
-  /** Name of a member that speaks the protocol of 0.9.0. */
-  readonly older?: string;
+  /** Names of the members that speak the protocol of 0.9.0 when they start. */
+  readonly older?: readonly string[];
 }
 
 /** Returns the leader n1 and its followers. */
@@ -29,7 +29,7 @@ async function start({ roundTripMs = ROUND_TRIP_MS, older, ...options }: Setup =
     return roundTripMs / 2;
   };
   const platform = ({ name }: SimNode, real: NodePlatform): NodePlatform => ({
-    ...(name === older ? withProtocol4(real) : real),
+    ...(older?.includes(name) === true ? withProtocol4(real) : real),
     joined: ({ replica }) => void replicas.set(name, replica),
   });
   cluster = await simCluster({ network: { delayMs }, writeMs: () => 0.1, platform, ...options });
@@ -89,7 +89,7 @@ test('a follower of five voters waits for the answer of the leader', async () =>
 });
 
 test.each(['n2', 'n3'])('no follower commits by itself while %s runs an earlier release', async (older) => {
-  const [, follower, other] = await start({ older });
+  const [, follower, other] = await start({ older: [older] });
   expect(await roundTripsOf(put(follower))).toBe(2);
   if (older !== other.name) return;
   other.crash();
@@ -97,10 +97,27 @@ test.each(['n2', 'n3'])('no follower commits by itself while %s runs an earlier 
   expect(await roundTripsOf(put(follower))).toBe(1);
 });
 
+test('watches stay prompt at each stage of a rolling upgrade and of its rollback', async () => {
+  const older = ['n1', 'n2', 'n3'];
+  const nodes = await start({ older });
+  for (const restarted of [...nodes, ...nodes]) {
+    if (older.includes(restarted.name)) older.splice(older.indexOf(restarted.name), 1);
+    else older.push(restarted.name);
+    await cluster.run(restarted.close());
+    await cluster.run(restarted.start());
+    await cluster.advance(3000);
+    const [writer, watcher] = nodes.filter((node) => node !== cluster.leader) as [SimNode, SimNode];
+    const watch = await cluster.run(watcher.node.watch({ key: 'key' }));
+    const event = watch[Symbol.asyncIterator]().next();
+    expect(await roundTripsOf(() => Promise.all([put(writer)(), event]))).toBe(older.length === 0 ? 1 : 2);
+    watch.close();
+  }
+});
+
 test('a member of an earlier release gets no read index that is only vouched for', async () => {
   let isStalled = false;
   const writeMs = (name: string): number => (isStalled && name !== 'n1' ? 60_000 : 0.1);
-  const [, follower, older] = await start({ older: 'n3', writeMs });
+  const [, follower, older] = await start({ older: ['n3'], writeMs });
   cluster.partition(['n1', 'n2'], ['n3']);
   await cluster.advance(20_000);
   isStalled = true;
@@ -123,7 +140,7 @@ test('members without distance send no further frames', async () => {
     for (let i = 0; i < 100; i++) await cluster.run(put(follower)());
     return frames;
   };
-  const before = await framesOfPuts({ older: 'n3' });
+  const before = await framesOfPuts({ older: ['n3'] });
   cluster.close();
   expect(await framesOfPuts({})).toBeLessThan(before + 10);
 });
