@@ -52,7 +52,7 @@ export function openReplica(options: OpenReplicaOptions): Promise<Replica> {
     },
     isDisputed: () =>
       joined()?.comparison.isDisputed((id) => joined()?.repairer.trustLevelOf(id) === 'trusted') === true,
-    allKnowVouches: () => joined()?.messenger.allKnow(FRAME.places) === true,
+    mayVouch: () => runtime.platform.isOneHost !== true && joined()?.messenger.allKnow(FRAME.places) === true,
     repairFailed: (error) => joined()?.repairer.failed(error),
     stateReplaced: () => {
       for (const part of parts()) part.stateReplaced?.();

@@ -89,8 +89,11 @@ export function onHeartbeat(state: RaftState, message: Heartbeat): void {
   const { from: to, round } = message;
   state.recordLeaderContact(to);
   state.commitTo(message.commit);
-  const { id, term, options } = state;
-  state.send({ type: 'HeartbeatResponse', group: options.group, from: id, to, term, round });
+  const { id, term, commit, log, options } = state;
+  const response = { type: 'HeartbeatResponse', group: options.group, from: id, to, term, round } as const;
+  // The commit index alone would not do: after a restart, it may be below an acknowledged entry.
+  const storedIndex = Math.max(commit, log.persisted);
+  state.send(storedIndex < log.lastIndex ? { ...response, storedIndex } : response);
 }
 
 /**
@@ -152,6 +155,7 @@ export function onReadIndexResponse(state: RaftState, message: ReadIndexResponse
   // another read.
   if (message.bootEpoch !== state.options.bootEpoch || message.from !== state.leader) return;
   const { token, index } = message;
+  if (index !== null && message.isVouched !== true) state.releaseHeldReads(token, index);
   const tokens = index === null ? state.followerReads.refused(token) : state.followerReads.answered(token);
   for (const released of tokens) {
     if (index !== null && message.isVouched === true) state.releaseRead(released, index);

@@ -5,7 +5,7 @@
 import { invariant } from '../errors.ts';
 import { isVoter, members } from './configuration.ts';
 import { Leadership } from './leadership.ts';
-import { isQuorumWith, readableIndex } from './pair-commit.ts';
+import { isQuorumWith, probeForReads, readableIndex } from './pair-commit.ts';
 import type { Progress } from './progress.ts';
 import { quorumIndex } from './quorum.ts';
 import type { PendingRead } from './read-index.ts';
@@ -52,6 +52,7 @@ export function commitAsLeader(state: RaftState, leadership: Leadership, index: 
   state.commitTo(index);
   leadership.uncommitted.committed(index);
   leadership.commitLag.committed(index, state.nowMs);
+  leadership.vouchedReads.committed(index);
   leadership.appendsDue = true;
   // Reads may wait for this index at followers that have got no vouch.
   if (wasVouched) announceCommit(state, leadership);
@@ -89,6 +90,7 @@ export function tickLeader(state: RaftState, leadership: Leadership): void {
   if (leadership.transferTo !== null && ++leadership.transferElapsed >= electionTicks) leadership.transferTo = null;
   for (const progress of leadership.progress.values()) progress.commitNotices = 0;
   announceCommit(state, leadership);
+  probeForReads(state, leadership);
   if (++leadership.heartbeatElapsed < heartbeatTicks) return;
   leadership.heartbeatElapsed = 0;
   leadership.heartbeatDue = true;
@@ -182,21 +184,36 @@ export function confirmRounds(state: RaftState, leadership: Leadership): void {
   const confirmed = quorumIndex(state.configuration, (id) =>
     id === state.id ? state.round : (leadership.progress.get(id)?.ackedRound ?? 0),
   );
-  for (const { index, reads } of leadership.reads.confirm(confirmed)) {
-    for (const read of reads) answerRead(state, read, index);
+  for (const { round, index, reads } of leadership.reads.confirm(confirmed)) {
+    for (const read of reads) confirmRead(state, leadership, read, index, round);
   }
   leadership.roundConfirmed(confirmed, state.nowMs);
 }
 
-function answerRead(state: RaftState, read: PendingRead, index: number): void {
-  const { from, bootEpoch, token } = read;
-  if (from === null) return state.releaseRead(token, index);
-  const { id, term, options, leadership } = state;
+/** `round` is a round of heartbeats that is sent after the read began. */
+function confirmRead(state: RaftState, leadership: Leadership, read: PendingRead, index: number, round: number): void {
+  if (index > state.commit) leadership.vouchedReads.add(read, index, round);
+  if (read.from === null) state.releaseRead(read.token, index);
+  else sendReadIndex(state, leadership, read.from, read, index);
+}
+
+/** Answers reads a second time, with the commit index, if the followers' reports allow that. */
+function releaseVouchedReads(state: RaftState, leadership: Leadership): void {
+  if (leadership.vouchedReads.isEmpty) return;
+  for (const read of leadership.vouchedReads.takeReadableAt(state.commit)) {
+    if (read.from === null) state.releaseHeldReads(read.token, state.commit);
+    else sendReadIndex(state, leadership, read.from, read, state.commit);
+  }
+}
+
+function sendReadIndex(state: RaftState, leadership: Leadership, to: NodeId, read: PendingRead, index: number): void {
+  const { id, term, options } = state;
   const { group } = options;
-  const response = { type: 'ReadIndexResponse', group, from: id, to: from, term, bootEpoch, token, index } as const;
+  const { bootEpoch, token } = read;
+  const response = { type: 'ReadIndexResponse', group, from: id, to, term, bootEpoch, token, index } as const;
   state.send(index > state.commit ? { ...response, isVouched: true } : response);
   // The follower serves the read when it has applied this index.
-  if (leadership !== null) requestNotice(leadership, leadership.progress.get(from), index);
+  requestNotice(leadership, leadership.progress.get(to), index);
 }
 
 function addRead(state: RaftState, leadership: Leadership, read: PendingRead): void {
@@ -224,9 +241,10 @@ export function onReadIndexRequest(state: RaftState, request: ReadIndexRequest):
   const { from, bootEpoch, token } = request;
   const read = { from, bootEpoch, token };
   if (leadership === null) state.refuseRead(from, bootEpoch, token);
-  else if (leadership.committedInTerm && isQuorumWith(state, from))
-    answerRead(state, read, readableIndex(state, leadership));
-  else addRead(state, leadership, read);
+  else if (leadership.committedInTerm && isQuorumWith(state, from)) {
+    confirmRead(state, leadership, read, readableIndex(state, leadership), state.round + 1);
+    probeForReads(state, leadership);
+  } else addRead(state, leadership, read);
 }
 
 export function onHeartbeatResponse(state: RaftState, leadership: Leadership, response: HeartbeatResponse): void {
@@ -251,6 +269,9 @@ export function onHeartbeatResponse(state: RaftState, leadership: Leadership, re
   if (response.round <= progress.ackedRound) return;
   progress.ackedRound = response.round;
   confirmRounds(state, leadership);
+  if (response.storedIndex === undefined) return;
+  leadership.vouchedReads.reported(response.from, response.round, response.storedIndex);
+  releaseVouchedReads(state, leadership);
 }
 
 // -------------------------------------------------------------------------------------------------

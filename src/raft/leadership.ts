@@ -9,6 +9,7 @@ import { Progress } from './progress.ts';
 import { LeaderReads } from './read-index.ts';
 import { maxInFlight, RoundTrip } from './round-trip.ts';
 import type { Configuration, NodeId, RaftOptions } from './types.ts';
+import { VouchedReads } from './vouched-reads.ts';
 
 /**
  * Counts the bytes of uncommitted proposals. Each proposal is counted and discounted with the same
@@ -94,6 +95,7 @@ export class Leadership {
   awaitedIndex = 0;
   /** Highest index that a follower may commit by itself. */
   vouchedIndex = 0;
+  readonly vouchedReads = new VouchedReads();
   readonly commitLag = new CommitLag();
   heartbeatElapsed = 0;
   heartbeatDue = false;

@@ -3,7 +3,8 @@
  *
  * The leader *vouches* for an index: it tells such followers that the entry is on its own disk. The
  * entry is committed once it is on the follower's disk too, one round trip before the leader could
- * say so. A follower may therefore be ahead of the leader, and reads wait for all vouched entries.
+ * say so. A follower may therefore be ahead of the leader, and reads wait for vouched entries,
+ * unless no follower has stored them (vouched-reads.ts).
  */
 import { isJoint } from './change.ts';
 import type { Leadership } from './leadership.ts';
@@ -46,7 +47,14 @@ export function vouch(state: RaftState, leadership: Leadership): void {
     // The follower needs no notice of this commit.
     progress.sentCommit = index;
     leadership.vouchedIndex = index;
+    leadership.vouchedReads.vouched(progress.id, index);
   }
+}
+
+/** Asks the followers how much they have stored, if reads wait for a commit that is late. */
+export function probeForReads({ nowMs }: RaftState, leadership: Leadership): void {
+  const { commitLag, roundTrip, vouchedReads } = leadership;
+  if (!vouchedReads.isEmpty && commitLag.isLong(roundTrip.ms, nowMs)) leadership.heartbeatDue = true;
 }
 
 /** Called when the leader has vouched, and when the follower's disk has finished a write. */

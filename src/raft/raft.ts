@@ -7,8 +7,8 @@
  *
  * Handlers, one file for each subject: election.ts, leader.ts, replication.ts, reconfiguration.ts,
  * follower.ts and pair-commit.ts. They act on the state in state.ts; ready.ts collects the effects.
- * The state is made of log.ts, writes.ts, applying.ts, progress.ts, read-index.ts, commit-lag.ts
- * and configuration.ts. change.ts and quorum.ts are calculations without state.
+ * The state is made of log.ts, writes.ts, applying.ts, progress.ts, read-index.ts, commit-lag.ts,
+ * vouched-reads.ts and configuration.ts. change.ts and quorum.ts are calculations without state.
  *
  * @example
  * const raft = createRaft(options, log, initial);

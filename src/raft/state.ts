@@ -197,6 +197,15 @@ export class RaftState {
     (index <= this.commit ? this.readStates : this.#heldReads).push({ token, index });
   }
 
+  /** Releases the held reads up to `token` at a lower index, which the leader has committed. */
+  releaseHeldReads(token: number, index: number): void {
+    if (this.#heldReads.length === 0) return;
+    for (const read of this.#heldReads.splice(0)) {
+      if (read.token <= token) this.readStates.push({ token: read.token, index });
+      else this.#heldReads.push(read);
+    }
+  }
+
   #refuseHeldReads(): void {
     for (const { token } of this.#heldReads.splice(0)) this.readStates.push({ token, index: null });
   }

@@ -236,6 +236,8 @@ export interface Heartbeat extends Envelope {
 export interface HeartbeatResponse extends Envelope {
   readonly type: 'HeartbeatResponse';
   readonly round: number;
+  /** Set while the follower waits for its disk: it has committed nothing beyond this index. */
+  readonly storedIndex?: number;
 }
 
 /**

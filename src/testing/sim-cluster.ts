@@ -43,7 +43,10 @@ export interface SimClusterOptions {
   readonly gossip?: PartialOptions<GossipTiming> | undefined;
   /** Settings for stored data and its limits. */
   readonly store?: PartialOptions<StoreOptions> | undefined;
-  /** Delay and loss of frames. Default: 0.5 to 1.5 ms one way, no loss. */
+  /**
+   * Delay and loss of frames. Default: 0.5 to 1.5 ms one way, no loss. If you set `delayMs`, the
+   * nodes count as apart, so a follower of three voters can apply a write before the leader.
+   */
   readonly network?: PartialOptions<Pick<MemoryNetworkOptions, 'delayMs' | 'lose'>> | undefined;
   /** Returns the duration of a disk write of a node in milliseconds. Default 0.3. */
   readonly writeMs?: ((name: string) => number) | undefined;
@@ -132,6 +135,7 @@ export class SimCluster {
         ...given,
       },
       writeMs: () => writeMs?.(name) ?? 0.3,
+      isOneHost: this.#options.network?.delayMs === undefined,
       ...(rate === undefined ? {} : { clockRate: rate }),
       ...(platform === undefined ? {} : { platform }),
       ...(ended === undefined ? {} : { ended }),

@@ -32,6 +32,8 @@ export interface SimNodeSpec {
   readonly clockRate?: number | undefined;
   /** Returns the duration of its next disk write in milliseconds. */
   readonly writeMs: () => number;
+  /** See `Platform.isOneHost`. */
+  readonly isOneHost?: boolean | undefined;
   /** Observes the platform, or replaces a part of it. Default: the platform is unchanged. */
   readonly platform?: ((node: SimNode, platform: NodePlatform) => NodePlatform) | undefined;
   /** Called when its process has ended for any reason. */
@@ -258,6 +260,7 @@ export class SimNode {
   #platform(process: VirtualProcess): NodePlatform {
     const { network, random } = this.#spec;
     const platform: NodePlatform = {
+      isOneHost: this.#spec.isOneHost,
       env: process,
       pid: this.starts,
       openStore: ({ outlivesState }) => openMemoryStore({ disk: this.disk, outlivesState }),

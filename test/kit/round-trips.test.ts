@@ -1,5 +1,6 @@
 /** Counts the round trips between members that the calls of a service take, on virtual time. */
 import { afterAll, beforeAll, expect, test, vi } from 'vitest';
+import { z } from 'zod';
 import { json, type Client } from '../../src/client/index.ts';
 import { service, topic } from '../../src/kit/index.ts';
 import { simCluster, type SimCluster, type SimNode } from '../../src/testing/index.ts';
@@ -49,8 +50,7 @@ async function callerAt(member: SimNode): Promise<Caller> {
     const checkout = orders.flow('checkout', async (run) => {
       for (const name of ['reserve', 'charge', 'ship']) await run.step(name, () => name);
     });
-    const schema = { type: 'object', properties: { id: { type: 'string' } }, required: ['id'] } as const;
-    const { placed } = topic(member.name, { placed: schema }, { key: 'id' });
+    const { placed } = topic(member.name, { placed: z.object({ id: z.string() }) }, { key: 'id' });
     const listeners = new Map<string, () => void>();
     orders.on(placed, ({ data }) => listeners.get(data.id)?.());
     await orders.start();
@@ -81,7 +81,7 @@ const order: Call = ({ client }, name) =>
   timeOf(() =>
     client.transact(
       async (tx) => {
-        const lower = async (key: string): Promise<void> => tx.put(key, ((await tx.get(key)) ?? 9) - 1);
+        const lower = async (key: string): Promise<void> => tx.put(key, ((await tx.get<number>(key)) ?? 9) - 1);
         await Promise.all([lower(`stock/${name}`), lower(`wallet/${name}`)]);
         tx.put(`orders/${name}`, 1);
       },

@@ -150,8 +150,6 @@ describe('lent leases', () => {
       pretendLeases(leases);
       const ids = [await grant('n1', 'a', true), await grant('n1', 'b', true)];
       expect(new Set(ids).size).toBe(count);
-      // All members must apply the grants while they believe the same number.
-      await cluster.run(Promise.all(cluster.nodes.map(({ node }) => node.get('key'))));
       pretendLeases(MAX_LEASES);
       expect([await grant('n2', 'a', true), await grant('n3', 'b')]).toEqual(ids);
     },

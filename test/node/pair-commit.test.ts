@@ -157,6 +157,30 @@ test('a follower whose state is damaged passes on the answer of the leader', asy
   expect(cluster.now - startMs).toBeGreaterThan(2 * ROUND_TRIP_MS);
 });
 
+test('every member serves reads while the disks of both followers hang', async () => {
+  let isStalled = false;
+  const nodes = await start({ writeMs: (name) => (isStalled && name !== 'n1' ? 900 : 0.1) });
+  isStalled = true;
+  const written = put(nodes[1])();
+  await cluster.advance(ROUND_TRIP_MS);
+  const readEverywhere = (): Promise<unknown> => Promise.all(nodes.map(({ node }) => node.get('other')));
+  const startMs = cluster.now;
+  await cluster.run(readEverywhere());
+  expect(cluster.now - startMs).toBeLessThan(4 * ROUND_TRIP_MS);
+  expect(await roundTripsOf(readEverywhere)).toBe(2);
+  await cluster.run(written);
+});
+
+test('with the default network, the leader has applied each write that a follower acknowledges', async () => {
+  cluster = await simCluster();
+  await cluster.advance(3000);
+  const follower = cluster.nodes.find((node) => node !== cluster.leader)!;
+  for (let i = 0; i < 20; i++) {
+    const { revision } = await cluster.run(put(follower)());
+    expect(cluster.leader!.node.head().revision).toBe(revision);
+  }
+});
+
 test('a follower with a stalled disk passes on the answer of the leader', async () => {
   let isStalled = false;
   const [, follower] = await start({ writeMs: (name) => (isStalled && name === 'n2' ? 900 : 0.1) });

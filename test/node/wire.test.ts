@@ -27,6 +27,7 @@ const messages: WireMessage[] = [
   { ...base, type: 'ReadIndexResponse', bootEpoch: 4, token: 12, index: 0 },
   { ...base, type: 'ReadIndexResponse', bootEpoch: 4, token: 12, index: null },
   { ...base, type: 'ReadIndexResponse', bootEpoch: 4, token: 12, index: 9, isVouched: true },
+  { ...base, type: 'HeartbeatResponse', round: 5, storedIndex: 8 },
   { ...base, type: 'TimeoutNow' },
 ];
 

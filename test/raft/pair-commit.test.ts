@@ -215,6 +215,61 @@ describe('a read', () => {
     expect(answers).toEqual([2]);
   });
 
+  /** Delivers all messages, while only the disks of these nodes work. */
+  function exchange(disks: readonly NodeId[] = ['1', '4']): void {
+    for (let hop = 0; hop < 6; hop++) {
+      for (const id of cluster.hosts.keys()) {
+        if (disks.includes(id)) finish(id);
+        else cluster.act(id, (host) => void (host.takeReady(), host.apply()));
+      }
+      for (const from of cluster.hosts.keys()) for (const to of cluster.hosts.keys()) deliver(from, to);
+    }
+  }
+
+  function readWithoutDisk(id: NodeId): (number | null)[] {
+    const answers: (number | null)[] = [];
+    cluster.act(id, (host) => host.readIndex((index) => answers.push(index)));
+    exchange();
+    return answers;
+  }
+
+  test.each(['1', '3', '4'])('at node %s does not wait for an entry that no follower has stored', (id) => {
+    start();
+    write();
+    const answers = readWithoutDisk(id);
+    cluster.now += 20;
+    expect(cluster.node('1').core.ticksUntilDue() === 1 || answers.length > 0).toBe(true);
+    cluster.act('1', (host) => host.tick());
+    exchange();
+    expect(answers).toEqual([1]);
+    expect(readWithoutDisk(id)).toEqual([1]);
+  });
+
+  test.each(['1', '3'])('at node %s waits if a follower has stored the entry since its last report', (id) => {
+    start();
+    write();
+    cluster.now += 20;
+    expect(readWithoutDisk(id)).toEqual([1]);
+    finish('2');
+    cluster.link('2', '1').length = 0;
+    const first = readWithoutDisk(id);
+    // With a further pending write, node 2 reports again.
+    write();
+    expect([commitOf('1'), commitOf('2'), readWithoutDisk(id), first]).toEqual([1, 2, [], []]);
+  });
+
+  test('waits for an entry that a follower has committed before its restart', () => {
+    start();
+    write();
+    deliver('1', '2');
+    finish('2');
+    cluster.link('2', '1').length = 0;
+    cluster.node('2').crash(0);
+    cluster.act('2', (host) => host.start());
+    expect(commitOf('2')).toBeLessThan(2);
+    expect(readWithoutDisk('1')).toEqual([]);
+  });
+
   test.each(['1', '3'])('at node %s is refused if the vouched entries are lost', (id) => {
     start();
     for (let i = 0; i < 3; i++) write();

@@ -37,6 +37,7 @@ const REACHED = [
   'a leader vouches',
   'a follower is the first to apply an entry',
   'a read waits for a vouched entry',
+  'a read passes a vouched entry',
   'several batches in flight',
   'several rounds of reads in flight',
   'ok across two elections',

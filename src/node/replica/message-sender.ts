@@ -4,7 +4,7 @@ import type { Message, NodeId } from '../../raft/types.ts';
 import type { ReplicaOptions } from './replica-options.ts';
 import { MessageEncoder } from './wire.ts';
 
-type MessageSenderOptions = Pick<ReplicaOptions, 'allKnowVouches' | 'clusterId' | 'heartbeatSent' | 'send'>;
+type MessageSenderOptions = Pick<ReplicaOptions, 'mayVouch' | 'clusterId' | 'heartbeatSent' | 'send'>;
 
 export class MessageSender {
   /** Peers to which an Append could not be sent. The replica tells its core, and clears the set. */
@@ -32,8 +32,6 @@ export class MessageSender {
    * lost. Without an answer, it asks again.
    */
   #mayBlockReads(message: Message): boolean {
-    return (
-      message.type === 'ReadIndexResponse' && message.isVouched === true && this.#options.allKnowVouches?.() !== true
-    );
+    return message.type === 'ReadIndexResponse' && message.isVouched === true && this.#options.mayVouch?.() !== true;
   }
 }

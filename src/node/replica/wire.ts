@@ -30,8 +30,8 @@ const TYPES = {
 } as const;
 
 /**
- * Flag bits: preVote, granted and transfer for votes; notice for appends; rejected for append
- * answers; null index for read answers.
+ * Flag bits: preVote, granted and transfer for votes; notice and vouches for appends; rejected for
+ * their responses; a stored index for heartbeat responses; a null or vouched index for reads.
  */
 const FLAG_A = 1;
 const FLAG_B = 2;
@@ -87,6 +87,8 @@ export class MessageEncoder {
       case 'Heartbeat':
         return [this.#head(message, 0, message.commit, message.round)];
       case 'HeartbeatResponse':
+        // Earlier releases ignore the flag and the further field.
+        if (message.storedIndex !== undefined) return [this.#head(message, FLAG_A, message.round, message.storedIndex)];
         return [this.#head(message, 0, message.round)];
       case 'ReadIndexRequest':
         return [this.#head(message, 0, message.bootEpoch, message.token)];
@@ -196,7 +198,15 @@ export function decodeMessage(frame: Uint8Array, from: NodeId, to: NodeId, clust
     case TYPES.Heartbeat:
       return { type: 'Heartbeat', group, from, to, term, commit: field(0), round: field(1) };
     case TYPES.HeartbeatResponse:
-      return { type: 'HeartbeatResponse', group, from, to, term, round: field(0) };
+      return {
+        type: 'HeartbeatResponse',
+        group,
+        from,
+        to,
+        term,
+        round: field(0),
+        ...((flags & FLAG_A) !== 0 ? { storedIndex: field(1) } : {}),
+      };
     case TYPES.ReadIndexRequest:
       return { type: 'ReadIndexRequest', group, from, to, term, bootEpoch: field(0), token: field(1) };
     case TYPES.ReadIndexResponse: {
