@@ -52,6 +52,7 @@ export function commitAsLeader(state: RaftState, leadership: Leadership, index: 
   state.commitTo(index);
   leadership.uncommitted.committed(index);
   leadership.commitLag.committed(index, state.nowMs);
+  if (leadership.vouchedIndex > index) leadership.commitLag.stored(leadership.vouchedIndex, state.nowMs);
   leadership.vouchedReads.committed(index);
   leadership.appendsDue = true;
   // Reads may wait for this index at followers that have got no vouch.

@@ -12,6 +12,9 @@ import { quorumIndex } from './quorum.ts';
 import type { RaftState } from './state.ts';
 import type { NodeId } from './types.ts';
 
+/** A follower gets no vouch after this many heartbeat intervals without a response. */
+const SILENT_HEARTBEATS = 2;
+
 export function isQuorumWith({ configuration, id }: RaftState, other: NodeId): boolean {
   return quorumIndex(configuration, (voter) => (voter === id || voter === other ? 1 : 0)) === 1;
 }
@@ -42,6 +45,8 @@ export function vouch(state: RaftState, leadership: Leadership): void {
   for (const progress of leadership.progress.values()) {
     if (progress.state !== 'replicate' || progress.next <= index) continue;
     if (!isQuorumWith(state, progress.id)) continue;
+    // Reads would wait for the report of a follower that may be gone.
+    if (state.ticks - progress.lastContactTick > SILENT_HEARTBEATS * options.heartbeatTicks) continue;
     const head = { type: 'Append', group: options.group, from: id, to: progress.id, term } as const;
     state.send({ ...head, prevIndex: index, prevTerm: term, commit, entries: [], notice: true, vouches: true });
     // The follower needs no notice of this commit.
@@ -52,9 +57,9 @@ export function vouch(state: RaftState, leadership: Leadership): void {
 }
 
 /** Asks the followers how much they have stored, if reads wait for a commit that is late. */
-export function probeForReads({ nowMs }: RaftState, leadership: Leadership): void {
+export function probeForReads({ nowMs, round }: RaftState, leadership: Leadership): void {
   const { commitLag, roundTrip, vouchedReads } = leadership;
-  if (!vouchedReads.isEmpty && commitLag.isLong(roundTrip.ms, nowMs)) leadership.heartbeatDue = true;
+  if (vouchedReads.needsRoundAfter(round) && commitLag.isLong(roundTrip.ms, nowMs)) leadership.heartbeatDue = true;
 }
 
 /** Called when the leader has vouched, and when the follower's disk has finished a write. */

@@ -21,7 +21,7 @@ function untilFollowerDue(state: RaftState): number {
 function untilLeaderDue(state: RaftState, leadership: Leadership): number {
   const { configuration, commit, options, ticks } = state;
   if (leadership.transferTo !== null || leadership.retiring || isJoint(configuration)) return 1;
-  if (!leadership.vouchedReads.isEmpty) return 1;
+  if (leadership.vouchedReads.needsRoundAfter(state.round)) return 1;
   for (const progress of leadership.progress.values()) {
     const isNoticeDue = progress.state === 'replicate' && progress.sentCommit < commit;
     if (isNoticeDue || progress.removedIndex > 0) return 1;

@@ -38,6 +38,11 @@ export class VouchedReads {
     return this.#reads.length === 0;
   }
 
+  /** Whether a read on record needs a later round than `sent`. */
+  needsRoundAfter(sent: number): boolean {
+    return this.#reads.some(({ round }) => round > sent);
+  }
+
   vouched(id: NodeId, index: number): void {
     const follower = this.#followers.get(id);
     if (follower === undefined) this.#followers.set(id, { vouchedIndex: index, round: 0, storedIndex: 0 });

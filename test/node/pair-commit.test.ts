@@ -171,6 +171,46 @@ test('every member serves reads while the disks of both followers hang', async (
   await cluster.run(written);
 });
 
+test('the leader serves reads while one follower is silent and the disk of the other hangs', async () => {
+  let isStalled = false;
+  const [leader, follower] = await start({ writeMs: (name) => (isStalled && name === 'n2' ? 900 : 0.1) });
+  cluster.partition(['n1', 'n2'], ['n3']);
+  await cluster.advance(300);
+  isStalled = true;
+  const written = put(follower)();
+  expect(await roundTripsOf(() => leader.node.get('other'))).toBe(1);
+  await cluster.run(written);
+});
+
+test('reads notice that the disks hang at the second of two writes in flight', async () => {
+  let isStalled = false;
+  const [, follower, other] = await start({ writeMs: (name) => (isStalled && name !== 'n1' ? 900 : 0.1) });
+  const writes = [put(other)()];
+  await cluster.advance(5);
+  writes.push(put(follower)());
+  await cluster.advance(ROUND_TRIP_MS - 3);
+  isStalled = true;
+  for (let i = 0; i < 3; i++) expect(await roundTripsOf(() => other.node.get('other'))).toBe(2);
+  await cluster.run(Promise.all(writes));
+});
+
+test('a read that has timed out causes no further heartbeats', async () => {
+  let isStalled = false;
+  const [leader, follower] = await start({ writeMs: (name) => (isStalled && name === 'n2' ? 900 : 0.1) });
+  cluster.partition(['n1', 'n2'], ['n3']);
+  isStalled = true;
+  const written = put(follower)();
+  await cluster.advance(137);
+  await expect(cluster.run(leader.node.get('other', { timeoutMs: 100 }))).rejects.toMatchObject({
+    code: 'ERR_TIMEOUT',
+  });
+  const { core } = replicas.get('n1')!;
+  const { round } = core.status();
+  await cluster.advance(300);
+  expect(core.status().round - round).toBeLessThan(5);
+  await cluster.run(written);
+});
+
 test('with the default network, the leader has applied each write that a follower acknowledges', async () => {
   cluster = await simCluster();
   await cluster.advance(3000);

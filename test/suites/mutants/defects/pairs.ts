@@ -138,6 +138,13 @@ export const pairs = [
   ]),
   ...inArea('replica', [
     {
+      name: 'vouch-to-a-silent-follower',
+      file: 'src/raft/pair-commit.ts',
+      about: 'A follower that does not respond gets no vouch, because reads would wait for its report.',
+      find: 'SILENT_HEARTBEATS = 2',
+      replace: 'SILENT_HEARTBEATS = 200',
+    },
+    {
       name: 'vouch-beside-an-older-release',
       file: 'src/node/peers/messenger.ts',
       about: 'No follower commits by itself while a linked member does not know vouches.',
