@@ -57,7 +57,7 @@ const scaled = (value: number, scale: number): number => Number((value * scale).
 export const HOST_CASES = {
   zones: distance(ZONES.roundTripMs, 2),
   regions: distance(REGIONS_MS),
-  'follower-near': loneCaller(ZONES.roundTripMs, 101),
+  'follower-near': loneCaller(ZONES.roundTripMs, 61),
   'follower-far': loneCaller(FAR_MS, 21),
   'leader-vanishes': fault({
     title: () => "the leader's host vanishes",

@@ -54,8 +54,8 @@ func handoff(ctx context.Context, holder, waiter *concurrency.Mutex) time.Durati
 		check(waiter.Lock(ctx))
 		grantedAt <- time.Now()
 	}()
-	// The waiter must have taken its place, and opened its watch.
-	time.Sleep(3*lockTime + 20*time.Millisecond)
+	// The waiter must have taken its place, and etcd serves a new watch only after up to 100 ms.
+	time.Sleep(3*lockTime + 120*time.Millisecond)
 	start = time.Now()
 	check(holder.Unlock(ctx))
 	duration := (<-grantedAt).Sub(start)
