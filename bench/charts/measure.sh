@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Measures all figures of docs/reference/benchmarks.md, in about 35 minutes. It needs root, an idle
+# Measures all figures of docs/reference/benchmarks.md, in about 40 minutes. It needs root, an idle
 # machine, a checkout without changes, and the programs of `.ci/setup nightly`.
 #
 #   bench/charts/measure.sh FOLDER                writes FOLDER/NAME.json for each case
@@ -23,6 +23,7 @@ lone-put    put --clients 1 --seconds 4 --vs etcd
 light       light --seconds 10 --warmup 5 --vs etcd
 failover    failover --rounds 8 --vs etcd
 hosts       hosts --case leader-vanishes,leader-slow-disk --system kvorum --vs etcd
+follower    hosts --case follower-near,follower-far --system kvorum --vs etcd
 shapes      shapes --vs etcd
 with-lock   with-lock --seconds 2 --warmup 2 --vs etcd,redlock
 orders      orders --vs etcd,postgres
