@@ -7,6 +7,7 @@ import type { Layer } from './batch.ts';
 
 export const FAILED_SEEDS: Readonly<Partial<Record<Layer, readonly number[]>>> = {
   cluster: [32_660_977],
+  core: [186_672_236],
   reactions: [8, 186, 406, 2003, 3039, 3046],
   life: [499_341_146],
   flows: [48, 102, 8019],

@@ -28,17 +28,22 @@ function isAlive(voters: readonly NodeId[], gone: ReadonlySet<NodeId>): boolean 
  * Whether the cluster can lose this node for good, whichever of the existing configurations is
  * committed in the end.
  */
-export function canDoWithout(id: NodeId, hosts: Iterable<Host>, gone: ReadonlySet<NodeId>): boolean {
+function canDoWithout(id: NodeId, hosts: readonly Host[], gone: ReadonlySet<NodeId>, proposed: Proposed[]): boolean {
   const without = new Set([...gone, id]);
+  const committed = Math.max(...hosts.map((host) => (host.up ? host.status.commit : 0)));
+  // The change of a crashed leader may be in no log, and still be on its way to a follower.
+  const known = proposed.filter(({ index }) => index > committed).map(({ configuration }) => configuration);
   for (const host of hosts) {
     if (gone.has(host.id)) continue;
-    const known = host.log.configurations.map(({ configuration }) => configuration);
+    known.push(...host.log.configurations.map(({ configuration }) => configuration));
     if (host.up) known.push(host.status.configuration);
-    for (const { voters, votersOutgoing } of known) {
-      if (!isAlive(voters, without) || !isAlive(votersOutgoing, without)) return false;
-    }
   }
-  return true;
+  return known.every(({ voters, votersOutgoing }) => isAlive(voters, without) && isAlive(votersOutgoing, without));
+}
+
+interface Proposed {
+  readonly index: number;
+  readonly configuration: Configuration;
 }
 
 export interface Candidates {
@@ -137,6 +142,7 @@ export class Membership {
   readonly gone = new Set<NodeId>();
   readonly marks = new MembershipMarks();
   readonly #environment: MembershipEnvironment;
+  readonly #proposed: Proposed[] = [];
   #newcomers = 0;
 
   constructor(environment: MembershipEnvironment) {
@@ -172,7 +178,7 @@ export class Membership {
       const { configuration, configurationCommitted, role } = host.status;
       if (configuration.voters.length === 0 || members(configuration).includes(id) || !configurationCommitted) return;
       // A leader that removed itself must transfer its leadership first.
-      if (role === 'leader' || !canDoWithout(id, cluster.hosts.values(), this.gone)) {
+      if (role === 'leader' || !canDoWithout(id, [...cluster.hosts.values()], this.gone, this.#proposed)) {
         if (tries > 0) this.#leave(id, tries - 1);
         return;
       }
@@ -206,6 +212,7 @@ export class Membership {
       line(`${id} is asked for ${JSON.stringify(change)}: ${JSON.stringify(result)}`);
       if (result.status === 'accepted') {
         count(result.joint ? 'joint change' : 'plain change');
+        this.#proposed.push({ index: host.status.configurationIndex, configuration: host.status.configuration });
         accepted();
         // Followers that miss the compacted entries need a snapshot.
         if (random.chance(0.4))
@@ -242,7 +249,7 @@ export class Membership {
   /** Wipes the disk of a node, which is lost for good. */
   wipe(id: NodeId): void {
     const { cluster, end, count } = this.#environment;
-    if (!canDoWithout(id, cluster.hosts.values(), this.gone)) return;
+    if (!canDoWithout(id, [...cluster.hosts.values()], this.gone, this.#proposed)) return;
     count('wipe');
     this.gone.add(id);
     end(id);
