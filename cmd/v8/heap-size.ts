@@ -10,6 +10,7 @@
 import { getHeapStatistics } from 'node:v8';
 
 import { cleanVariable } from '../../src/base/outside-text.ts';
+import { ownLimitBytes } from '../../src/node/platform/machine/control-group.ts';
 import { MEMORY_LIMIT_BYTES } from '../../src/node/platform/machine/default-budget.ts';
 import { parseFlag } from '../parsing/flag-text.ts';
 
@@ -34,7 +35,7 @@ export function restartWithLargerHeap(args: readonly string[]): void {
   const flags = `${process.env['NODE_OPTIONS'] ?? ''} ${process.execArgv.join(' ')}`;
   if (/max[-_](?:old[-_]space|heap)[-_]size/u.test(flags)) return;
   // Without a limit of its own, the process may share its machine or slice with other members.
-  const ownBytes = process.constrainedMemory();
+  const ownBytes = ownLimitBytes(process.constrainedMemory());
   if (ownBytes === 0 || ownBytes > Number.MAX_SAFE_INTEGER) return;
   const limitMib = Math.min(ownBytes, MEMORY_LIMIT_BYTES) / MIB;
   const sizeMib = Math.floor(Math.min(SHARE * limitMib, limitMib - RESERVE_MIB));

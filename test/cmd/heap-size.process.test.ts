@@ -20,8 +20,22 @@ const container = (limitMib: number): string => `
   process.on('exit', () => console.log(JSON.stringify({ pid: process.pid, flags: process.execArgv })));
 `;
 
+/** Makes the limit that Node.js reports a reservation of cgroup v1, below this hard limit. */
+const reservation = (hardMib: number): string => `
+  import fs from 'node:fs';
+  const { readFileSync } = fs;
+  const files = {
+    '/proc/self/cgroup': '4:memory:/box',
+    '/sys/fs/cgroup/memory/box/memory.limit_in_bytes': '${hardMib * MIB}',
+    '/sys/fs/cgroup/memory/box/memory.soft_limit_in_bytes': String(process.constrainedMemory()),
+  };
+  fs.readFileSync = (path, ...rest) => files[path] ?? readFileSync(path, ...rest);
+  syncBuiltinESMExports();
+`;
+
 interface Setting {
   readonly limitMib?: number;
+  readonly hardMib?: number;
   readonly args?: readonly string[];
   readonly flags?: readonly string[];
   readonly env?: Readonly<Record<string, string>>;
@@ -30,10 +44,11 @@ interface Setting {
 
 /** Returns the flags of Node.js with which a command has run. */
 async function flagsOf(
-  { limitMib = 2048, args = ['start'], flags = [], env, stdio }: Setting,
+  { limitMib = 2048, hardMib, args = ['start'], flags = [], env, stdio }: Setting,
   warning = '',
 ): Promise<string[]> {
-  const preload = `--import=data:text/javascript,${encodeURIComponent(container(limitMib))}`;
+  const script = container(limitMib) + (hardMib === undefined ? '' : reservation(hardMib));
+  const preload = `--import=data:text/javascript,${encodeURIComponent(script)}`;
   const child = spawn(process.execPath, [preload, ...flags, ENTRY, ...args, '--help'], {
     env: cleanEnvironment({ KVORUM_GROW_HEAP: 'true', NODE_OPTIONS: '', ...env }),
     stdio,
@@ -63,6 +78,11 @@ describe.runIf(process.platform === 'linux' && MEMORY_LIMIT_BYTES >= 2048 * MIB)
   test('a small container keeps 384 MiB outside of the heap, and other flags stay', async () => {
     const flags = await flagsOf({ limitMib: 1024, flags: ['--no-deprecation'] });
     expect(flags).toEqual(['--max-old-space-size=640', '--no-deprecation']);
+  });
+
+  test('on cgroup v1, the hard limit decides, and a reservation only without one', async () => {
+    expect(await flagsOf({ limitMib: 512, hardMib: 2048 })).toEqual(['--max-old-space-size=1536']);
+    expect(await flagsOf({ limitMib: 1024, hardMib: 2 ** 43 })).toEqual(['--max-old-space-size=640']);
   });
 
   test.for<[string, Setting]>([

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 
-import { groupLimitBytes } from '../../src/node/platform/machine/control-group.ts';
+import { groupLimitBytes, ownLimitBytes } from '../../src/node/platform/machine/control-group.ts';
 import { budgetWarning, defaultBudgetBytes } from '../../src/node/platform/machine/default-budget.ts';
 import * as fc from '../support/property.ts';
 
@@ -17,10 +17,12 @@ test.each([
   expect(defaultBudgetBytes(memory)).toBe(expected);
 });
 
+function readerOf(own: string, files: Readonly<Record<string, string>>): (path: string) => string {
+  return (path) => (path === '/proc/self/cgroup' ? own : files[path.replace('/sys/fs/cgroup', '')]) ?? '';
+}
+
 function limitOf(own: string, files: Readonly<Record<string, string>>): number {
-  return groupLimitBytes(
-    (path) => (path === '/proc/self/cgroup' ? own : files[path.replace('/sys/fs/cgroup', '')]) ?? '',
-  );
+  return groupLimitBytes(readerOf(own, files));
 }
 
 const VERSIONS = [
@@ -58,6 +60,28 @@ test.each([
   ['no control groups', '', {}, Infinity],
 ])('a process with %s finds its limit', (_, own, files, expected) => {
   expect(limitOf(own, files)).toBe(expected);
+});
+
+const NO_LIMIT = 2 ** 63 - 4096;
+
+test.each([
+  ['a hard limit replaces a reservation', '/a', 2 * GIB, GIB, 2 * GIB],
+  ['it also does so if only the own group is mounted', '', 2 * GIB, GIB, 2 * GIB],
+  ['a reservation counts if only a parent has a hard limit', '/a', NO_LIMIT, GIB, GIB],
+  ['a hard limit counts without a reservation', '/a', 2 * GIB, NO_LIMIT, 2 * GIB],
+  ['a group may have no limit', '/a', NO_LIMIT, NO_LIMIT, NO_LIMIT],
+])('on cgroup v1, %s', (_, folder, hard, soft, expected) => {
+  const read = readerOf('0::/\n4:blkio,memory:/a\n', {
+    '/memory/memory.limit_in_bytes': `${8 * GIB}\n`,
+    [`/memory${folder}/memory.limit_in_bytes`]: `${hard}\n`,
+    [`/memory${folder}/memory.soft_limit_in_bytes`]: `${soft}\n`,
+  });
+  expect(ownLimitBytes(Math.min(hard, soft), read)).toBe(expected);
+});
+
+test('on cgroup v2, the soft limit counts, because Linux throttles a group above it', () => {
+  const read = readerOf('0::/a\n', { '/a/memory.max': `${2 * GIB}\n`, '/a/memory.high': `${GIB}\n` });
+  expect(ownLimitBytes(GIB, read)).toBe(GIB);
 });
 
 test('a budget whose peak exceeds the limit gets a warning with sizes that fit', () => {

@@ -29,6 +29,23 @@ export function groupLimitBytes(read: (path: string) => string = readText): numb
   return Math.min(...limits.map(Number).filter((bytes) => bytes > 0));
 }
 
+/**
+ * Returns the limit of the process's own group; 0 or a huge number if there is none. `reported`:
+ * that of Node.js, which is the lesser of the soft and the hard limit. In version 1, the soft limit
+ * is only a reservation, such as Docker's `--memory-reservation`, so a hard limit replaces it. In
+ * version 2, the soft limit counts, because Linux throttles a group that exceeds it.
+ */
+export function ownLimitBytes(reported: number, read: (path: string) => string = readText): number {
+  const [, path] = /^\d+:(?:[^:\n]*,)?memory(?:,[^:\n]*)?:(\/.*)$/m.exec(read('/proc/self/cgroup')) ?? [];
+  if (path === undefined) return reported;
+  // A container may have its own group mounted as the root.
+  const bytesOf = (file: string): number =>
+    Number(read(`${MOUNT}/memory${path}/${file}`) || read(`${MOUNT}/memory/${file}`));
+  const hardBytes = bytesOf('memory.limit_in_bytes');
+  const hasHardLimit = hardBytes > 0 && hardBytes <= Number.MAX_SAFE_INTEGER;
+  return hasHardLimit && reported === bytesOf('memory.soft_limit_in_bytes') ? hardBytes : reported;
+}
+
 function readText(path: string): string {
   try {
     return readFileSync(path, 'utf8');

@@ -1,7 +1,7 @@
 /** Derives the default memory budget of a node from the limits of its process. */
 import { totalmem } from 'node:os';
 import { getHeapStatistics } from 'node:v8';
-import { groupLimitBytes } from './control-group.ts';
+import { groupLimitBytes, ownLimitBytes } from './control-group.ts';
 
 const MIB = 1024 * 1024;
 
@@ -18,7 +18,7 @@ const PEAK = 1.25;
 export const MEMORY_LIMIT_BYTES = Math.min(groupLimitBytes(), totalmem());
 
 export interface ProcessMemory {
-  /** Hard or soft limit of the process's own control group; 0 or a huge number if there is none. */
+  /** Limit of the process's own control group; 0 or a huge number if there is none. */
   readonly constrainedBytes: number;
   readonly limitBytes: number;
   readonly heapLimitBytes: number;
@@ -42,9 +42,9 @@ export function budgetWarning(budgetBytes: number, limitBytes: number): string |
 }
 
 function processMemory(): ProcessMemory {
-  // Bun and Deno may lack the first function, and Bun's heap has no limit.
+  // Bun and Deno may lack `constrainedMemory`, and Bun's heap has no limit.
   return {
-    constrainedBytes: (process as Partial<NodeJS.Process>).constrainedMemory?.() ?? 0,
+    constrainedBytes: ownLimitBytes((process as Partial<NodeJS.Process>).constrainedMemory?.() ?? 0),
     limitBytes: MEMORY_LIMIT_BYTES,
     heapLimitBytes: 'bun' in process.versions ? Infinity : getHeapStatistics().heap_size_limit,
   };
