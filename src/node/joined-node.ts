@@ -170,6 +170,7 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
     store: storeSettings,
     warn,
     timer: inspector.stats,
+    heapAdvice: () => joined.heap.advice,
     clusterId: map.clusterId,
     lineId: lineOf(map).id,
     tokenIssuers: tokenIssuersOf(map.lineage),

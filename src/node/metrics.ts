@@ -137,6 +137,14 @@ export function registerMetrics(registry: Registry, sources: MetricsSources): vo
     'Heap of the state from which new keys are refused, 0 for none. Below feature level 9: what suits this member.',
     () => sources.heap.newKeysBytes,
   );
+  metrics.gauges(
+    'kvorum_state_limiting_heap_bytes',
+    'Heap of each member that sets the limit of the state; 0 if this node does not know its size.',
+    ['group', 'member'],
+    (report) => {
+      for (const { name, heapBytes } of sources.heap.limitingMembers) report({ group, member: name }, heapBytes ?? 0);
+    },
+  );
   gauge('kvorum_kv_compacted_revision', 'The oldest revision that can be read.', () => kv().compactedRevision);
   gauge('kvorum_leases', 'Leases that have not expired.', () => coordinator().leaseCount);
   metrics.gauges(

@@ -289,6 +289,17 @@ test.each([
   expect(findings.filter(({ level }) => level !== 'ok')).toEqual([]);
 });
 
+test('a full memory names the member that limits it, by the report of the leader if that has one', () => {
+  const naming = (member: string) => ({ ...WITH_HEAP, [`state_limiting_heap_bytes{member="${member}"}`]: gib });
+  const helpOf = (...reports: Record<string, number>[]) => {
+    const nodes = reports.map((metrics, at) => node(`n${at + 1}`, { metrics: { ...metrics, kv_live_bytes: 1 } }));
+    return examine(nodes.toReversed(), NOW).find(({ check }) => check === 'quota')?.help;
+  };
+  expect(helpOf(naming('n3'), naming('n2'))).toMatch(/heap of n3, which has 1024 MiB.*`kvorum member remove n3`$/u);
+  expect(helpOf(WITH_HEAP, naming('n2'))).toContain('start n2 with more memory');
+  expect(helpOf(WITH_HEAP, WITH_HEAP)).toBe('delete keys, or give each member more memory');
+});
+
 test('one problem of a disk does not hide another one', () => {
   const metrics = { store_pending_write_seconds: 9, disk_free_bytes: 1, disk_size_bytes: gib };
   const alerts = examine([node('n1', { metrics })], NOW).flatMap(({ alert }) => alert ?? []);

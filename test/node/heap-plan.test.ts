@@ -5,7 +5,14 @@ import { expect, test } from 'vitest';
 
 import { PEAK_PART } from '../../src/kv/heap-room.ts';
 import { heapSizeBytes } from '../../src/node/platform/machine/heap-size.ts';
-import { capacityOf, heapTooSmall, limitFor, planLimit } from '../../src/node/replica/heap-plan.ts';
+import {
+  capacityOf,
+  heapAdvice,
+  heapTooSmall,
+  limitFor,
+  limitingMembers,
+  planLimit,
+} from '../../src/node/replica/heap-plan.ts';
 import * as fc from '../support/property.ts';
 
 const MIB = 2 ** 20;
@@ -58,4 +65,26 @@ test('a member loads each state that its limit permits, and names a heap that ta
     const { neededHeapBytes } = heapTooSmall('n1', MIB, mib * MIB).details;
     expect(0.95 * limitFor(neededHeapBytes as number)).toBeGreaterThan(mib * MIB);
   }
+});
+
+test.for<[string, number, Record<string, number | null>, string[]]>([
+  ['the smallest heap', 100, { a: 200, b: 100, c: Infinity }, ['b']],
+  ['a known heap that explains the limit', 100, { a: 200, b: 100, c: null }, ['b']],
+  ['the unknown heaps, if the known ones suit more', 100, { a: 200, b: null, c: null }, ['b', 'c']],
+  ['a heap that is too small for the state', 100, { a: 100, b: 70 }, ['b']],
+  ['the smallest known heap before the first limit', 0, { a: 200, b: 100, c: null }, ['b']],
+  ['no member, if no heap has a size', 0, { a: Infinity, b: Infinity }, []],
+])('the limit is attributed to %s', ([, suitedMib, mibs, names]) => {
+  const members = Object.entries(mibs).map(([name, mib]) => ({ name, heapBytes: mib && mib * MIB }));
+  expect(limitingMembers(suitedMib && limitFor(suitedMib * MIB), members).map(({ name }) => name)).toEqual(names);
+});
+
+test('the advice names several members, unless they are all', () => {
+  const absent = ['b', 'c'].map((name) => ({ name, heapBytes: null }));
+  expect(heapAdvice(absent, 5)).toBe(
+    'delete keys, or start b, c with more memory. The limit cannot rise while b, c are not connected. ' +
+      'Remove a member that is no longer needed with `kvorum member remove NAME`',
+  );
+  const all = ['a', 'b'].map((name) => ({ name, heapBytes: 100 * MIB }));
+  expect(heapAdvice(all, 2)).toBe('delete keys, or give each member more memory');
 });

@@ -182,3 +182,35 @@ test('a member that has held more than its capacity starts again, before and aft
   await cluster.advance('2s');
   expect([limit(), small.failure, (await write())?.code]).toEqual([limitFor(HEAPS[0]!), null, 'ERR_QUOTA']);
 });
+
+test('the refusal and the findings name a small learner that is gone, also after all others have restarted', async () => {
+  const { cluster, heaps, fill, write, restart } = await start(1);
+  const voters = [...heaps.keys()];
+  for (const name of voters) await restart(name, 36 * MIB);
+  heaps.set('small', HEAPS[0]!);
+  const small = cluster.add('small', { role: 'learner' });
+  await cluster.run(small.start());
+  await cluster.advance('2s');
+  small.crash();
+  await cluster.advance('60s');
+  const expectAdvice = async (remedies: string): Promise<void> => {
+    expect((await fill()).message.replace(/^The store is full: [^.]*\. /u, '')).toBe(`Delete keys, or ${remedies}`);
+    for (const name of voters) {
+      const findings = await cluster.run(cluster.node(name).call((node) => node.findings()));
+      expect(findings.find(({ check }) => check === 'quota')?.help).toBe(`delete keys, or ${remedies}`);
+    }
+  };
+  const adviceFor = (cause: string): string =>
+    `start small with more memory. ${cause}. If small is no longer needed, run \`kvorum member remove small\``;
+  await expectAdvice(adviceFor('The limit follows the heap of small, which has 34 MiB'));
+
+  for (const name of voters) cluster.node(name).crash();
+  await cluster.run(Promise.all(voters.map((name) => cluster.node(name).start())));
+  await cluster.advance('5s');
+  await expectAdvice(adviceFor('The limit cannot rise while small is not connected'));
+
+  await cluster.run(cluster.leader!.call(({ members }) => members.remove('small')));
+  await cluster.advance('2s');
+  expect(await write()).toBeNull();
+  await expectAdvice('give each member more memory');
+});

@@ -6,7 +6,7 @@ import { AccessApi } from './access/access-api.ts';
 import { AccessGate } from './access/access-gate.ts';
 import { InitialPolicy } from './access/initial-policy.ts';
 import { LockAcquirer } from './lock-acquirer.ts';
-import { RequestHandler, checkCount, typed, written, type CallTimer } from './request-handler.ts';
+import { RequestHandler, checkCount, typed, written, type CallTimer, type HeapAdvice } from './request-handler.ts';
 import type {
   Coordination,
   MutationOptions,
@@ -48,6 +48,7 @@ export interface GroupApiOptions {
   /** Reports a failure in the background. The action is retried, or not needed any more. */
   readonly warn: (error: unknown, message: string) => void;
   readonly timer?: CallTimer;
+  readonly heapAdvice: HeapAdvice;
   readonly reportLoads: ReportLoads;
   readonly clusterId: string;
   /** Other clusters whose access tokens are valid here. */
@@ -88,8 +89,8 @@ export class GroupApi implements Coordination, MemberPart {
     const { replica, env, limits, warn } = options;
     this.#options = options;
     const gate = new AccessGate(options.rules, replica.clock.wallTime);
-    const calls = new RequestHandler(replica, env, limits, options.timer, gate);
-    const background = new RequestHandler(replica, env, limits, null, gate);
+    const calls = new RequestHandler(replica, env, limits, options.timer, gate, options.heapAdvice);
+    const background = new RequestHandler(replica, env, limits, null, gate, options.heapAdvice);
     const { clusterId, lineId, tokenIssuers, secrets } = options;
     this.access = new AccessApi({ calls, gate, clusterId, lineId, tokenIssuers, secrets });
     this.#calls = calls;

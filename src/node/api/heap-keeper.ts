@@ -1,12 +1,13 @@
 /**
  * HeapKeeper sets the limit of the state from the smallest heap of the members, while this node
  * leads. Each member tells its heap in its Hello. Every node remembers them, since it may lead
- * later.
+ * later, and since its refusals name the member that sets the limit.
  */
 import { newKeysBytesOf } from '../../kv/heap-room.ts';
 import { HEAP_LIMIT_FEATURE_LEVEL } from '../../machine/feature-level.ts';
 import type { NodeId } from '../../raft/types.ts';
-import { capacityOf, heapTooSmall, limitFor, planLimit } from '../replica/heap-plan.ts';
+import { capacityOf, heapAdvice, heapTooSmall, limitFor, limitingMembers, planLimit } from '../replica/heap-plan.ts';
+import type { MemberHeap } from '../replica/heap-plan.ts';
 import type { Replica } from '../replica/replica.ts';
 import type { MemberPart } from '../types/member-part.ts';
 import type { RequestHandler } from './request-handler.ts';
@@ -46,8 +47,20 @@ export class HeapKeeper implements MemberPart {
     return replica.machine.kv.heap.newKeysBytes || (heapBytes === Infinity ? 0 : newKeysBytesOf(limitFor(heapBytes)));
   }
 
+  /** Members that set the limit, as far as this node knows. */
+  get limitingMembers(): readonly MemberHeap[] {
+    const { machine } = this.#options.replica;
+    const heaps = machine.members.map(({ id, name }) => ({ name, heapBytes: this.#heapOf(id) }));
+    return limitingMembers(machine.kv.heap.limitBytes, heaps);
+  }
+
+  /** Remedies for a store that fills the memory. */
+  get advice(): string {
+    return heapAdvice(this.limitingMembers, this.#options.replica.machine.members.length);
+  }
+
   tick(): void {
-    const { id: ownId, name, heapBytes, replica, heapOf, warn, fail } = this.#options;
+    const { name, heapBytes, replica, warn, fail } = this.#options;
     const { machine } = replica;
     if (this.#isStopped || replica.loading || machine.isApplying || !replica.trust.isUsable) return;
     const { limitBytes, liveBytes, bytes } = machine.kv.heap;
@@ -59,12 +72,15 @@ export class HeapKeeper implements MemberPart {
     // A member that returns with a small heap may catch up with a state that others can hold.
     if (limitBytes > limitFor(heapBytes) && bytes > capacityOf(heapBytes))
       return fail(heapTooSmall(name, heapBytes, bytes));
-    const known = (id: NodeId): number | null =>
-      id === ownId ? heapBytes : (heapOf(id) ?? this.#heaps.get(id) ?? null);
-    this.#heaps = new Map(machine.members.map(({ id }) => [id, known(id)]));
+    this.#heaps = new Map(machine.members.map(({ id }) => [id, this.#heapOf(id)]));
     if (replica.leaderTerm === null || this.#isProposing) return;
     const planned = planLimit(limitBytes, [...this.#heaps.values()], bytes);
     if (planned !== limitBytes) this.#propose(planned);
+  }
+
+  #heapOf(id: NodeId): number | null {
+    const { id: ownId, heapBytes, heapOf } = this.#options;
+    return id === ownId ? heapBytes : (heapOf(id) ?? this.#heaps.get(id) ?? null);
   }
 
   #propose(bytes: number): void {

@@ -134,19 +134,32 @@ function checkOnce(once: Once | string): Once {
   return { session: checkLeaseId(session), sequence, lowestUnanswered };
 }
 
+/** Returns the remedies for a store that fills the memory. */
+export type HeapAdvice = () => string;
+
 /** Error for a command that had no effect. */
-function refused(result: CommandResult & { ok: false }): KvorumError {
+function refused(result: CommandResult & { ok: false }, heapAdvice: HeapAdvice | null): KvorumError {
   const replayed = result.replayed === true ? { replayed: true } : {};
   if (!('message' in result)) {
     return new KvorumError(result.code, 'the condition does not hold', {
       details: { current: result.current, revision: result.revision, ...replayed },
     });
   }
-  const { code, message, details } = result;
+  const { code, details } = result;
+  const isHeapFull = heapAdvice !== null && details?.['heapLimitBytes'] !== undefined;
+  const message = isHeapFull ? withAdvice(result.message, heapAdvice()) : result.message;
   // The results of this session are no longer known.
   const outcome = code === 'ERR_SESSION_EXPIRED' ? 'unknown' : 'none';
   const fields = fieldsOfRefusal(result);
   return new KvorumError(code, message, { outcome, details: { ...readableHolder(details), ...fields, ...replayed } });
+}
+
+/**
+ * Replaces the last sentence of a refusal, which is its general advice. The state machine cannot
+ * name a member: it knows no heaps, and its results are replicated.
+ */
+function withAdvice(message: string, advice: string): string {
+  return `${message.replace(/\. Delete keys[^.]*$/u, '')}. ${advice.charAt(0).toUpperCase()}${advice.slice(1)}`;
 }
 
 function readableHolder(details: Readonly<Record<string, unknown>> = {}): Readonly<Record<string, unknown>> {
@@ -174,6 +187,7 @@ export class RequestHandler {
   readonly #limits: Limits;
   readonly #timer: CallTimer | null;
   readonly #gate: AccessGate | null;
+  readonly #heapAdvice: HeapAdvice | null;
   /** Author of the last command. The next one often has the same. */
   #lastAuthor: { readonly caller: Caller; readonly by: CommandAuthor } | null = null;
 
@@ -184,7 +198,9 @@ export class RequestHandler {
     limits: Limits,
     timer: CallTimer | null = null,
     gate: AccessGate | null = null,
+    heapAdvice: HeapAdvice | null = null,
   ) {
+    this.#heapAdvice = heapAdvice;
     this.#gate = gate;
     this.#replica = replica;
     this.env = env;
@@ -322,7 +338,7 @@ export class RequestHandler {
           if (error !== null) reject(error);
           else if (result === null) reject(unexpected());
           else if (result.ok) resolve(result);
-          else reject(refused(result));
+          else reject(refused(result, this.#heapAdvice));
         },
       });
     });

@@ -1,7 +1,8 @@
 /** Checks of what the members need: disks, quota, clocks, backups and open files. */
 import type { Table } from '../../machine/table-usage.ts';
 import { BACKUP_FAILURES, type BackupFailure } from '../backup/repository/repository.ts';
-import { each, fail, secondsOf, warn, type Check, type Problem } from './problems.ts';
+import { heapAdvice } from '../replica/heap-plan.ts';
+import { each, fail, secondsOf, warn, type Check, type Facts, type Problem } from './problems.ts';
 import type { MemberVitals } from './vitals.ts';
 
 const SLOW_SYNC_SECONDS = 0.1;
@@ -49,7 +50,8 @@ function medium({ metrics }: MemberVitals): Problem | null {
 }
 
 /** History makes room by itself, so only the present values count. All members have the same. */
-export const checkQuota: Check = ({ nodes }) => {
+export const checkQuota: Check = (facts) => {
+  const { nodes } = facts;
   const measured = nodes.filter(({ metrics }) => (metrics?.max('kvorum_kv_quota_bytes') ?? null) !== null);
   // An earlier release does not tell its live bytes from its history.
   const exact = measured.filter(({ metrics }) => metrics!.max('kvorum_kv_live_bytes') !== null);
@@ -62,7 +64,7 @@ export const checkQuota: Check = ({ nodes }) => {
   const isHeapNearer = ofHeap > part;
   const problems = [
     ...(isHeapNearer
-      ? filling(ofHeap, `the store has ${percent(ofHeap)} of the keys that fit into memory`, HEAP_ADVICE)
+      ? filling(ofHeap, `the store has ${percent(ofHeap)} of the keys that fit into memory`, adviceForHeap(facts))
       : filling(part, `the store has ${percent(part)} of its quota`, 'delete keys, or raise --quota')),
     ...fillingTables(nodes),
   ];
@@ -70,7 +72,15 @@ export const checkQuota: Check = ({ nodes }) => {
   return `the store is below 80 % of its quota${isHeapNearer && ofHeap >= 0.01 ? `, and has ${percent(ofHeap)} of the keys that fit into memory` : ''}`;
 };
 
-const HEAP_ADVICE = 'delete keys, or give each member more memory';
+/** The leader sets the limit, so its report counts. A member of an earlier release has none. */
+function adviceForHeap({ cluster, nodes }: Facts): string {
+  const vital = 'kvorum_state_limiting_heap_bytes';
+  const reporting = nodes.filter(({ metrics }) => (metrics?.max(vital) ?? null) !== null);
+  const metrics = reporting.find(({ name }) => name === cluster.leader)?.metrics ?? newestOf(reporting);
+  const heapBytes = metrics?.max(vital) || null;
+  const limiting = (metrics?.labels(vital) ?? []).map(({ member = '' }) => ({ name: member, heapBytes }));
+  return heapAdvice(limiting, cluster.members.filter(({ role }) => role !== 'agent').length);
+}
 
 /** Until the upgrade is finished, each member reports a limit of its own. */
 function heapPart(nodes: readonly MemberVitals[]): number {

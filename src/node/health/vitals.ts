@@ -37,6 +37,7 @@ const VITALS = [
   'kvorum_secret_replacement_refused',
   'kvorum_state_heap_bytes',
   'kvorum_state_heap_limit_bytes',
+  'kvorum_state_limiting_heap_bytes',
   'kvorum_store_last_sync_seconds',
   'kvorum_store_pending_write_seconds',
   'kvorum_store_usual_sync_seconds',

@@ -60,6 +60,39 @@ export function planLimit(current: number, heaps: readonly (number | null)[], st
   return planned === Infinity ? 0 : planned;
 }
 
+export interface MemberHeap {
+  readonly name: string;
+  /** Null if this node has not been connected to the member since its own start. */
+  readonly heapBytes: number | null;
+}
+
+/**
+ * Returns the members that set the limit: those with the smallest heap. If all known heaps suit a
+ * higher limit, the members of unknown heap keep it from rising, as in `planLimit`.
+ */
+export function limitingMembers(limitBytes: number, members: readonly MemberHeap[]): readonly MemberHeap[] {
+  const smallest = Math.min(...members.map(({ heapBytes }) => heapBytes ?? Infinity));
+  const unknown = members.filter(({ heapBytes }) => heapBytes === null);
+  if (unknown.length > 0 && limitBytes > 0 && limitFor(smallest) > limitBytes) return unknown;
+  return smallest === Infinity ? [] : members.filter(({ heapBytes }) => heapBytes === smallest);
+}
+
+/** Returns the remedies for a store that fills the memory. `limiting`: see `limitingMembers`. */
+export function heapAdvice(limiting: readonly MemberHeap[], memberCount: number): string {
+  const [first] = limiting;
+  if (first === undefined || limiting.length >= memberCount) return 'delete keys, or give each member more memory';
+  const names = limiting.map(({ name }) => name).join(', ');
+  const isOne = limiting.length === 1;
+  const cause =
+    first.heapBytes === null
+      ? `The limit cannot rise while ${names} ${isOne ? 'is' : 'are'} not connected`
+      : `The limit follows the heap of ${names}, which has ${Math.ceil(first.heapBytes / MIB)} MiB`;
+  const removal = isOne
+    ? `If ${names} is no longer needed, run \`kvorum member remove ${names}\``
+    : 'Remove a member that is no longer needed with `kvorum member remove NAME`';
+  return `delete keys, or start ${names} with more memory. ${cause}. ${removal}`;
+}
+
 /** Returns the error of a member whose heap cannot hold a state. */
 export function heapTooSmall(name: string, heapBytes: number, stateBytes: number): KvorumError {
   const mib = (bytes: number): number => Math.ceil(bytes / MIB);
