@@ -7,12 +7,17 @@ import type { Transaction } from '../tx/types.ts';
 import { loopFunctions, NEXT_MESSAGE, QUEUED_MESSAGE, REMEMBERED_IDS, RESTARTED } from './loops/loop-messages.ts';
 import type { NextRun } from './loops/loop-messages.ts';
 import type { QueueMarker } from './loops/queue-markers.ts';
-import { asJson } from './records.ts';
+import { asJson, bytesOf } from './records.ts';
 import { CancelledError } from './repair/cancelled-error.ts';
 import { reportInFlow } from './run/flow-context.ts';
 import type { Flow, FlowFunction, Run, SendOptions } from './types.ts';
 
-/** Data of `NEXT_MESSAGE`. */
+/**
+ * Largest input that a queue marker repeats, as JSON: about the size of the marker's own two keys.
+ * The copy saves a look-up some reads, and is the only input that a look-up of 0.9.0 shows.
+ */
+const MAX_COPIED_BYTES = 512;
+
 /** Contract and function of the looping flow that `oneAtATime` returns. */
 export interface OneAtATime<Input> extends Flow<readonly string[], never> {
   /** Function of the looping flow, for `service.flow`. Its input is the most recent ids. */
@@ -96,13 +101,14 @@ export function oneAtATime<Input>(name: string, flow: Flow<Input, unknown>): One
       );
     }
     const data = { id: checkPart('id', id), input: asJson('input', input) };
-    // The marker follows the message, so that only an accepted run has one.
-    const marker: QueueMarker = { loop: { flow: name, id: key }, input: data.input };
+    const whole: QueueMarker = { loop: { flow: name, id: key }, input: data.input };
+    const marker = bytesOf(JSON.stringify(data.input ?? null)) <= MAX_COPIED_BYTES ? whole : { loop: whole.loop };
     if ('startRun' in via) {
+      // The marker follows the message, so that only an accepted run has one.
       return via
         .startRun(self, key, [])
         .then(() => via.send(self, key, NEXT_MESSAGE, data, { once: id }))
-        .then(() => via.send(flow, id, QUEUED_MESSAGE, marker, { once: digestOf(marker) }));
+        .then(() => via.send(flow, id, QUEUED_MESSAGE, marker, { once: digestOf(whole) }));
     }
     via.start(self, key, []);
     via.send(flow, id, QUEUED_MESSAGE, marker);
@@ -112,6 +118,7 @@ export function oneAtATime<Input>(name: string, flow: Flow<Input, unknown>): One
   return self;
 }
 
+/** Another input gives a further marker, which makes a look-up read the whole queue. */
 function digestOf(marker: QueueMarker): string {
   return createHash('sha256').update(JSON.stringify(marker)).digest('base64url');
 }

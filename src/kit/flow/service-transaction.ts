@@ -49,7 +49,12 @@ interface TransactionItems {
   /** The attempt has made a start or a message. */
   exist: boolean;
   /** Queue markers for which the commit has no room. */
-  readonly lateMarkers: RunMessage[];
+  readonly lateMarkers: LateMarker[];
+}
+
+interface LateMarker extends RunMessage {
+  /** A look-up searches the queue near this id. */
+  readonly messageId: string;
 }
 
 export class ServiceTransactions {
@@ -74,7 +79,7 @@ export class ServiceTransactions {
     }
     let thrown: { readonly error: unknown } | undefined;
     let last = null as KitAttempt | null;
-    let lateMarkers: readonly RunMessage[] = [];
+    let lateMarkers: readonly LateMarker[] = [];
     const step = currentStep();
     const call = async (tx: KeyTransaction, attempt: KitAttempt): Promise<T> => {
       last = attempt;
@@ -142,7 +147,7 @@ export class ServiceTransactions {
           // A marker must not take the room of other keys, so it comes last, or after the commit.
           const sendIfRoom = async (): Promise<void> => {
             if (attempt.hasRoom(MARKER_KEYS, 3 * write.then[0].value.length + MARKER_BYTES)) await send();
-            else items.lateMarkers.push(message);
+            else items.lateMarkers.push({ ...message, messageId });
           };
           attempt.beforeEnd(() => Promise.resolve(attempt.beforeEnd(sendIfRoom)));
         }),
@@ -183,9 +188,9 @@ export class ServiceTransactions {
   }
 
   /** Never rejects, because the transaction has taken effect. */
-  #sendLate(marker: RunMessage): Promise<void> {
+  #sendLate(marker: LateMarker): Promise<void> {
     const context = this.#context;
-    return sendMessage(context, marker).catch((error: unknown) =>
+    return sendMessage(context, marker, marker.messageId).catch((error: unknown) =>
       context.report(error, { part: `flow ${marker.flow}`, key: marker.id }),
     );
   }

@@ -12,7 +12,8 @@ import { releasedKit } from './generated/released-kit.ts';
 
 const RELEASE = '4ff985d';
 const LAST_RELEASE = '857dea3';
-const PAYOUT: kit.Flow<null, void> = { name: 'payout' };
+const WITH_MARKERS = '5805204';
+const PAYOUT: kit.Flow<string | null, void> = { name: 'payout' };
 
 async function startShop(release: string) {
   const released = releasedVersion(release);
@@ -22,14 +23,14 @@ async function startShop(release: string) {
   onTestFinished(() => cluster.close());
   const db = cluster.database();
   const begun: string[] = [];
-  let app: SimProcess<{ shop: kit.Service; payouts: kit.OneAtATime<null> }> | undefined;
+  let app: SimProcess<{ shop: kit.Service; payouts: kit.OneAtATime<string | null> }> | undefined;
   const deploy = async (code: typeof kit): Promise<void> => {
     await app?.run(({ shop }) => shop.close());
     app?.crash();
     const main = async (options: kit.ServiceOptions) => {
       const shop = code.service('shop', { ...options, onError: () => undefined });
-      shop.flow(PAYOUT, async (run) => {
-        await run.step('begin', () => void begun.push(run.id));
+      shop.flow(PAYOUT, async (run, input) => {
+        await run.step('begin', () => void begun.push(input ?? run.id));
         if ((await run.waitFor('end'))!.data !== 'paid') throw new code.NonRetryableError('refused');
       });
       const payouts = code.oneAtATime('payouts', PAYOUT);
@@ -110,5 +111,38 @@ test(
     await cluster.skip('1435m');
     await cluster.advance('10m');
     expect(await openKeys()).toBe(0);
+  },
+);
+
+test(
+  '0.9.0 and this code find, cancel, restart and execute the runs with large inputs that the other has queued',
+  { ...needs(history(WITH_MARKERS)), timeout: 120_000 },
+  async () => {
+    const { oldKit, begun, app, deploy, end, openKeys } = await startShop(WITH_MARKERS);
+    const inputOf = (id: string): string => id.padEnd(2000, '.');
+    const add = (id: string, input = inputOf(id)) =>
+      app().run(({ shop, payouts }) => payouts.add(shop, 'busy', id, input));
+    const find = (id: string) => app().run(({ shop }) => shop.run(PAYOUT, id));
+    const cancelAndRestart = async (id: string): Promise<void> => {
+      await app().run(({ shop }) => shop.cancel(PAYOUT, id));
+      await app().run(({ shop }) => shop.restart(PAYOUT, id));
+    };
+    await deploy(oldKit);
+    for (const id of ['1', '2', '3']) await add(id);
+    await deploy(kit);
+    expect(await find('2')).toMatchObject({ state: 'waiting', input: inputOf('2') });
+    await cancelAndRestart('2');
+    for (const id of ['3', '4', '5']) await add(id);
+    await add('small', 'small');
+    await end('1');
+
+    await deploy(oldKit);
+    expect([await find('4'), await find('small')]).toMatchObject([
+      { state: 'waiting', input: null },
+      { state: 'waiting', input: 'small' },
+    ]);
+    await cancelAndRestart('4');
+    for (const id of ['2', '3', '4', '5', 'small']) await end(id);
+    expect([begun, await openKeys()]).toEqual([[...['1', '2', '3', '4', '5'].map(inputOf), 'small'], 0]);
   },
 );

@@ -18,6 +18,7 @@ import type { NextRun } from './loop-messages.ts';
 /** Data of `QUEUED_MESSAGE`. */
 export interface QueueMarker {
   readonly loop: RunName;
+  /** Absent if it is large. A look-up then reads it from the message to the loop. */
   readonly input?: unknown;
   /** The run has ended before its turn, so the loop must not start it. */
   readonly isCancelled?: true;
@@ -91,13 +92,21 @@ export async function mayStart({ client, keys }: ServiceCell, loop: RunName, id:
 export async function readQueued({ client, keys }: ServiceCell, loop: RunName, id: string): Promise<NextRun | null> {
   let first: { readonly next: NextRun; readonly revision: number } | null = null;
   for await (const { value, createRevision } of client.entries({ prefix: keys.run(loop.flow, loop.id) })) {
-    if (!value.includes(fieldOf(id))) continue;
-    // The current round has its message as the result of a wait.
-    const { data, result } = JSON.parse(value) as { data?: NextRun; result?: { data?: NextRun } };
-    const [next, revision] = data === undefined ? [result?.data, 0] : [data, createRevision];
-    if (next?.id === id && revision < (first?.revision ?? Infinity)) first = { next, revision };
+    const found = nextRunOf(value, id);
+    if (found === null) continue;
+    const revision = found.isCurrent ? 0 : createRevision;
+    if (revision < (first?.revision ?? Infinity)) first = { next: found.next, revision };
   }
   return first?.next ?? null;
+}
+
+/** Returns the run of this id in a value of a loop; null if the value has no such run. */
+export function nextRunOf(value: string, id: string): { readonly next: NextRun; readonly isCurrent: boolean } | null {
+  if (!value.includes(fieldOf(id))) return null;
+  // The current round has its message as the result of a wait.
+  const { data, result } = JSON.parse(value) as { data?: NextRun; result?: { data?: NextRun } };
+  const next = data ?? result?.data;
+  return next?.id === id ? { next, isCurrent: data === undefined } : null;
 }
 
 function fieldOf(id: string): string {

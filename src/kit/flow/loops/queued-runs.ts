@@ -10,7 +10,8 @@ import { REAL_ENVIRONMENT } from '../../../base/environment.ts';
 import { missing } from '../../../client/index.ts';
 import type { Client } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
-import { joined, ServiceKeys } from '../../keys.ts';
+import { endOf, joined, ServiceKeys } from '../../keys.ts';
+import { BATCH_ROWS } from '../../tx/outbox.ts';
 import type { KitContext } from '../../types.ts';
 import { contextOf } from '../children/child-requests.ts';
 import { describeOpenRun } from '../record/describe-run.ts';
@@ -23,11 +24,16 @@ import { awaitAnswer, newRequest, NO_SUCH_RUN, putJson, refusalError, repairRun 
 import type { RepairResult, RepairSettings } from '../repair/repair-calls.ts';
 import type { Repair } from '../repair/repair-request.ts';
 import { conflict } from '../repair/repair-rules.ts';
-import { NOW } from '../requests.ts';
+import { idOfMessage, NOW } from '../requests.ts';
 import { childRunId } from '../run-id.ts';
 import { putText } from '../run/waits/early-messages.ts';
-import { NO_CALL } from './loop-messages.ts';
-import { mayStart, readMarkers, readQueued } from './queue-markers.ts';
+import { NEXT_MESSAGE, NO_CALL } from './loop-messages.ts';
+import type { NextRun } from './loop-messages.ts';
+import { mayStart, nextRunOf, readMarkers, readQueued } from './queue-markers.ts';
+import type { ServiceCell, StoredMarker } from './queue-markers.ts';
+
+/** Number of messages that a search for an input reads at a time. Each may be large. */
+const SEARCH_PAGE = 16;
 
 /** Returns the client of the cell that has the run of this id. */
 export type ClientOf = (id: string) => Client | Promise<Client>;
@@ -93,11 +99,13 @@ async function queuedRecord(clientOf: ClientOf, run: ServiceRun, isStored: boole
   const keys = new ServiceKeys(run.service);
   const markers = await readMarkers({ client: await clientOf(run.id), keys }, run);
   if (markers.some(({ isCancelled }) => isCancelled)) return null;
-  for (const { loop, input } of markers) {
+  for (const marker of markers) {
+    const { loop } = marker;
     const cell = { client: await clientOf(loop.id), keys };
     if (!(await mayStart(cell, loop, run.id))) continue;
     // The whole queue is too much to read for each look-up.
-    const queued = isStored || markers.length > 1 ? await readQueued(cell, loop, run.id) : { input };
+    const queued =
+      isStored || markers.length > 1 ? await readQueued(cell, loop, run.id) : await findInput(cell, marker, run.id);
     if (queued === null) continue;
     return {
       // If the id is a repetition, these two fields make the run end as kit_runs has recorded it.
@@ -111,4 +119,35 @@ async function queuedRecord(clientOf: ClientOf, run: ServiceRun, isStored: boole
     };
   }
   return null;
+}
+
+/**
+ * Finds the input of a run that has one marker. The ids of the messages only say where to look
+ * first, so a wrong guess costs a read of the whole queue, and changes no result.
+ */
+async function findInput(cell: ServiceCell, marker: StoredMarker, id: string): Promise<Pick<NextRun, 'input'> | null> {
+  const { loop, input, key } = marker;
+  if (input !== undefined) return { input };
+  const { client, keys } = cell;
+  const prefix = `${keys.run(loop.flow, loop.id)}m/`;
+  // If a service has added the run, the id of the message follows from that of the run.
+  const sent = await client.get(prefix + idOfMessage(NEXT_MESSAGE, id)!);
+  const found = sent === null ? null : nextRunOf(sent.value, id);
+  if (found !== null) return found.next;
+  const start = prefix + leastMessageId(key.slice(key.lastIndexOf('/') + 1));
+  for await (const { value } of client.entries({ start, end: endOf(prefix), limit: SEARCH_PAGE })) {
+    const near = nextRunOf(value, id);
+    if (near !== null) return near.next;
+  }
+  return await readQueued(cell, loop, id);
+}
+
+/**
+ * Returns a close lower bound for the id of the message that a transaction has sent just after a
+ * marker. A transaction of keys numbers its messages in order. The ids of the outbox are positions
+ * in base 36, and the relay reorders the rows of a batch.
+ */
+function leastMessageId(markerId: string): string {
+  const position = Number.parseInt(markerId, 36);
+  return Number.isSafeInteger(position) ? (position - BATCH_ROWS).toString(36) : markerId;
 }
