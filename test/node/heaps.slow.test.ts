@@ -3,6 +3,7 @@
  */
 import { expect, onTestFinished, test } from 'vitest';
 
+import { hasFindings } from '../../src/api/findings.ts';
 import { put } from '../../src/client/index.ts';
 import { KvorumError } from '../../src/errors.ts';
 import { newKeysBytesOf } from '../../src/kv/heap-room.ts';
@@ -196,7 +197,9 @@ test('the refusal and the findings name a small learner that is gone, also after
   const expectAdvice = async (remedies: string): Promise<void> => {
     expect((await fill()).message.replace(/^The store is full: [^.]*\. /u, '')).toBe(`Delete keys, or ${remedies}`);
     for (const name of voters) {
-      const findings = await cluster.run(cluster.node(name).call((node) => node.findings()));
+      const findings = await cluster.run(
+        cluster.node(name).call(async (node) => (hasFindings(node) ? await node.findings() : [])),
+      );
       expect(findings.find(({ check }) => check === 'quota')?.help).toBe(`delete keys, or ${remedies}`);
     }
   };
