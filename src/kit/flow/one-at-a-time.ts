@@ -102,7 +102,8 @@ export function oneAtATime<Input>(name: string, flow: Flow<Input, unknown>): One
     }
     const data = { id: checkPart('id', id), input: asJson('input', input) };
     const whole: QueueMarker = { loop: { flow: name, id: key }, input: data.input };
-    const marker = bytesOf(JSON.stringify(data.input ?? null)) <= MAX_COPIED_BYTES ? whole : { loop: whole.loop };
+    const isLarge = bytesOf(JSON.stringify(data.input ?? null)) > MAX_COPIED_BYTES;
+    const marker: QueueMarker = isLarge ? { loop: whole.loop, hasLargeInput: true } : whole;
     if ('startRun' in via) {
       // The marker follows the message, so that only an accepted run has one.
       return via

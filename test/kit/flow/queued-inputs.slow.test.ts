@@ -89,7 +89,7 @@ test('a look-up finds an input that is not where the ids suggest', async () => {
   const { app, add } = await openShop('a service');
   await add('1');
   await app.run((shop) => shop.transact((tx) => tx.send(imports, 'ann', 'next', { id: '2', input: inputOf('2') })));
-  const marker = { loop: { flow: imports.name, id: 'ann' } };
+  const marker = { loop: { flow: imports.name, id: 'ann' }, hasLargeInput: true };
   await app.run((shop) => shop.transact((tx) => tx.send(importFile, '2', 'oneAtATime/queued', marker)));
   expect(await app.run((shop) => shop.run(importFile, '2'))).toMatchObject({ state: 'waiting', input: inputOf('2') });
 });

@@ -18,8 +18,9 @@ import type { NextRun } from './loop-messages.ts';
 /** Data of `QUEUED_MESSAGE`. */
 export interface QueueMarker {
   readonly loop: RunName;
-  /** Absent if it is large. A look-up then reads it from the message to the loop. */
   readonly input?: unknown;
+  /** The marker lacks the input, so a look-up reads it from the message to the loop. */
+  readonly hasLargeInput?: true;
   /** The run has ended before its turn, so the loop must not start it. */
   readonly isCancelled?: true;
 }

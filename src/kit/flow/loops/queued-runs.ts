@@ -126,8 +126,8 @@ async function queuedRecord(clientOf: ClientOf, run: ServiceRun, isStored: boole
  * first, so a wrong guess costs a read of the whole queue, and changes no result.
  */
 async function findInput(cell: ServiceCell, marker: StoredMarker, id: string): Promise<Pick<NextRun, 'input'> | null> {
-  const { loop, input, key } = marker;
-  if (input !== undefined) return { input };
+  const { loop, input, key, hasLargeInput } = marker;
+  if (hasLargeInput !== true) return { input };
   const { client, keys } = cell;
   const prefix = `${keys.run(loop.flow, loop.id)}m/`;
   // If a service has added the run, the id of the message follows from that of the run.
