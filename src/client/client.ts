@@ -178,8 +178,8 @@ export class Client<V = string, I = V> implements AsyncDisposable {
   }
 
   /** @internal Grants a lease for many keys. It outlives the client, and no put shares it. */
-  async grantKeyLease(ttlMs: number): Promise<string> {
-    return keyLeasesOf(this.#context.root.caller).grant(ttlMs, {});
+  async grantKeyLease(ttlMs: number, owner?: string): Promise<string> {
+    return keyLeasesOf(this.#context.root.caller).grant(ttlMs, { owner });
   }
 
   /** @internal Principal that has written the newest version of a key. Null without a policy. */

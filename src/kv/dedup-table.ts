@@ -212,6 +212,11 @@ export class DedupTable {
     return this.#keyHeapBytes + this.#sessionHeapBytes;
   }
 
+  /** The parts of `heapBytes`: that of the idempotency keys, and that of the sessions. */
+  get heapParts(): readonly number[] {
+    return [this.#keyHeapBytes, this.#sessionHeapBytes];
+  }
+
   /** Limits of the idempotency keys, and the bytes that count against them. */
   get #forKeys(): Pick<DedupLimits, 'maxKeys' | 'maxBytes'> & { readonly bytes: number } {
     const { maxKeys, maxBytes } = this.#limits;

@@ -1,5 +1,5 @@
 import type { ByteKey } from './types.ts';
-import { heapOfDeletion } from './versions/heap-cost.ts';
+import { memoryOfDeletion, type DeletedKeys } from './versions/heap-cost.ts';
 
 const NO_KEYS: ReadonlySet<ByteKey> = new Set();
 /** The end of a lease needs no reserve up to this memory, which is that of about 10,000 keys. */
@@ -8,8 +8,8 @@ const SMALL_END_BYTES = 3 * 1024 * 1024;
 interface Attached {
   readonly lease: string;
   readonly keys: Set<ByteKey>;
-  /** Memory that the deletion of the keys takes. */
-  endBytes: number;
+  count: number;
+  keyBytes: number;
 }
 
 /**
@@ -20,15 +20,17 @@ export class LeaseKeys {
   readonly #leases = new Map<string, Attached>();
   readonly #large = new Set<Attached>();
 
-  /** Memory that must stay free for the end of the largest lease. */
-  get reserveBytes(): number {
+  /** Returns the memory that must stay free for the end of the largest lease. */
+  reserveBytes(bytesOf: (keys: DeletedKeys) => number): number {
     let bytes = 0;
-    for (const { endBytes } of this.#large) bytes = Math.max(bytes, endBytes - SMALL_END_BYTES);
+    for (const attached of this.#large) bytes = Math.max(bytes, bytesOf(attached) - SMALL_END_BYTES);
     return bytes;
   }
 
-  isLarge(lease: string): boolean {
-    return (this.#leases.get(lease)?.endBytes ?? 0) > SMALL_END_BYTES;
+  /** Returns the keys of a lease if its end may need a reserve. */
+  ofLarge(lease: string): DeletedKeys | undefined {
+    const attached = this.#leases.get(lease);
+    return attached !== undefined && this.#large.has(attached) ? attached : undefined;
   }
 
   /** Returns the same string object for each key of a lease, to save memory. */
@@ -40,20 +42,21 @@ export class LeaseKeys {
   move(key: ByteKey, before: string | null, after: string | null): void {
     if (before === after) return;
     const from = before === null ? undefined : this.#leases.get(before);
-    if (from?.keys.delete(key) === true) this.#count(from, -heapOfDeletion(key));
+    if (from?.keys.delete(key) === true) this.#count(from, -1, -key.length);
     if (after === null) return;
     let to = this.#leases.get(after);
-    if (to === undefined) this.#leases.set(after, (to = { lease: after, keys: new Set(), endBytes: 0 }));
+    if (to === undefined) this.#leases.set(after, (to = { lease: after, keys: new Set(), count: 0, keyBytes: 0 }));
     to.keys.add(key);
-    this.#count(to, heapOfDeletion(key));
+    this.#count(to, 1, key.length);
   }
 
-  #count(attached: Attached, bytes: number): void {
-    const wasLarge = attached.endBytes > SMALL_END_BYTES;
-    attached.endBytes += bytes;
-    if (attached.endBytes > SMALL_END_BYTES) this.#large.add(attached);
+  #count(attached: Attached, count: number, keyBytes: number): void {
+    const wasLarge = memoryOfDeletion(attached) > SMALL_END_BYTES;
+    attached.count += count;
+    attached.keyBytes += keyBytes;
+    if (memoryOfDeletion(attached) > SMALL_END_BYTES) this.#large.add(attached);
     else if (wasLarge) this.#large.delete(attached);
-    if (attached.endBytes === 0) this.#leases.delete(attached.lease);
+    if (attached.count === 0) this.#leases.delete(attached.lease);
   }
 
   /** Keys of a lease, in no particular order. Valid until the next write. */
@@ -64,7 +67,7 @@ export class LeaseKeys {
   /** Detaches all keys from a lease, and returns them. */
   take(lease: string): ReadonlySet<ByteKey> {
     const attached = this.#leases.get(lease);
-    if (attached !== undefined) this.#count(attached, -attached.endBytes);
+    if (attached !== undefined) this.#count(attached, -attached.count, -attached.keyBytes);
     return attached?.keys ?? NO_KEYS;
   }
 

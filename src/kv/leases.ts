@@ -9,6 +9,7 @@
  * A new leader continues with the remaining time of the last checkpoint, or with the whole TTL if
  * the lease was renewed after it. So a lease may last longer, never shorter (as in etcd's lessor).
  */
+import { OF_SERVICE } from './reserve.ts';
 import { SortedNames } from './sorted-names.ts';
 import type { RecordsOf } from './types.ts';
 
@@ -52,11 +53,39 @@ export function holdsRecords({ owner }: Pick<Lease, 'owner'>): boolean {
   return owner?.endsWith(OF_RECORDS) === true;
 }
 
+/** Longest TTL of a session that has room in a full store. Belongs to feature level 10. */
+const MAX_SESSION_TTL_MS = 300_000;
+
+/**
+ * Use of a lease, which decides its room in a full store (ADR 0093):
+ *
+ * - `process`: a process needs it in order to work, for a lock, as its session, or for the results
+ *   of its runs. Such leases have room of their own.
+ * - `short`: it may be the session of a client that names no owner, such as one of etcd. It may use
+ *   the whole reserve, because it soon expires unless it is renewed.
+ * - `backlog`: any other lease.
+ */
+export type LeaseUse = 'process' | 'short' | 'backlog';
+
+export function useOf({ ttlMs, owner, ofLock }: Pick<Lease, 'ttlMs' | 'owner' | 'ofLock'>): LeaseUse {
+  if (ofLock || owner?.startsWith(`"${OF_SERVICE}`) === true) return 'process';
+  if (ttlMs > MAX_SESSION_TTL_MS) return 'backlog';
+  return owner === null ? 'short' : 'process';
+}
+
+/** Number of leases, and the length of their owners. */
+interface LeaseTotals {
+  count: number;
+  ownerBytes: number;
+}
+
 export class LeaseTable {
   readonly #records: RecordsOf<LeaseRecord>;
   readonly #sorted: SortedNames;
   /** Number of the leases of each principal. Null until it is first read. */
   #counts: Map<string, number> | null = null;
+  /** Null until it is first read. */
+  #ofProcesses: LeaseTotals | null = null;
 
   constructor(records: RecordsOf<LeaseRecord>) {
     this.#records = records;
@@ -89,6 +118,21 @@ export class LeaseTable {
   /** Most leases of one principal. */
   get largestShare(): number {
     return [...this.#countsByPrincipal().values()].reduce((most, count) => Math.max(most, count), 0);
+  }
+
+  /** Leases whose use is `process`. */
+  get ofProcesses(): Readonly<LeaseTotals> {
+    if (this.#ofProcesses === null) {
+      this.#ofProcesses = { count: 0, ownerBytes: 0 };
+      for (const [, record] of this.#records.entries()) this.#addToProcesses(record, 1);
+    }
+    return this.#ofProcesses;
+  }
+
+  #addToProcesses(record: LeaseRecord, more: 1 | -1): void {
+    if (this.#ofProcesses === null || useOf(record) !== 'process') return;
+    this.#ofProcesses.count += more;
+    this.#ofProcesses.ownerBytes += more * (record.owner?.length ?? 0);
   }
 
   #countsByPrincipal(): ReadonlyMap<string, number> {
@@ -127,6 +171,7 @@ export class LeaseTable {
     this.#records.set(id, record);
     this.#sorted.added(id);
     this.#addToCount(record, 1);
+    this.#addToProcesses(record, 1);
     return { id, ...record };
   }
 
@@ -158,7 +203,10 @@ export class LeaseTable {
 
   end(id: string): void {
     const record = this.#records.get(id);
-    if (record !== undefined) this.#addToCount(record, -1);
+    if (record !== undefined) {
+      this.#addToCount(record, -1);
+      this.#addToProcesses(record, -1);
+    }
     this.#records.delete(id);
     this.#sorted.removed();
   }

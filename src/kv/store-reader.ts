@@ -275,13 +275,14 @@ export class StoreReader {
 
   /** Versions of the keys that ranges see. Valid until the next write. */
   get source(): DraftSource {
+    const { deletionBytes } = this.heap;
     return {
       revision: this.lastRevision,
       checkRevision: (revision) => this.checkRevision(revision),
       visit: ({ start, end }, visit) => this.#visible.visit(start, false, end, visit),
       walk: (range, visit) => this.#walk(range, visit),
       meter: this.meter,
-      deletionBytes: this.heap.deletionBytes,
+      canDelete: (keys) => this.heap.bytesToDelete(keys) <= deletionBytes,
       count: (range) => this.#count(range),
       entry: (version, copier) => this.history.entry(version, copier),
     };

@@ -21,10 +21,12 @@
  */
 import { invariant } from '../errors.ts';
 import { storedChecksum } from './checksum.ts';
-import { DELETION_MESSAGE, SMALL_DELETION_KEYS, type Writes } from './heap-room.ts';
+import { growthOf, type Writes } from './growth.ts';
+import { DELETION_MESSAGE, SMALL_DELETION_KEYS } from './heap-room.ts';
 import { compareKeys, isRegistryKey, keyToBytes } from './keys.ts';
 import { evaluate, type Evaluation } from './nested/evaluation.ts';
 import type { NestedTxn } from './nested/types.ts';
+import { SHARES, shareOf } from './reserve.ts';
 import { decodeSettings, encodeSettings, settingsKey, type StoreSettings } from './settings.ts';
 import { finish, inParts, Sorter, type Sliced } from './slices.ts';
 import { alive, compactedRevision, futureRevision, StoreReader, type LocalOptions } from './store-reader.ts';
@@ -56,7 +58,6 @@ import type {
   TxnResult,
   TxnStep,
 } from './types.ts';
-import { heapOfDeletion } from './versions/heap-cost.ts';
 import { costOf, EMPTY_REVISION } from './versions/history.ts';
 import { type KeyVersion, versionClass } from './versions/key-version.ts';
 import { Restoration, shared } from './versions/restoration.ts';
@@ -93,6 +94,10 @@ const MAX_WRITES_COUNTED = 128;
  * enough to recover a full store.
  */
 const HIGH_WATER = 0.9;
+/** The reserve of reserve.ts lies above the quota, and has this part of its size. */
+const RESERVE_PART = 0.05;
+/** History may take this part of the quota even in a full store, so that watches go on. */
+const MIN_HISTORY_PART = 0.02;
 
 /** `_` begins the keys that the cluster itself uses. */
 const RESERVED = 0x5f;
@@ -124,6 +129,8 @@ export class KvStore extends StoreReader {
   #restoring: Restoration | null = null;
   /** Checksum of the stored settings record; 0 without one. */
   #settingsChecksum = 0;
+  /** Size of the current command's puts, if they take the store beyond `#maxBytes`. */
+  #excessPutBytes = 0;
 
   constructor(
     view: RecordView,
@@ -179,8 +186,7 @@ export class KvStore extends StoreReader {
       const current = alive(this.index.find(key));
       if (!holds(condition, current)) return this.#casFailed(current);
     }
-    const bytes = costOf(key, operation.value.length);
-    const refusal = this.#refusalByHeap({ puts: [operation] }) ?? (this.#fits(bytes) ? null : this.#makeRoom(bytes));
+    const refusal = this.#admit({ puts: [operation] });
     if (refusal !== null) return refusal;
     // Making room may have dropped a tombstone of this key.
     const found = this.index.find(key);
@@ -280,13 +286,10 @@ export class KvStore extends StoreReader {
       const key = JSON.stringify(new TextDecoder().decode(keyToBytes(steps.failed)));
       return this.#refuse('ERR_INVALID_ARGUMENT', `Cannot add to the key ${key}: ${steps.problem}`);
     }
-    let bytes = 0;
     for (const step of steps) {
-      if (step.type !== 'put') continue;
-      if (step.lease !== null && !context.leaseExists(step.lease)) {
+      if (step.type === 'put' && step.lease !== null && !context.leaseExists(step.lease)) {
         return this.#refuse('ERR_LEASE_NOT_FOUND', `There is no lease ${step.lease}`, { lease: step.lease });
       }
-      bytes += costOf(step.key, step.value.length);
     }
     const answered = resultBytes(steps, (key) => alive(this.index.find(key))?.size ?? 0);
     if (answered > MAX_TXN_ANSWER_BYTES) {
@@ -295,13 +298,12 @@ export class KvStore extends StoreReader {
     }
     const ranges = steps.filter((step) => step.type === 'deleteRange');
     if (ranges.length > 0 && !(yield* this.#makeRoomToDelete(ranges))) return this.#deletionRefused();
-    const refusal =
-      this.#refusalByHeap({
-        puts: steps.filter((step) => step.type === 'put'),
-        deletions: [...ranges, ...steps.filter((step) => step.type === 'delete').map(({ key }) => key)],
-        isOfOwner: ownsShards === true,
-        compare: operation.compare,
-      }) ?? (this.#fits(bytes) ? null : this.#makeRoom(bytes));
+    const refusal = this.#admit({
+      puts: steps.filter((step) => step.type === 'put'),
+      deletions: [...ranges, ...steps.filter((step) => step.type === 'delete').map(({ key }) => key)],
+      isOfOwner: ownsShards === true,
+      compare: operation.compare,
+    });
     if (refusal !== null) return refusal;
 
     const before = this.lastRevision;
@@ -333,11 +335,11 @@ export class KvStore extends StoreReader {
     if (writes.length === 0) return result;
     const puts = writes.filter((write) => typeof write !== 'string');
     const deletions = writes.filter((write) => typeof write === 'string');
-    const needed = puts.reduce((sum, { key, value }) => sum + costOf(key, value.length), 0);
-    const refusal = this.#refusalByHeap({ puts, deletions }) ?? (this.#fits(needed) ? null : this.#makeRoom(needed));
+    const refusal = this.#admit({ puts, deletions });
     if (refusal !== null) return refusal;
     if (deletions.length > SMALL_DELETION_KEYS) {
-      yield* this.#dropBeforeDeletion(deletions.reduce((sum, key) => sum + heapOfDeletion(key), 0));
+      const keyBytes = deletions.reduce((sum, key) => sum + key.length, 0);
+      yield* this.#dropBeforeDeletion(this.heap.bytesToDelete({ count: deletions.length, keyBytes }));
     }
     this.lastRevision = result.revision;
     for (const [subOperation, write] of writes.entries()) {
@@ -603,8 +605,35 @@ export class KvStore extends StoreReader {
   #dropForQuota(): void {
     const { quotaBytes } = this.#retention;
     if (quotaBytes > 0 && this.history.bytes > quotaBytes * HIGH_WATER) {
-      this.history.dropDownTo(quotaBytes * HIGH_WATER, MAX_DROPS_FOR_QUOTA);
+      this.history.dropDownTo(Math.max(quotaBytes * HIGH_WATER, this.#leastBytes), MAX_DROPS_FOR_QUOTA);
     }
+  }
+
+  /** Size below which no history is dropped for the quota. */
+  get #leastBytes(): number {
+    return this.heap.hasShares() ? this.liveBytes + MIN_HISTORY_PART * this.#retention.quotaBytes : 0;
+  }
+
+  /** Size that puts do not exceed. Deletions can, until their history is dropped. */
+  get #maxBytes(): number {
+    const { quotaBytes } = this.#retention;
+    return quotaBytes === 0 ? Infinity : Math.max(quotaBytes, this.#leastBytes);
+  }
+
+  /** The store has more history than its quota allows. */
+  get exceedsQuota(): boolean {
+    return this.bytes > this.#maxBytes;
+  }
+
+  get hasExcessPuts(): boolean {
+    return this.#excessPutBytes > 0;
+  }
+
+  /** Drops as much history as the puts of a command have added beyond the quota. */
+  dropForPuts(): Sliced<void> {
+    const targetBytes = Math.max(this.#maxBytes, this.bytes - this.#excessPutBytes);
+    this.#excessPutBytes = 0;
+    return this.#dropWhile(() => this.bytes > targetBytes);
   }
 
   /**
@@ -636,9 +665,39 @@ export class KvStore extends StoreReader {
     }
   }
 
-  #refusalByHeap(writes: Writes): CommandRefusal | null {
+  /** Returns null if the puts fit into the heap and the quota. */
+  #admit(writes: Writes): CommandRefusal | null {
+    if (writes.puts.length === 0) return null;
     const { heap } = this;
-    if (heap.takes(writes, this.lastRevision + 1, this.#author)) return null;
+    const heapOfPut = heap.heapOfPuts(this.lastRevision + 1, this.#author);
+    let [heapBytes, bytes] = [0, 0];
+    for (const put of writes.puts) {
+      heapBytes += heapOfPut(put, undefined);
+      bytes += costOf(put.key, put.value.length);
+    }
+    // Far from the limits, no key needs to be looked up.
+    const hasHeap = heap.takes(heapBytes, SHARES.none);
+    if (hasHeap && this.#fits(bytes)) return null;
+    if (!heap.hasShares()) {
+      if (!hasHeap && !heap.takesWithoutShares(writes, heapOfPut)) return this.#heapFull();
+      return this.#fits(bytes) ? null : this.#makeRoom(bytes);
+    }
+    const growth = growthOf(writes, this.index, this.hiddenKey, heapOfPut);
+    const share = shareOf(writes, growth, this.index);
+    if (!heap.takes(growth.heapBytes, share)) return this.#heapFull();
+    if (!this.#quotaTakes(growth.quotaBytes, share)) return this.#quotaFull(this.liveBytes, growth.quotaBytes);
+    this.#excessPutBytes = bytes;
+    return null;
+  }
+
+  #quotaTakes(growthBytes: number, share: number): boolean {
+    const { quotaBytes } = this.#retention;
+    if (quotaBytes === 0 || growthBytes <= 0) return true;
+    return this.liveBytes + growthBytes <= quotaBytes + share * RESERVE_PART * quotaBytes;
+  }
+
+  #heapFull(): CommandRefusal {
+    const { heap } = this;
     const ofQuota = { quotaBytes: this.#retention.quotaBytes, bytes: this.bytes };
     const details = { ...ofQuota, heapLimitBytes: heap.newKeysBytes, heapBytes: heap.liveBytes };
     const message =
@@ -653,16 +712,20 @@ export class KvStore extends StoreReader {
 
   #fits(bytes: number): boolean {
     const { quotaBytes } = this.#retention;
-    return bytes === 0 || quotaBytes === 0 || this.history.bytes + bytes <= quotaBytes;
+    return quotaBytes === 0 || this.history.bytes + bytes <= quotaBytes;
   }
 
-  /** Drops superseded versions early, oldest first, until `bytes` more fit into the quota. */
+  /** Below feature level 10: drops some history, until `bytes` more fit into the quota. */
   #makeRoom(bytes: number): CommandRefusal | null {
     const { quotaBytes } = this.#retention;
     this.history.dropDownTo(quotaBytes - bytes, MAX_DROPS_FOR_QUOTA);
-    if (this.#fits(bytes)) return null;
-    const message = `The store holds ${this.bytes} of at most ${quotaBytes} bytes, and this would be ${bytes} more`;
-    return this.#refuse('ERR_QUOTA', message, { quotaBytes, bytes: this.bytes });
+    return this.#fits(bytes) ? null : this.#quotaFull(this.bytes, bytes);
+  }
+
+  #quotaFull(bytes: number, moreBytes: number): CommandRefusal {
+    const { quotaBytes } = this.#retention;
+    const message = `The store holds ${bytes} of at most ${quotaBytes} bytes, and this would be ${moreBytes} more`;
+    return this.#refuse('ERR_QUOTA', message, { quotaBytes, bytes });
   }
 
   // -----------------------------------------------------------------------------------------------

@@ -5,7 +5,7 @@
  * instances. When a lease ends, all of these end in the same entry.
  */
 import type { KvorumError } from '../errors.ts';
-import { holdsRecords, LeaseTable, OF_RECORDS } from '../kv/leases.ts';
+import { holdsRecords, LeaseTable, OF_RECORDS, useOf, type LeaseUse } from '../kv/leases.ts';
 import { DedupTable } from '../kv/dedup-table.ts';
 import { SMALL_DELETION_KEYS } from '../kv/heap-room.ts';
 import { finish, type Sliced } from '../kv/slices.ts';
@@ -38,7 +38,7 @@ type OperationOf<T extends Operation['type']> = Extract<Operation, { type: T }>;
  * Heap of a record besides its name and its stored form, with the indexes and timers that refer to
  * it. Like those of src/kv/versions/heap-cost.ts, these numbers must not change.
  */
-const RECORD_HEAP_BYTES = { lease: 352, lock: 448, counter: 112 } as const;
+const RECORD_HEAP_BYTES = { lease: 352, lock: 448, counter: 112, leaseWithRecord: 416 } as const;
 const NO_MEMORY = 'the members have no memory for more leases, locks or counters: delete keys with `kvorum del`';
 
 type Counted = Pick<RecordTable<never>, 'size' | 'bytes'>;
@@ -64,6 +64,7 @@ export class Coordinator {
   readonly #lockRecords: Counted;
   readonly #contenderRecords: Counted;
   readonly #counterRecords: Counted;
+  readonly #instanceRecords: Counted;
   #effects: Effect[] = [];
   /** Last reported change of service instances. */
   #registryRevision = 0;
@@ -88,11 +89,13 @@ export class Coordinator {
       kv.heap,
     );
     kv.heap.otherBytes = () => this.once.heapBytes + this.#leaseHeapBytes + this.#nameHeapBytes;
+    kv.heap.otherTables = () => [...this.once.heapParts, this.#leaseHeapBytes, this.#nameHeapBytes];
     const shards = shardRecords(view);
+    this.#instanceRecords = shards.instances;
     this.shards = new ShardCommands(
       new ShardTable(shards),
       {
-        grant: (ttlMs, at) => (this.#leaseShortage() === null ? this.#grant(ttlMs, null, false, at) : null),
+        grant: (ttlMs, at) => (this.#leaseShortage('process') === null ? this.#grant(ttlMs, null, false, at) : null),
         ttlMs: (lease) => this.leases.get(lease)?.ttlMs ?? null,
         renew: (lease) => this.#renew(lease),
         end: (lease, at) => void this.#end([lease], false, at),
@@ -131,14 +134,19 @@ export class Coordinator {
     return this.#leaseRecords.bytes + RECORD_HEAP_BYTES.lease * this.leaseCount;
   }
 
-  /** Heap of the locks and counters. */
-  get #nameHeapBytes(): number {
-    const stored = this.#lockRecords.bytes + this.#contenderRecords.bytes + this.#counterRecords.bytes;
-    return stored + RECORD_HEAP_BYTES.lock * this.lockRecordCount + RECORD_HEAP_BYTES.counter * this.counterCount;
+  /** Heap of the leases of processes, including those of the instances in shard spaces. */
+  get #processHeapBytes(): number {
+    const { count, ownerBytes } = this.leases.ofProcesses;
+    return RECORD_HEAP_BYTES.leaseWithRecord * (count + this.#instanceRecords.size) + ownerBytes;
   }
 
-  get #hasRoomForNames(): boolean {
-    return this.#kv.heap.hasRoomFor(this.#nameHeapBytes, true);
+  get #lockHeapBytes(): number {
+    return this.#lockRecords.bytes + this.#contenderRecords.bytes + RECORD_HEAP_BYTES.lock * this.lockRecordCount;
+  }
+
+  /** Heap of the locks and counters. */
+  get #nameHeapBytes(): number {
+    return this.#lockHeapBytes + this.#counterRecords.bytes + RECORD_HEAP_BYTES.counter * this.counterCount;
   }
 
   /**
@@ -190,7 +198,7 @@ export class Coordinator {
     if (shared !== undefined && this.leases.has(shared)) {
       return { ok: true, type: 'lease', revision: this.#kv.revision, id: shared, ttlMs };
     }
-    const shortage = this.#leaseShortage();
+    const shortage = this.#leaseShortage(useOf({ ttlMs, owner, ofLock: false }));
     if (shortage !== null) return shortage;
     const id = this.#grant(ttlMs, owner, false, at);
     return { ok: true, type: 'lease', revision: this.#kv.revision, id, ttlMs };
@@ -202,7 +210,7 @@ export class Coordinator {
     if (this.leases.has(id) || isGivenNumber(id, at.index, entries)) {
       return this.#refuse('ERR_CAS_FAILED', `the id ${id} belongs to another lease`, { lease: id });
     }
-    const shortage = this.#leaseShortage();
+    const shortage = this.#leaseShortage(useOf({ ttlMs, owner: null, ofLock: false }));
     if (shortage !== null) return shortage;
     const given = { ttlMs, owner: null, ofLock: false, principal: this.principal, isReusable: true } as const;
     // An expiry or a checkpoint of an earlier lease with this id may follow in the log. Its counter
@@ -344,7 +352,7 @@ export class Coordinator {
       const kind = holdsRecords(this.leases.recordOf(lease)!) ? OF_RECORDS : "of etcd's API";
       return this.#refuse('ERR_LEASE_NOT_FOUND', `lease ${lease} is ${kind}, and holds keys only`);
     }
-    const shortage = own ? this.#leaseShortage() : null;
+    const shortage = own ? this.#leaseShortage('process') : null;
     if (shortage !== null) return shortage;
     const full = this.#fullFor(operation);
     // A lease that holds the name or waits for it already needs no new record.
@@ -379,7 +387,8 @@ export class Coordinator {
 
   #fullFor({ name, wait }: LockAcquire): string | null {
     if (wait && this.locks.waiting(name) >= MAX_QUEUE) return `${MAX_QUEUE} are waiting for ${name} already`;
-    if (!this.#hasRoomForNames) return NO_MEMORY;
+    const { heap } = this.#kv;
+    if (!heap.hasRoomFor(this.#nameHeapBytes, true) && !heap.hasProcessRoom(this.#lockHeapBytes)) return NO_MEMORY;
     return this.lockRecordCount >= MAX_LOCK_RECORDS
       ? `there are ${MAX_LOCK_RECORDS} locks and places in queues already`
       : null;
@@ -466,7 +475,8 @@ export class Coordinator {
     if (this.#counterRecords.size >= MAX_COUNTERS && !this.counters.has(name)) {
       return this.#refuse('ERR_OVERLOADED', COUNTERS_FULL);
     }
-    if (!this.#hasRoomForNames && !this.counters.has(name)) return this.#refuse('ERR_OVERLOADED', NO_MEMORY);
+    if (!this.counters.has(name) && !this.#kv.heap.hasRoomForBacklog(this.#nameHeapBytes))
+      return this.#refuse('ERR_OVERLOADED', NO_MEMORY);
     const value = this.counters.add(name, delta);
     if (value !== null) return { ok: true, type: 'counter', revision: this.#kv.revision, value };
     return this.#refuse(
@@ -483,14 +493,24 @@ export class Coordinator {
     return this.#refuse('ERR_LEASE_NOT_FOUND', `there is no lease ${id} (any more)`);
   }
 
+  /** Returns the refusal of another lease, null if there is room. */
+  #leaseShortage(use: LeaseUse): CommandRefusal | null {
+    const shortage = this.#tableShortage(use);
+    if (shortage === null || use !== 'process') return shortage;
+    return this.#kv.heap.hasProcessRoom(this.#processHeapBytes) ? null : shortage;
+  }
+
   /**
-   * Returns the refusal of another lease, null if there is room. Under a policy, a principal may
-   * have as many leases as are free. So there is always room for another principal.
+   * Under a policy, a principal may have as many leases as are free. So there is always room for
+   * another principal.
    */
-  #leaseShortage(): CommandRefusal | null {
+  #tableShortage(use: LeaseUse): CommandRefusal | null {
+    const { heap } = this.#kv;
     const free = MAX_LEASES - this.leaseCount;
     if (free <= 0) return this.#refuse('ERR_OVERLOADED', `there are ${MAX_LEASES} leases already`);
-    if (!this.#kv.heap.hasRoomFor(this.#leaseHeapBytes, true)) return this.#refuse('ERR_OVERLOADED', NO_MEMORY);
+    const bytes = this.#leaseHeapBytes;
+    const hasRoom = use === 'backlog' ? heap.hasRoomForBacklog(bytes) : heap.hasRoomFor(bytes, true);
+    if (!hasRoom) return this.#refuse('ERR_OVERLOADED', NO_MEMORY);
     const count = this.limited === null ? 0 : this.leases.countOf(this.limited);
     if (count < free) return null;
     return this.#refuse('ERR_OVERLOADED', `${this.limited} has ${count} leases, and only ${free} are free`);

@@ -5,7 +5,7 @@
  */
 
 /** Highest feature level that this version supports. */
-export const FEATURE_LEVEL = 9;
+export const FEATURE_LEVEL = 10;
 
 /**
  * From this level on, replicas check the callers of commands against the access policy. All members
@@ -39,6 +39,9 @@ export const NUMBERS_FEATURE_LEVEL = 9;
 
 /** From this level on, the records of `once` have leases that survive a restore (ADR 0087). */
 export const RECORD_LEASES_FEATURE_LEVEL = 9;
+
+/** From this level on, a full store keeps room for the work that empties it (ADR 0093). */
+export const RESERVE_FEATURE_LEVEL = 10;
 
 /** Lowest level that reads all records of the state. Raise it with a new kind of record. */
 export const RECORDS_FEATURE_LEVEL = 6;

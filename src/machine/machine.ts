@@ -43,6 +43,7 @@ import {
   FEATURE_LEVEL,
   FIRST_FEATURE_LEVEL,
   LONG_LIFE_FEATURE_LEVEL,
+  RESERVE_FEATURE_LEVEL,
   featureLevelMessage,
 } from './feature-level.ts';
 import { numberOffset, shardNumberOf } from './first-number.ts';
@@ -151,6 +152,7 @@ export class Machine {
     // Older replicas treat the access policy as any other key.
     const hiddenKey = (): string | null => (this.#featureLevel >= ACCESS_FEATURE_LEVEL ? ACCESS_KEY : null);
     this.kv = new KvStore(view, settings, hiddenKey, options);
+    this.kv.heap.hasShares = () => this.#featureLevel >= RESERVE_FEATURE_LEVEL;
     const coordinator = new Coordinator(view, this.kv);
     this.#coordinator = coordinator;
     this.#txnContext = {
@@ -342,6 +344,7 @@ export class Machine {
     const result = 'ok' in begun ? begun : yield* begun;
     this.#coordinator.settle(at);
     if (this.kv.hasEnded) yield* this.#coordinator.deleteEnded();
+    if (this.kv.hasExcessPuts) yield* this.kv.dropForPuts();
     if (this.kv.heap.isExceeded) yield* this.kv.dropForHeap(heapBytes);
     return result;
   }

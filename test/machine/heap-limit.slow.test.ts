@@ -89,6 +89,28 @@ test('generated writes are refused exactly if the model says so, also across res
   fc.assert(property, { numRuns: 40 });
 });
 
+test('the next feature level takes every write that this one takes', () => {
+  const run = 'kit/s/shop/f/7/pay/1/';
+  const ifOpen = [{ target: 'version', key: run, operator: '>', value: 0 }] as const;
+  const kinds: ((number: number) => Operation)[] = [
+    (number) => txn(deleteStep(numbered('k/', number)), putStep(numbered('claimed/by/worker/', number))),
+    (number) => put(numbered('k/', number), 'x'.repeat(5000)),
+    (number) => ({ ...txn(putStep(numbered(`${run}m/`, number))), compare: ifOpen }),
+    (number) => ({ type: 'counterAdd', name: numbered('c', number), delta: 1 }),
+    () => ({ type: 'leaseGrant', ttlMs: 86_400_000, owner: null }),
+  ];
+  for (const write of kinds) {
+    const [before, after] = [0, 1].map((more) => {
+      const d = limited(200_000);
+      d.do({ type: 'upgrade', level: HEAP_LIMIT_FEATURE_LEVEL + more });
+      d.do(put(run));
+      fill((number) => d.do(put(numbered('k/', number))));
+      return fill((number) => d.do(write(number)));
+    });
+    expect(after).toBeGreaterThanOrEqual(before!);
+  }
+});
+
 test('a cluster below the feature level has no limit', () => {
   const d = new Driver();
   d.do({ type: 'upgrade', level: HEAP_LIMIT_FEATURE_LEVEL - 1 });

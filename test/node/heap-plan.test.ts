@@ -3,7 +3,7 @@
  */
 import { expect, test } from 'vitest';
 
-import { PEAK_PART } from '../../src/kv/heap-room.ts';
+import { MAX_PART } from '../../src/kv/heap-room.ts';
 import { heapSizeBytes } from '../../src/node/platform/machine/heap-size.ts';
 import {
   capacityOf,
@@ -61,7 +61,8 @@ test('the limit suits each member that can hold the state, rises only if all are
 
 test('a member loads each state that its limit permits, and names a heap that takes new keys', () => {
   for (const mib of [32, 64, 128, 1536, 65_536]) {
-    expect(capacityOf(mib * MIB)).toBeGreaterThanOrEqual(PEAK_PART * limitFor(mib * MIB));
+    expect(capacityOf(mib * MIB)).toBeGreaterThanOrEqual(MAX_PART * limitFor(mib * MIB));
+    if (mib >= 64) expect(capacityOf(mib * MIB)).toBeLessThanOrEqual((0.95 * mib - 28) * MIB + 1);
     const { neededHeapBytes } = heapTooSmall('n1', MIB, mib * MIB).details;
     expect(0.95 * limitFor(neededHeapBytes as number)).toBeGreaterThan(mib * MIB);
   }

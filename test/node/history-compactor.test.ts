@@ -135,6 +135,29 @@ describe('the compactor', () => {
     expect(leader.kv.supersededVersions).toBeLessThanOrEqual(100);
   });
 
+  it.each([false, true])('brings a store that gets no writes back to its quota (level 10: %s)', async (hasShares) => {
+    const leader = new Leader(1e6, 0);
+    const { kv } = leader;
+    kv.heap.hasShares = () => hasShares;
+    kv.configure({ quotaBytes: 1_000_000 });
+    const put = { value: new Uint8Array(0), contentType: null, lease: null, prev: false, condition: null };
+    for (let i = 0; i < 600; i++) kv.put({ ...put, key: 'older history' });
+    for (let i = 0; i < 11_800; i++) kv.put({ ...put, key: `${i % 2}/${i}` });
+    finish(kv.deleteRange({ start: '0/', end: '00' }));
+    const { revision } = kv;
+    for (let i = 0; i < 9; i++) await leader.tick();
+    expect([kv.compactedRevision < revision, kv.bytes > 1_200_000]).toEqual([true, true]);
+    for (let i = 0; i < 30; i++) await leader.tick();
+    // From level 10 on, puts make their own room, so the deletion can stay for an undo.
+    expect(kv.exceedsQuota).toBe(hasShares);
+    leader.now += 3_600_000;
+    for (let i = 0; i < 30; i++) await leader.tick();
+    expect(kv.bytes).toBeLessThanOrEqual(1_000_000);
+    const { compactions } = leader;
+    for (let i = 0; i < 30; i++) await leader.tick();
+    expect([leader.compactions, leader.failures]).toEqual([compactions, []]);
+  });
+
   it('drops little more than it must, and needs one command for many writes', async () => {
     const leader = new Leader(2560, 0);
     for (let i = 0; i < 400; i++) {

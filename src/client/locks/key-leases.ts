@@ -134,7 +134,7 @@ export class KeyLeases {
   }
 
   /** Grants a lease that no other client knows. */
-  async grant(ttlMs: number, run: RunOptions): Promise<string> {
+  async grant(ttlMs: number, run: RunOptions & { readonly owner?: unknown }): Promise<string> {
     return (await this.#request('write', { ttlMs }, run)).id;
   }
 

@@ -87,7 +87,9 @@ export class ResultLease {
   }
 
   async #grant(): Promise<string> {
-    const lease = await this.#context.client.grantKeyLease(TTL_MS);
+    const { client, keys } = this.#context;
+    // By this owner, a store that is full of other leases still has room for it.
+    const lease = await client.grantKeyLease(TTL_MS, keys.allResults);
     void this.#putReserve();
     return lease;
   }

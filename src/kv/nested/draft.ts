@@ -8,7 +8,7 @@ import { compareKeys } from '../keys.ts';
 import { Sorter, type Sliced, type WorkMeter } from '../slices.ts';
 import { MAX_TXN_ANSWER_BYTES } from '../txn.ts';
 import type { ByteKey, KeyEntry, KeyRange, KvEntry } from '../types.ts';
-import { heapOfDeletion } from '../versions/heap-cost.ts';
+import type { DeletedKeys } from '../versions/heap-cost.ts';
 import { type KeyVersion, versionAt } from '../versions/key-version.ts';
 import { ValueCopier } from '../versions/value-cache.ts';
 
@@ -30,8 +30,8 @@ export interface DraftSource {
   /** Like `visit`, in steps. */
   walk(range: KeyRange, visit: (latest: KeyVersion) => boolean): Sliced<void>;
   readonly meter: WorkMeter;
-  /** See `HeapRoom.deletionBytes`. */
-  readonly deletionBytes: number;
+  /** Whether the members have the memory for a large deletion. */
+  canDelete(keys: DeletedKeys): boolean;
   count(range: KeyRange): number;
   entry(version: KeyVersion, copier?: ValueCopier): KvEntry;
 }
@@ -57,8 +57,7 @@ export class Draft {
   readonly #copier = new ValueCopier();
   #work = 0;
   #answerBytes = 0;
-  #deletions = 0;
-  #deletionBytes = 0;
+  readonly #deleted = { count: 0, keyBytes: 0 };
 
   constructor(source: DraftSource) {
     this.#source = source;
@@ -88,8 +87,8 @@ export class Draft {
 
   /** Throws ERR_QUOTA if the members lack the memory for the deletions so far. */
   delete(key: ByteKey): void {
-    this.#deletionBytes += heapOfDeletion(key);
-    if (++this.#deletions > SMALL_DELETION_KEYS && this.#deletionBytes > this.#source.deletionBytes) {
+    this.#deleted.keyBytes += key.length;
+    if (++this.#deleted.count > SMALL_DELETION_KEYS && !this.#source.canDelete(this.#deleted)) {
       throw new KvorumError('ERR_QUOTA', DELETION_MESSAGE, { details: { maxKeys: SMALL_DELETION_KEYS } });
     }
     this.#written.add(key);

@@ -1,9 +1,8 @@
 /**
  * Heap that the index takes for a version of a key, as measured on V8 with pointers of 64 bits.
  *
- * Replicas refuse writes by these numbers, so they belong to feature level 9 and must not change.
+ * Replicas refuse writes by these numbers, so they belong to feature levels, and must not change.
  */
-import type { ByteKey } from '../types.ts';
 import type { KeyVersion } from './key-version.ts';
 
 /**
@@ -24,6 +23,10 @@ const LARGE_VALUE_BYTES = 4000;
 const POINTER_BYTES = 176;
 /** A tombstone, and its record until the whole deletion is on disk, partly outside of the heap. */
 const DELETION_BYTES = 256;
+/** The part of that which is in the heap, at most. */
+const TOMBSTONE_BYTES = 168;
+/** Memory outside of the heap that a deletion may take. A container leaves three times as much. */
+const OUTSIDE_BYTES = 128 * 1024 * 1024;
 
 export type CountedVersion = Pick<KeyVersion, 'key' | 'createRevision' | 'modRevision' | 'size' | 'lease' | 'author'>;
 
@@ -42,7 +45,19 @@ export function liveHeapOf(version: KeyVersion | null | undefined): number {
   return version === null || version === undefined || version.version === 0 ? 0 : heapOf(version);
 }
 
-/** Returns the memory that the deletion of a key takes before it frees any. */
-export function heapOfDeletion(key: ByteKey): number {
-  return DELETION_BYTES + key.length;
+/** Size of a deletion. */
+export interface DeletedKeys {
+  readonly count: number;
+  /** Sum of the lengths of the keys. */
+  readonly keyBytes: number;
+}
+
+/** Returns the memory that a deletion takes before it frees any, inside and outside of the heap. */
+export function memoryOfDeletion({ count, keyBytes }: DeletedKeys): number {
+  return count * DELETION_BYTES + keyBytes;
+}
+
+/** Returns the free heap that a deletion needs. Only very large ones leave a part of it unused. */
+export function heapOfDeletion(keys: DeletedKeys): number {
+  return Math.max(keys.count * TOMBSTONE_BYTES, memoryOfDeletion(keys) - OUTSIDE_BYTES);
 }

@@ -1,5 +1,6 @@
 /**
- * Compacts the store while this node leads, so that at most `keepVersions` old versions remain.
+ * Compacts the store while this node leads, so that at most `keepVersions` old versions remain,
+ * and none beyond the quota or the heap. Writes drop such versions too, but a store may get none.
  *
  * The replicated state has no such limit: every member applies the `compact` commands of its
  * leader. So members of older versions understand them.
@@ -62,9 +63,11 @@ export class HistoryCompactor {
       this.#markedAt = now;
     }
     if (leaderTerm === null || this.#proposing) return;
-    const excess = kv.supersededVersions - this.#keepVersions;
+    const isOverLimit = kv.exceedsQuota || kv.heap.isExceeded;
+    const forLimit = isOverLimit ? Math.min(kv.supersededVersions, MAX_DROPS) : 0;
+    const excess = Math.max(kv.supersededVersions - this.#keepVersions, forLimit);
     if (excess <= 0) return;
-    const drops = Math.min(excess + Math.floor(this.#keepVersions * SLACK), MAX_DROPS);
+    const drops = Math.min(excess + Math.floor(this.#keepVersions * SLACK), MAX_DROPS, kv.supersededVersions);
     let revision = Math.min(kv.supersededAt(drops), this.#marks[1] ?? 0);
     // A revision that needs more time has more than MAX_DROPS changes, so it is the last one.
     const age = Math.min(MAX_MARKS, Math.ceil((AGE_MS_OF_CHANGE * kv.changeCount(revision)) / MIN_AGE_MS));
@@ -88,7 +91,10 @@ export class HistoryCompactor {
   /** Returns whether a due revision stays for an undo. `excess`: versions beyond the limit. */
   #spares(revision: number, excess: number, now: number): boolean {
     const { machine, budget } = this.#calls;
+    const { exceedsQuota, heap } = machine.kv;
     if (machine.kv.changeCount(revision) <= MAX_DROPS) return false;
+    // Below feature level 10, history beyond the quota makes puts fail.
+    if (heap.isExceeded || (exceedsQuota && !heap.hasShares())) return false;
     if (this.#spared.revision !== revision) this.#spared = { revision, untilMs: now + UNDO_MS };
     return now < this.#spared.untilMs && machine.kv.supersededAt(excess) <= revision && !budget.isOutgrown;
   }

@@ -4,7 +4,7 @@
  * replicated.
  */
 import { KvorumError } from '../../errors.ts';
-import { PEAK_PART } from '../../kv/heap-room.ts';
+import { MAX_PART } from '../../kv/heap-room.ts';
 import { CACHE_BYTES } from '../../kv/versions/value-cache.ts';
 
 const MIB = 1024 * 1024;
@@ -28,7 +28,7 @@ export function limitFor(heapBytes: number): number {
  * Returns the largest state that a member with this heap loads. Never below the peak of its limit.
  */
 export function capacityOf(heapBytes: number): number {
-  return Math.max(PEAK_PART * limitFor(heapBytes), LOADED_PART * heapBytes - BASE_BYTES);
+  return Math.max(MAX_PART * limitFor(heapBytes), LOADED_PART * heapBytes - BASE_BYTES);
 }
 
 /**

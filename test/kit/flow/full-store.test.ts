@@ -100,7 +100,8 @@ test('a result that is larger than the reserve replaces the oldest results', asy
     for (let i = 0; i < 10; i++) flows.declare(`old-${i}`, () => 'x'.repeat(5000));
     flows.declare('large', async (run) => {
       await run.step('step', () => released.promise);
-      return 'x'.repeat(80_000);
+      // The reserve of the service has 64 KiB, and that of the cluster 19,000 bytes.
+      return 'x'.repeat(99_000);
     });
   };
   const first = await ownerOf(declare);
@@ -114,7 +115,7 @@ test('a result that is larger than the reserve replaces the oldest results', asy
   released.resolve();
   await cluster.advance(60_000);
   expect(await cluster.run(client.count({ prefix: 'kit/s/orders/f/' }))).toBe(0);
-  expect(await cluster.run(result)).toHaveLength(80_000);
+  expect(await cluster.run(result)).toHaveLength(99_000);
   const kept = await cluster.run(client.keys({ prefix: `kit/s/orders/d/${SHARD}/old-` }));
   expect(kept.entries.map(({ key }) => key)).toEqual(
     [5, 6, 7, 8, 9].map((i) => `kit/s/orders/d/${SHARD}/old-${i}/${id}`),

@@ -13,8 +13,8 @@ const inState = inArea('machine', [
     name: 'full-store-refuses-overwrites',
     file: 'src/kv/heap-room.ts',
     about: 'A write that does not add to the present keys always fits.',
-    find: 'if (growth <= 0) return true;',
-    replace: '',
+    find: 'this.limitBytes === 0 || growthBytes <= 0',
+    replace: 'this.limitBytes === 0',
   },
   {
     name: 'exchange-gets-no-reserve',
@@ -55,8 +55,8 @@ const inState = inArea('machine', [
     name: 'large-deletion-always-taken',
     file: 'src/kv/heap-room.ts',
     about: 'A large deletion must fit.',
-    find: 'deletionBytes - leftBytes : null;',
-    replace: 'deletionBytes - leftBytes : 0;',
+    find: 'this.bytesToDelete(deleted) : null;',
+    replace: 'this.bytesToDelete(deleted) : 0;',
   },
   {
     name: 'history-blocks-a-deletion',
@@ -76,15 +76,15 @@ const inState = inArea('machine', [
     name: 'end-of-a-lease-has-no-room',
     file: 'src/kv/lease-keys.ts',
     about: 'The memory for the end of the largest lease stays free.',
-    find: 'endBytes - SMALL_END_BYTES);',
-    replace: '0 * endBytes);',
+    find: 'bytesOf(attached) - SMALL_END_BYTES);',
+    replace: '0 * bytesOf(attached));',
   },
   {
     name: 'etcd-writes-pass-the-limit',
     file: 'src/kv/store.ts',
     about: 'Each kind of command is checked.',
-    find: 'this.#refusalByHeap({ puts, deletions })',
-    replace: 'this.#refusalByHeap({ puts: [], deletions })',
+    find: 'this.#admit({ puts, deletions })',
+    replace: 'this.#admit({ puts: [], deletions })',
   },
   {
     name: 'history-makes-no-room',
@@ -116,7 +116,122 @@ const inState = inArea('machine', [
   },
 ]);
 
+const ofReserve = inArea('machine', [
+  {
+    name: 'quota-refuses-overwrites',
+    file: 'src/kv/store.ts',
+    about: 'The quota charges the net growth of a write.',
+    find: 'quotaBytes === 0 || growthBytes <= 0',
+    replace: 'quotaBytes === 0',
+  },
+  {
+    name: 'overwrites-pile-up-history',
+    file: 'src/machine/machine.ts',
+    about: 'A put beyond the quota drops as much history as it adds.',
+    find: 'if (this.kv.hasExcessPuts) yield*',
+    replace: 'if (heapBytes < 0) yield*',
+  },
+  {
+    name: 'full-store-keeps-no-history',
+    file: 'src/kv/store.ts',
+    about: 'History keeps a part of the quota.',
+    find: 'const MIN_HISTORY_PART = 0.02;',
+    replace: 'const MIN_HISTORY_PART = 0;',
+  },
+  {
+    name: 'all-runs-have-one-share',
+    file: 'src/kv/reserve.ts',
+    about: 'The share of a run grows with its size.',
+    find: '((last - first) * bytes) / (bytes + HALFWAY_BYTES)',
+    replace: '(last - first) * Math.sign(bytes + HALFWAY_BYTES)',
+  },
+  {
+    name: 'backlog-takes-the-share-of-its-loop',
+    file: 'src/kv/reserve.ts',
+    about: 'A long queue stops before its loop does.',
+    find: 'exceeds(messages, mostMessages) || ',
+    replace: '',
+  },
+  {
+    name: 'shared-commit-gets-the-best-share',
+    file: 'src/kv/reserve.ts',
+    about: 'A commit of several runs leaves each of them room.',
+    find: 'runs.length === 1 ? Math.max',
+    replace: 'runs.length > 0 ? Math.max',
+  },
+  {
+    name: 'child-gets-no-share',
+    file: 'src/kv/reserve.ts',
+    about: 'An open run can start its children.',
+    find: 'return SHARES.family;',
+    replace: 'return SHARES.none;',
+  },
+  {
+    name: 'timer-belongs-to-no-run',
+    file: 'src/kv/reserve.ts',
+    about: 'A timer has the share of its run.',
+    find: 'shard ?? shardOfTimer',
+    replace: 'shard',
+  },
+  {
+    name: 'outcome-waits-for-its-parent',
+    file: 'src/kv/reserve.ts',
+    about: 'The outcome of a child has the share of an end.',
+    find: ' || guarded.some((key) => key.startsWith(run + OF_CHILDREN))',
+    replace: '',
+  },
+  {
+    name: 'end-has-the-share-of-a-step',
+    file: 'src/kv/reserve.ts',
+    about: 'The end of a run has a larger share than its steps.',
+    find: 'deleted.has(run) || ',
+    replace: '',
+  },
+  {
+    name: 'rewritten-key-counts-as-deleted',
+    file: 'src/kv/growth.ts',
+    about: 'A key that is deleted and put frees nothing.',
+    find: 'puts.has(version.key) || ',
+    replace: '',
+  },
+  {
+    name: 'allowances-take-the-reserve',
+    file: 'src/kv/heap-room.ts',
+    about: 'The allowances lie above the limit.',
+    find: 'rest - Math.min(bytes, allowance)',
+    replace: 'rest - 0 * Math.min(bytes, allowance)',
+  },
+  {
+    name: 'processes-have-no-room',
+    file: 'src/kv/heap-room.ts',
+    about: 'Sessions and locks have room of their own.',
+    find: 'return this.hasShares() && ownBytes <',
+    replace: 'return this.hasShares() && 0 > ownBytes *',
+  },
+  {
+    name: 'ended-session-keeps-its-room',
+    file: 'src/kv/leases.ts',
+    about: 'The end of a session frees its room.',
+    find: 'this.#addToProcesses(record, -1);',
+    replace: '',
+  },
+  {
+    name: 'shares-below-their-feature-level',
+    file: 'src/machine/machine.ts',
+    about: 'Below level 10, results are those of 0.9.0.',
+    find: '>= RESERVE_FEATURE_LEVEL',
+    replace: '>= RESERVE_FEATURE_LEVEL - 1',
+  },
+]);
+
 const inNode = inArea('replica', [
+  {
+    name: 'idle-store-stays-above-its-quota',
+    file: 'src/node/api/history-compactor.ts',
+    about: 'The leader compacts a store that exceeds its quota.',
+    find: 'kv.exceedsQuota || kv.heap.isExceeded',
+    replace: 'kv.heap.isExceeded',
+  },
   {
     name: 'absent-member-raises-the-limit',
     file: 'src/node/replica/heap-plan.ts',
@@ -175,4 +290,4 @@ const inNode = inArea('replica', [
   },
 ]);
 
-export const heap = [...inState, ...inNode];
+export const heap = [...inState, ...ofReserve, ...inNode];
