@@ -154,7 +154,7 @@ Cases:
   failover   SIGKILL to the leader: time until a survivor acknowledges a write
   restart    SIGKILL to all three at once: time until they answer again
   rest       CPU and memory of members that no client uses
-  scale      memory and restart with a million keys; CPU and memory with 5,000 clients that renew leases
+  scale      memory, restart and a new member with a million keys; CPU and memory with 5,000 clients that renew leases
   agents     agents in ten processes: cost of an agent, time until all know all, detection of a crash
   shards     shards of instances in ten processes: time without an owner after a crash and a stop
   console    CPU of the nodes with and without an open tab of the web console

@@ -1,4 +1,5 @@
 /** Cluster of servers under test. Kvorum and etcd are measured by the same methods. */
+import { join } from 'node:path';
 import type { ProcessCluster } from '../src/lab/processes/process-cluster.ts';
 import { diskMiB, residentMiB, totalCpuSeconds, writesOf, type Writes } from './machine.ts';
 import { loopback, membersAt, type Member } from './members.ts';
@@ -61,6 +62,17 @@ export abstract class Cluster {
     }
   }
 
+  /** Starts one more server, as a learner. Returns its HOST:PORT for clients. */
+  async startLearner(): Promise<string> {
+    const [member] = await Cluster.membersFor(this.processes, 1);
+    const learner = { ...member!, name: 'learner', dataDir: join(this.processes.directory, 'learner') };
+    const program = { command: await this.admit(learner), isReady: () => Promise.resolve(true), hasOwnGroup: true };
+    this.processes.add({ ...learner, args: [], program }).start();
+    return learner.http;
+  }
+
+  /** Prepares the cluster for a learner, and returns its whole command line. */
+  protected abstract admit(learner: Member): Promise<readonly string[]>;
   /**
    * Sends a linearizable read to a node. True if it answers, and returns the value of a given key.
    */

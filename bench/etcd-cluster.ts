@@ -15,6 +15,7 @@ const base64 = (text: string): string => Buffer.from(text).toString('base64');
 export class EtcdCluster extends Cluster {
   readonly kind = 'etcd';
   readonly #load: EtcdLoad;
+  readonly #server: string;
   readonly #clientAddresses: readonly string[];
 
   private constructor(
@@ -26,6 +27,7 @@ export class EtcdCluster extends Cluster {
   ) {
     super(processes, members);
     this.#clientAddresses = members.map(({ http }) => http);
+    this.#server = tools.server;
     this.#load = new EtcdLoad(sandbox, tools.programs, this.#clientAddresses);
     this.addMembers((member) => [tools.server, ...etcdArguments(member, members), ...args]);
   }
@@ -44,6 +46,13 @@ export class EtcdCluster extends Cluster {
   ): Promise<EtcdCluster> {
     const processes = sandbox.cluster(name);
     return new EtcdCluster(sandbox, processes, await Cluster.membersFor(processes, 1), tools, args);
+  }
+
+  protected async admit(learner: Member): Promise<readonly string[]> {
+    const request = { peerURLs: [`http://${learner.peerAddress}`], isLearner: true };
+    if ((await askJson(`http://${this.#clientAddresses[0]}/v3/cluster/member/add`, request)) === null)
+      throw new Error('etcd refused a learner');
+    return [this.#server, ...etcdArguments(learner, [...this.members, learner]), '--initial-cluster-state', 'existing'];
   }
 
   async read(node: number, key: string | null): Promise<boolean> {

@@ -16,6 +16,8 @@ export class EtcdConnection {
   /** `address`: HOST:PORT. */
   constructor(address: string) {
     this.#session = connect(`http://${address}`);
+    // The calls of a failed session fail too, and report the error.
+    this.#session.on('error', () => undefined);
   }
 
   async call<M extends MethodName>(method: M, request: Request<M>): Promise<Response<M>> {

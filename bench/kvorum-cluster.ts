@@ -176,6 +176,12 @@ export class KvorumCluster extends Cluster {
     return this.#httpAddresses.map((address) => `http://${address}`);
   }
 
+  protected admit({ name, dataDir, http, peerAddress }: Member): Promise<readonly string[]> {
+    const own = ['--name', name, '--data-dir', dataDir, '--listen', peerAddress, '--http', http];
+    const joining = ['--join', this.#peerAddresses[0]!, '--role', 'learner', '--secret-file', this.processes.secretFile];
+    return Promise.resolve([process.execPath, commandOf(CHECKOUT), 'start', ...own, ...joining]);
+  }
+
   async read(node: number, key: string | null): Promise<boolean> {
     const value = await askBytes(`http://${this.#httpAddresses[node]}/v1/kv/${key ?? 'health'}`);
     return value !== null && (key === null || value.length === VALUE_BYTES);

@@ -3,6 +3,7 @@ import { randomBytes, randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NODES, type Cluster } from './cluster.ts';
 import { EtcdConnection } from './etcd-connection.ts';
+import { until } from './process-sandbox.ts';
 import { highest, median, type Figures } from './result.ts';
 
 export const SCALE_VALUE_BYTES = 300;
@@ -15,6 +16,8 @@ const WRITERS = 8;
 export const ETCD_SHORT_LOG = ['--snapshot-count', '500'];
 /** Time between a load or a restart and the measurement of memory. */
 const REST_MS = 5000;
+const CATCH_UP_TIMEOUT_MS = 600_000;
+const CATCH_UP_LOOK_MS = 250;
 const TTL_SECONDS = 15;
 const RENEWAL_INTERVAL_MS = 5000;
 /** Number of clients that connect at the same time. */
@@ -29,7 +32,10 @@ export interface RenewalOptions {
   readonly seconds: number;
 }
 
-/** Writes `keys` keys to a cluster of one, kills the member with SIGKILL, and starts it again. */
+/**
+ * Writes `keys` keys to a cluster of one, kills the member with SIGKILL, and starts it again. Then
+ * adds a second member.
+ */
 export async function measureKeys(cluster: Cluster, keys: number): Promise<Figures> {
   const address = cluster.clientAddresses()[0]!;
   const writer = new EtcdConnection(address);
@@ -60,7 +66,30 @@ export async function measureKeys(cluster: Cluster, keys: number): Promise<Figur
   });
   reader.close();
   if (count !== keys) throw new Error(`${cluster.kind} has ${count} of ${keys} keys after the restart`);
-  return { loadedRssMiB, restartSeconds, restartedRssMiB, restartedPrivateMiB };
+  return { loadedRssMiB, restartSeconds, restartedRssMiB, restartedPrivateMiB, ...(await measureNewMember(cluster)) };
+}
+
+/** Adds a learner. The CPU time is that of both members, and includes their work at rest afterwards. */
+async function measureNewMember(cluster: Cluster): Promise<Figures> {
+  const key = Buffer.from('last');
+  const writer = new EtcdConnection(cluster.clientAddresses()[0]!);
+  await writer.call('Txn', { success: [{ requestPut: { key, value: key } }] });
+  writer.close();
+  const [cpuBefore, began] = [cluster.cpuSeconds(), performance.now()];
+  const address = await cluster.startLearner();
+  const hasKey = async (): Promise<true | null> => {
+    const reader = new EtcdConnection(address);
+    // A member refuses calls while it starts.
+    const response = await reader.call('Range', { key, serializable: true }).catch(() => null);
+    reader.close();
+    return response?.count === 1 ? true : null;
+  };
+  await until(`the new member of ${cluster.kind}`, CATCH_UP_TIMEOUT_MS, hasKey, CATCH_UP_LOOK_MS);
+  const joinSeconds = (performance.now() - began) / 1000;
+  await sleep(REST_MS);
+  const cpuAfter = cluster.cpuSeconds();
+  const joinCpuSeconds = cpuBefore === null || cpuAfter === null ? null : cpuAfter - cpuBefore;
+  return { joinSeconds, joinCpuSeconds, joinPeakMiB: cluster.residentMiB('VmHWM').at(-1) ?? null };
 }
 
 /** Runs clients that renew their leases, and then one client alone. Throws if a lease expires. */

@@ -4,7 +4,8 @@
  *
  * A batch lost between two others is found by reading them in order, as the scanner of the
  * write-ahead files does before LevelDB opens them. Batches lost at the end are found by comparing
- * the scanner's last batch with the chain record that LevelDB has after opening.
+ * the scanner's last batch with the chain record that LevelDB has after opening. Only a spare
+ * database has no chain: see `makeSparePart`.
  */
 import { crc32 } from 'node:zlib';
 import { decodeNumbers, encodeNumbers } from './record.ts';

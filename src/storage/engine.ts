@@ -25,6 +25,8 @@ export interface EngineRange extends KeyBounds {
   readonly reverse?: boolean;
   /** Returns empty values. */
   readonly keysOnly?: boolean;
+  /** The caller reads all of a range that may be large, so a slower beginning pays. */
+  readonly isLong?: boolean;
 }
 
 /** An iterator over the data as of its creation, however long it is kept. */
@@ -49,10 +51,16 @@ export interface Engine extends EngineReader {
   /** Runs `read` on a snapshot: all its reads and iterators show the data of one moment. */
   withSnapshot<T>(read: (reader: EngineReader) => T): T;
   /**
-   * Visits the records of a range that were there when the engine was opened, in key order. Faster
-   * than an iterator. Returns false if nothing was visited: then an iterator has to be used.
+   * Visits the records of a range that were there when the engine was opened or flushed, in key
+   * order. Faster than an iterator. Returns false if nothing was visited: then an iterator has to
+   * be used.
    */
   scanOpened?(range: KeyBounds, visit: RecordVisitor): Promise<boolean>;
+  /**
+   * Moves all written batches from the write-ahead files into tables, and deletes those files.
+   * Returns false if that has failed. Absent if the engine has no such files.
+   */
+  flush?(): Promise<boolean>;
   /** The engine frees space with each batch, and has more to free. */
   readonly wantsBatch?: boolean;
   /** Runs `task` soon, after the caller has returned. */

@@ -13,6 +13,8 @@ import type { SnapshotId, SnapshotReceiver, StateRecord, StateSnapshot } from '.
 export interface ReceiverOwner {
   /** Awaited after each write. Rejects if the reception must not go on. */
   written(): Promise<void> | undefined;
+  /** The records go into a spare database. */
+  readonly isSpare: boolean;
   install(): void;
   discard(): void;
 }
@@ -26,6 +28,7 @@ export class Receiver implements SnapshotReceiver {
   readonly #owner: ReceiverOwner;
   #after: Uint8Array | null = null;
   #writing = 0;
+  #isFlushed = false;
   #retired = false;
 
   constructor(part: StorePart, group: GroupId, generation: number, id: SnapshotId, owner: ReceiverOwner) {
@@ -57,6 +60,7 @@ export class Receiver implements SnapshotReceiver {
       this.part.queue.put(stateKey(this.#group, this.generation, key), encodeState(key, value));
     }
     this.#after = last.key.slice();
+    this.#isFlushed = false;
     this.#writing++;
     await new Promise<void>((resolve, reject) => {
       this.part.queue.commit(false, (error) => {
@@ -68,6 +72,14 @@ export class Receiver implements SnapshotReceiver {
     await this.#owner.written();
   }
 
+  async finish(): Promise<void> {
+    if (!this.#owner.isSpare) return;
+    if ((await this.part.engine.flush?.()) === false)
+      throw new KvorumError('ERR_OVERLOADED', 'LevelDB could not write the last table of a snapshot; retry');
+    this.#isFlushed = true;
+    await this.#owner.written();
+  }
+
   open(): StateSnapshot {
     const { index, term, sum } = this.id;
     return openGeneration(this.part.engine, this.#group, { generation: this.generation, index, term, sum });
@@ -76,6 +88,7 @@ export class Receiver implements SnapshotReceiver {
   stageInstall(meta: SnapshotMeta): void {
     invariant(!this.#retired, 'install of a snapshot whose receiver is done');
     invariant(this.#writing === 0, 'install of a snapshot whose last records are still being written');
+    invariant(this.#isFlushed || !this.#owner.isSpare, 'install of a spare database that is not flushed');
     invariant(
       meta.index === this.id.index && meta.term === this.id.term,
       'install of another snapshot than was received',

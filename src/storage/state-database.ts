@@ -1,6 +1,7 @@
 /**
  * StateDatabase is the database of the state in a store whose log has an engine of its own. Damage
- * ends this database only: the log goes on, and a repair replaces the database by a spare one.
+ * ends this database only: the log goes on, and a repair replaces the database by a spare one. The
+ * first snapshot of a member arrives in a spare database too, because that takes less work.
  *
  * The batch of the log that names the generation of a spare database decides for it. The files are
  * exchanged after that batch, or by the next start.
@@ -10,13 +11,17 @@ import { decodeLink } from './chain.ts';
 import type { Engine } from './engine.ts';
 import { CHAIN_KEY } from './keys.ts';
 import { corrupt } from './record.ts';
-import { closePart, makePart, type StorePart } from './store-part.ts';
+import { closePart, makePart, makeSparePart, type StorePart } from './store-part.ts';
 import type { WriteQueue } from './write-queue.ts';
 
 /** The files of spare databases. There is at most one, and it is named after its generation. */
 export interface SpareFiles {
   /** Opens an empty database beside the one in use. */
   create(generation: number): Promise<Engine>;
+  /** Generation of the spare database that an earlier process has left, and the start has kept. */
+  readonly leftGeneration?: number | undefined;
+  /** Opens that database. It may have lost its last batches, but none before another. */
+  resume(generation: number): Promise<Engine>;
   /** Rejects if the next records, or a whole copy, would take the space that the log needs. */
   checkRoom?(need: 'records' | 'copy'): Promise<void>;
   /** Deletes the spare database, which is closed. */
@@ -25,11 +30,15 @@ export interface SpareFiles {
   promote(generation: number): Promise<Engine>;
 }
 
+/** `first`: the database in use is blank, so there is no second copy to make room for. */
+export type SparePurpose = 'repair' | 'first';
+
 export class StateDatabase {
   readonly #files: SpareFiles;
   readonly #logQueue: WriteQueue;
   #part: StorePart;
   #spare: StorePart | null = null;
+  #leftGeneration: number | undefined;
   #failure: KvorumError | null = null;
   #isClosed = false;
   /** The last action on the files. Actions run one after the other. */
@@ -39,6 +48,7 @@ export class StateDatabase {
     this.#part = part;
     this.#logQueue = logQueue;
     this.#files = files;
+    this.#leftGeneration = files.leftGeneration;
     this.#watch(part);
     logQueue.whenPoisoned((cause) => this.#part.queue.poison(cause));
   }
@@ -62,17 +72,40 @@ export class StateDatabase {
   }
 
   /** Opens an empty spare database. A failure of its writes concerns nothing else. */
-  openSpare(generation: number): Promise<StorePart> {
+  openSpare(generation: number, purpose: SparePurpose): Promise<StorePart> {
     return this.#inTurn(async () => {
       await this.#removeSpare();
-      await this.#files.checkRoom?.('copy');
-      return (this.#spare = makePart(await this.#files.create(generation), null, true));
+      if (purpose === 'repair') await this.#files.checkRoom?.('copy');
+      return (this.#spare = makeSparePart(await this.#files.create(generation)));
     });
   }
 
-  /** See `SpareFiles.checkRoom`. */
-  async checkRoom(): Promise<void> {
-    await this.#files.checkRoom?.('records');
+  get hasLeftSpare(): boolean {
+    return this.#leftGeneration !== undefined;
+  }
+
+  /**
+   * Opens the spare database of an earlier process, and returns what `read` finds in it. If either
+   * fails, deletes the database and returns null: its snapshot is then received from the beginning.
+   */
+  resumeSpare<T>(read: (spare: StorePart) => T | null): Promise<T | null> {
+    return this.#inTurn(async () => {
+      const found = await this.#files
+        .resume(this.#leftGeneration!)
+        .then((engine) => read((this.#spare = makeSparePart(engine))))
+        .catch(() => null);
+      if (found === null) await this.#removeSpare();
+      this.#leftGeneration = undefined;
+      return found;
+    });
+  }
+
+  /** Rejects if the spare database must take no more records, and must not be installed. */
+  async checkSpare(purpose: SparePurpose): Promise<void> {
+    if (purpose === 'repair') return await this.#files.checkRoom?.('records');
+    // The installation would delete these writes, and close the database under their readers.
+    if (!this.#part.queue.isBlank)
+      throw new KvorumError('ERR_OVERLOADED', 'the state was written while its first snapshot arrived; retry');
   }
 
   dropSpare(spare: StorePart): void {
@@ -123,6 +156,19 @@ export class StateDatabase {
     // The caller gets the error.
     this.#work = result.catch(() => undefined);
     return result;
+  }
+}
+
+/**
+ * True if no batch was ever written to the database in use. Only then does a start keep a spare
+ * database, so that a new member resumes its first snapshot.
+ */
+export function isBlank(state: Engine | KvorumError): boolean {
+  try {
+    return !KvorumError.is(state) && state.get(CHAIN_KEY) === undefined;
+  } catch {
+    // The start reads the record again, and reports the damage.
+    return false;
   }
 }
 

@@ -37,16 +37,15 @@ export function openStateSnapshot(engine: Engine, group: GroupId, current: Gener
         ? { generation: 1, index: 0, term: 0 }
         : decodePosition(record, reader.get(groupKey(KIND.sum, group)), group);
     const { generation, ...position } = current === null || current.generation === stored.generation ? stored : current;
-    const iterator = reader.iterate(stateRange(group, generation));
+    const iterator = reader.iterate({ ...stateRange(group, generation), isLong: true });
     return new Snapshot(position, iterator, (key) => stateKey(group, generation, key));
   });
 }
 
 /** Opens a generation that is not in use yet. */
 export function openGeneration(engine: Engine, group: GroupId, { generation, ...position }: Generation): StateSnapshot {
-  return new Snapshot(position, engine.iterate(stateRange(group, generation)), (key) =>
-    stateKey(group, generation, key),
-  );
+  const iterator = engine.iterate({ ...stateRange(group, generation), isLong: true });
+  return new Snapshot(position, iterator, (key) => stateKey(group, generation, key));
 }
 
 class Snapshot implements StateSnapshot {

@@ -30,7 +30,7 @@ import {
   stateBody,
 } from './record.ts';
 import { Receiver } from './snapshot-receiver.ts';
-import type { StateDatabase } from './state-database.ts';
+import type { SparePurpose, StateDatabase } from './state-database.ts';
 import { decodePosition, openStateSnapshot } from './state-snapshot.ts';
 import type { StorePart } from './store-part.ts';
 import type {
@@ -84,6 +84,8 @@ interface Unit {
   batch: number;
 }
 
+type Reception = Pick<Receiver, 'id' | 'generation' | 'part'>;
+
 export class GroupState implements StateStore, BatchWriter {
   readonly #logPart: StorePart;
   /** Null if the engine of the log holds the state too. */
@@ -115,7 +117,7 @@ export class GroupState implements StateStore, BatchWriter {
   #joined = false;
   #receiver: Receiver | null = null;
   /** A snapshot whose reception was interrupted by a restart. */
-  #interrupted: { readonly id: SnapshotId; readonly generation: number } | null = null;
+  #interrupted: Reception | null = null;
   /** Number of installed snapshots whose switch is not staged yet. */
   #switches = 0;
   /** Resolves when an installed spare database is in use; null unless one waits for that. */
@@ -291,7 +293,7 @@ export class GroupState implements StateStore, BatchWriter {
     );
     const range = stateRange(this.#group, this.#generation, from, to);
     // Only this scan verifies the checksums of LevelDB's blocks.
-    const isFast = this.#isAsOpened && !isLenient;
+    const isFast = !isLenient && (this.#isAsOpened || (await this.#engine.flush?.()) === true);
     if (isFast && (await this.#engine.scanOpened?.(range, decoding(visit, hasOwnChecksum))) === true) return;
     const take = isLenient
       ? decoding(visit, hasOwnChecksum, (_key, stored) => stored.subarray(RECORD_HEADER_BYTES))
@@ -334,15 +336,21 @@ export class GroupState implements StateStore, BatchWriter {
     return this.#receive(id, null);
   }
 
-  receiveRepair(id: SnapshotId): Promise<SnapshotReceiver> {
-    return this.#receive(id, this.#database);
+  receiveFirst(id: SnapshotId): Promise<SnapshotReceiver> {
+    return this.#receive(id, this.#queue.isBlank && this.#sealed.index === 0 ? 'first' : null);
   }
 
-  /** `spares`: the database whose spare one takes the snapshot; null for the database in use. */
-  async #receive(id: SnapshotId, spares: StateDatabase | null): Promise<SnapshotReceiver> {
+  receiveRepair(id: SnapshotId): Promise<SnapshotReceiver> {
+    return this.#receive(id, 'repair');
+  }
+
+  /** `purpose`: why a spare database takes the snapshot; null for the database in use. */
+  async #receive(id: SnapshotId, purpose: SparePurpose | null): Promise<SnapshotReceiver> {
     // The files of an installed spare database must be in their place first.
     if (this.#promoted !== null) await this.#promoted;
-    const earlier = this.#receiver ?? (this.#interrupted && { ...this.#interrupted, part: this.#part });
+    if (this.#database?.hasLeftSpare === true) await this.#resumeSpare(this.#database);
+    const spares = purpose === null ? null : this.#database;
+    const earlier = this.#receiver ?? this.#interrupted;
     this.#interrupted = null;
     // Stops the earlier receiver. Its writes in progress must land before the last key is looked
     // up.
@@ -354,13 +362,14 @@ export class GroupState implements StateStore, BatchWriter {
       earlier.part.queue.poisoned === null;
     if (earlier !== null && !isResumed) this.#discard(earlier);
     const generation = isResumed ? earlier.generation : this.#nextGeneration++;
-    const part = isResumed ? earlier.part : spares === null ? this.#part : await spares.openSpare(generation);
+    const part = isResumed ? earlier.part : spares === null ? this.#part : await spares.openSpare(generation, purpose!);
     if (!isResumed) {
       const fields = [generation, id.source, id.index, id.term, id.sum ?? null];
       part.queue.put(groupKey(KIND.receiving, this.#group), encodeValue(fields));
     }
     const receiver: Receiver = new Receiver(part, this.#group, generation, id, {
-      written: () => spares?.checkRoom(),
+      written: () => spares?.checkSpare(purpose!),
+      isSpare: spares !== null,
       install: () => this.#install(receiver),
       discard: () => {
         this.#discard(receiver);
@@ -384,6 +393,15 @@ export class GroupState implements StateStore, BatchWriter {
       throw error;
     }
     return receiver;
+  }
+
+  /** Takes over the reception whose spare database an earlier process has left. */
+  async #resumeSpare(database: StateDatabase): Promise<void> {
+    this.#interrupted = await database.resumeSpare((spare) =>
+      decodeReception(spare.engine.get(groupKey(KIND.receiving, this.#group)), this.#group, spare),
+    );
+    // A start installs a spare database if the log has decided for its number.
+    this.#nextGeneration = Math.max(this.#nextGeneration, (this.#interrupted?.generation ?? 0) + 1);
   }
 
   beforeWrite(): void {
@@ -431,13 +449,7 @@ export class GroupState implements StateStore, BatchWriter {
       this.#flushed = position;
       this.#sealed = this.#flushed;
     }
-    const receiving = records.get(KIND.receiving);
-    if (receiving !== undefined) {
-      const what = `the record of the snapshot that group ${group} receives`;
-      type Fields = [generation: number, source: string, index: number, term: number, sum?: number | null];
-      const [generation, source, index, term, sum] = decodeValue(receiving, what) as Fields;
-      this.#interrupted = { id: { source, index, term, sum: sum ?? undefined }, generation };
-    }
+    this.#interrupted = decodeReception(records.get(KIND.receiving), group, this.#part);
     const isSwitched = snapshot !== null && this.#finishInstall(snapshot);
     let newest = Math.max(this.#generation, this.#interrupted?.generation ?? 0, snapshot?.generation ?? 0);
     const to = groupEnd(KIND.state, group);
@@ -623,6 +635,15 @@ function decoding(
     last = full;
     visit({ key, value: hasOwnChecksum(key) ? bodyOf(key, stored) : decodeState(key, stored) });
   };
+}
+
+/** Decodes the record of the snapshot that `part` was receiving, if it has one. */
+function decodeReception(record: Uint8Array | undefined, group: GroupId, part: StorePart): Reception | null {
+  if (record === undefined) return null;
+  const what = `the record of the snapshot that group ${group} receives`;
+  type Fields = [generation: number, source: string, index: number, term: number, sum?: number | null];
+  const [generation, source, index, term, sum] = decodeValue(record, what) as Fields;
+  return { id: { source, index, term, sum: sum ?? undefined }, generation, part };
 }
 
 interface InstalledSnapshot extends AppliedPosition {

@@ -18,6 +18,20 @@ export function makePart(engine: Engine, link: ChainLink | null, syncsAll = fals
   return { engine, queue, reclaimer };
 }
 
+/**
+ * Returns the part of a spare database, which takes only the records of one snapshot, in key order.
+ * Its batches have no chain record. With that first of all keys, each table of LevelDB would
+ * overlap all earlier ones, and be compacted with them (ADR 0094).
+ *
+ * Invariant: no start reads a write-ahead file with such a batch. A spare database is flushed
+ * before it is installed, and loses its write-ahead files before it is resumed. It has no
+ * background work, which would write after the flush.
+ */
+export function makeSparePart(engine: Engine): StorePart {
+  const queue = new WriteQueue(engine, null, { syncsAll: true, writesChain: false });
+  return { engine, queue, reclaimer: new Reclaimer(engine, queue) };
+}
+
 /** Waits for the committed batches, and closes the engine. */
 export async function closePart({ queue, reclaimer, engine }: StorePart): Promise<void> {
   await queue.close();

@@ -237,6 +237,12 @@ export interface StateStore extends StateView {
    */
   receiveSnapshot(id: SnapshotId): Promise<SnapshotReceiver>;
   /**
+   * As `receiveSnapshot`, but with less work if no state was ever written and `isApart`: then the
+   * snapshot goes into a spare database, whose installation replaces all files of the state. If
+   * the state is written meanwhile, the receiver rejects with ERR_OVERLOADED.
+   */
+  receiveFirst(id: SnapshotId): Promise<SnapshotReceiver>;
+  /**
    * As `receiveSnapshot`, but into a spare database, since LevelDB can neither compact nor delete
    * the records of a damaged table. Its installation replaces all files of the state. Without
    * `isApart` the log is in those files, so this is the same as `receiveSnapshot`.
@@ -266,6 +272,11 @@ export interface SnapshotReceiver {
   readonly after: Uint8Array | null;
   /** Stores records in key order. Resolves when they are written (not synced). */
   write(records: readonly StateRecord[]): Promise<void>;
+  /**
+   * Prepares the installation, after the last write. A spare database needs this. Rejects with
+   * ERR_OVERLOADED if the snapshot has to be received again.
+   */
+  finish(): Promise<void>;
   /** Opens the stored records, to verify them before the installation. Must be closed. */
   open(): StateSnapshot;
   /**

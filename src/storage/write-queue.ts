@@ -38,9 +38,17 @@ export interface BackgroundWork {
   stageSome(operations: number): boolean;
 }
 
+export interface WriteQueueOptions {
+  /** Every batch is synced, whatever its commits ask for. Default: false. */
+  readonly syncsAll?: boolean;
+  /** Every batch begins with the chain record. Default: true. See `makeSparePart`. */
+  readonly writesChain?: boolean;
+}
+
 export class WriteQueue {
   readonly #engine: Engine;
   readonly #syncsAll: boolean;
+  readonly #writesChain: boolean;
   #link: ChainLink | null;
   #batch: EngineBatch | null = null;
   /** Batch from `prepare`, with its link and the link that must precede it. */
@@ -66,11 +74,16 @@ export class WriteQueue {
   #maxSyncMs = 0;
   #writingSinceMs: number | null = null;
 
-  /** `syncsAll`: every batch is synced, whatever its commits ask for. */
-  constructor(engine: Engine, link: ChainLink | null, { syncsAll = false }: { syncsAll?: boolean } = {}) {
+  constructor(engine: Engine, link: ChainLink | null, { syncsAll = false, writesChain = true }: WriteQueueOptions = {}) {
     this.#engine = engine;
     this.#link = link;
     this.#syncsAll = syncsAll;
+    this.#writesChain = writesChain;
+  }
+
+  /** No batch was ever staged for the engine, by this process or an earlier one. */
+  get isBlank(): boolean {
+    return this.#link === null;
   }
 
   get poisoned(): Error | null {
@@ -214,7 +227,7 @@ export class WriteQueue {
     if (this.#batch !== null) return this.#batch;
     const batch = this.#engine.batch();
     const link = nextLink(this.#link, this.#engine.nonce);
-    batch.put(CHAIN_KEY, link.bytes);
+    if (this.#writesChain) batch.put(CHAIN_KEY, link.bytes);
     this.#begin(batch, link, 0);
     return batch;
   }

@@ -8,6 +8,7 @@ import type { Node } from '../../src/node/node.ts';
 import type { Replica } from '../../src/node/replica/replica.ts';
 import { groupKey, KIND, STATE_PREFIX_BYTES } from '../../src/storage/keys.ts';
 import { MemoryDisk } from '../../src/storage/memory/memory-disk.ts';
+import { GroupState } from '../../src/storage/state-store.ts';
 import { simCluster, type SimCluster, type SimClusterOptions, type SimNode } from '../../src/testing/index.ts';
 import * as steps from '../kv/nested/steps.ts';
 import { addCounter, dropSum, dropValueFile, stateKeys } from '../sim/state-damage.ts';
@@ -87,6 +88,10 @@ describe('a member with a healthy donor', () => {
   test('heals if its first snapshot was damaged, although it knows no configuration yet', async () => {
     const [n1] = await begin({ limits: { logKeepBytes: 8192 } });
     for (let i = 0; i < 12; i++) await store(n1, `key${i}`, 'x'.repeat(200_000));
+    // Earlier releases receive it in the database in use.
+    vi.spyOn(GroupState.prototype, 'receiveFirst').mockImplementationOnce(function (this: GroupState, id) {
+      return this.receiveSnapshot(id);
+    });
     const n4 = cluster.add('n4');
     void n4.start();
     await cluster.until(() => stateKeys(n4.disk).length > 0, 'a part of the snapshot');
@@ -96,6 +101,23 @@ describe('a member with a healthy donor', () => {
     await cluster.run(n4.start());
     await healed(n4);
     expect([(await get(n4, 'key0'))?.length, trustOf(n4).repairs]).toEqual([200_000, 1]);
+  });
+
+  test.each([
+    ['intact, and needs no repair', () => undefined, 0],
+    ['without a value file, and receives it again', (spare: MemoryDisk) => dropValueFile(spare, cluster.random), 0],
+    ['without a record, and heals', (spare: MemoryDisk) => spare.remove(stateKeys(spare)[0]!), 1],
+  ])('finds the spare database of its first snapshot %s', async (_how, damage, repairs) => {
+    const [n1] = await begin({ limits: { logKeepBytes: 8192 } });
+    for (let i = 0; i < 12; i++) await store(n1, `key${i}`, 'x'.repeat(200_000));
+    const n4 = cluster.add('n4');
+    void n4.start();
+    await cluster.until(() => n4.disk.spare !== null && stateKeys(n4.disk.spare).length > 2, 'a part of the snapshot');
+    n4.crash();
+    damage(n4.disk.spare!);
+    await cluster.run(n4.start());
+    await cluster.until(() => n4.node.readiness().ready, 'the catch-up');
+    expect([(await get(n4, 'key0'))?.length, trustOf(n4).repairs]).toEqual([200_000, repairs]);
   });
 
   test('does not grant a held lock whose record it has lost, and heals at its start', async () => {

@@ -169,6 +169,13 @@ export function observeStore(store: Store, shadow: LogShadow, marks: CoverageMar
 
 function observeState(state: StateStore, marks: CoverageMarks, simNode: SimNode): StateStore {
   const { maxOverlayBytes } = marks;
+  const receive = async (open: () => Promise<SnapshotReceiver>): Promise<SnapshotReceiver> => {
+    marks.receiving(simNode, 'begun');
+    marks.moment('snapshot-begun', simNode);
+    const receiver = await open();
+    if (receiver.after !== null) marks.hit('a snapshot is resumed');
+    return observeReceiver(receiver, marks, simNode);
+  };
   return {
     get: (key) => state.get(key),
     put: (key, value) => state.put(key, value),
@@ -207,13 +214,8 @@ function observeState(state: StateStore, marks: CoverageMarks, simNode: SimNode)
       marks.moment('snapshot-opened', simNode);
       return state.openSnapshot();
     },
-    async receiveSnapshot(id) {
-      marks.receiving(simNode, 'begun');
-      marks.moment('snapshot-begun', simNode);
-      const receiver = await state.receiveSnapshot(id);
-      if (receiver.after !== null) marks.hit('a snapshot is resumed');
-      return observeReceiver(receiver, marks, simNode);
-    },
+    receiveSnapshot: (id) => receive(() => state.receiveSnapshot(id)),
+    receiveFirst: (id) => receive(() => state.receiveFirst(id)),
     async receiveRepair(id) {
       marks.receiving(simNode, 'begun');
       marks.moment('snapshot-begun', simNode);
@@ -234,6 +236,7 @@ function observeReceiver(receiver: SnapshotReceiver, marks: CoverageMarks, simNo
       marks.receiving(simNode, 'between chunks');
       marks.moment('snapshot-chunk', simNode);
     },
+    finish: () => receiver.finish(),
     open: () => receiver.open(),
     stageInstall(meta) {
       receiver.stageInstall(meta);

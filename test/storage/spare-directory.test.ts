@@ -42,7 +42,7 @@ async function contentOf(directory: string): Promise<object> {
   }
 }
 
-test('a crash before any step of the exchange leaves the new state, the log and foreign files', async () => {
+test.each(['receiveRepair', 'receiveFirst'] as const)('%s: a crash before any step of the exchange leaves the new state, the log and foreign files', async (receive) => {
   const root = testDirectory();
   onTestFinished(() => {
     hook.beforeStep = null;
@@ -51,12 +51,15 @@ test('a crash before any step of the exchange leaves the new state, the log and 
   const store = await openLevelStore({ directory });
   const group = store.group(1);
   group.log.append(entries(1, 9, 1));
-  for (const [key, value] of recordsOf('old')) group.state.put(bytes(key), bytes(value));
-  applyTo(group, 4, 1);
+  if (receive === 'receiveRepair') {
+    for (const [key, value] of recordsOf('old')) group.state.put(bytes(key), bytes(value));
+    applyTo(group, 4, 1);
+  }
   await commit(store);
   await writeFile(join(directory, 'db', 'notes'), 'of the operator');
-  const receiver = await group.state.receiveRepair({ source: '2:1', index: 7, term: 1 });
+  const receiver = await group.state[receive]({ source: '2:1', index: 7, term: 1 });
   await receiver.write(recordsOf('new').map(([key, value]) => ({ key: bytes(key), value: bytes(value) })));
+  await receiver.finish();
 
   // A copy of the directory is what a killed process leaves behind.
   const crashes: string[] = [];

@@ -139,8 +139,9 @@ export async function createClusterFrom(store: Store, origin: Origin, options: N
 
 async function copyState(store: Store, { log, state }: GroupStore, { position, records }: Origin): Promise<void> {
   const { index, term } = position;
-  const receiver = await state.receiveSnapshot({ source: 'backup', ...position });
+  const receiver = await state.receiveFirst({ source: 'backup', ...position });
   for await (const chunk of records) await receiver.write(chunk);
+  await receiver.finish();
   receiver.stageInstall({ index, term, configuration: EMPTY_CONFIGURATION });
   log.reset(index, term);
   await commitAll(store);

@@ -401,7 +401,7 @@ export class Replica {
     return this.#snapshots.stalledDonor;
   }
 
-  /** Number of repairs that have begun to replace the files of the state, in this process. */
+  /** Number of snapshots that may have begun to replace the files of the state, in this process. */
   get replacements(): number {
     return this.#installer.replacements;
   }

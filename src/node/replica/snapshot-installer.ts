@@ -57,7 +57,7 @@ export class SnapshotInstaller {
     return this.#received?.isRepair === true;
   }
 
-  /** Number of repairs that have begun to replace the files of the state, in this process. */
+  /** Number of snapshots that may have begun to replace the files of the state, in this process. */
   get replacements(): number {
     return this.#replacements;
   }
@@ -104,13 +104,11 @@ export class SnapshotInstaller {
       this.#phase === 'deciding' && received?.meta.index === meta.index && received.meta.term === meta.term,
       'the core switches to a snapshot that was not received',
     );
+    if (received.isRepair || this.#options.store.state.flushed.index === 0) this.#replacements++;
     received.receiver.stageInstall(meta);
     if (snapshot !== null) this.#options.store.log.reset(meta.index, meta.term);
     this.#phase = 'loading';
-    if (received.isRepair) {
-      this.#replacements++;
-      this.#options.trust.replacing();
-    }
+    if (received.isRepair) this.#options.trust.replacing();
     return () => void this.#load(received).catch((error: unknown) => this.#options.failed(error));
   }
 

@@ -447,7 +447,8 @@ export class Snapshots {
     this.#incoming = incoming;
     const { state } = this.#host;
     const id = { source, index, term: indexTerm, sum: sum ?? undefined };
-    (isRepair ? state.receiveRepair(id) : state.receiveSnapshot(id)).then(
+    const receive = state.isApart && state.flushed.index === 0 ? 'receiveFirst' : 'receiveSnapshot';
+    (isRepair ? state.receiveRepair(id) : state[receive](id)).then(
       (receiver) => {
         incoming.receiver = receiver;
         if (this.#continues(incoming))
@@ -472,9 +473,10 @@ export class Snapshots {
     incoming.busy = false;
     if (this.#closed || this.#incoming !== incoming) return;
     this.#dropIncoming();
+    const isPassing = isShortage(error) || KvorumError.is(error, 'ERR_OVERLOADED');
     if (incoming.isRepair) this.#host.repairFailed(error);
     else if (KvorumError.is(error, 'ERR_CORRUPT')) this.#host.damaged(error);
-    else if (!isShortage(error) && this.#host.state.failure === null) this.#host.failed(error);
+    else if (!isPassing && this.#host.state.failure === null) this.#host.failed(error);
   }
 
   #dropIncoming(): void {
@@ -507,7 +509,8 @@ export class Snapshots {
     if (chunk === undefined) return;
     const { from, bootEpoch, transfer } = incoming;
     incoming.busy = true;
-    receiver.write(chunk.records).then(
+    const written = receiver.write(chunk.records);
+    (chunk.last ? written.then(() => receiver.finish()) : written).then(
       () => {
         if (!this.#continues(incoming)) return;
         incoming.chunks.shift();

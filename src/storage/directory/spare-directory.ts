@@ -1,7 +1,7 @@
 /**
- * A spare database takes the state that repairs a member, and then replaces the database in use.
- * It is a folder inside of `db/`, and its files move up one by one: `db/` itself has the lock of
- * the data directory, and may be a link or a mount point.
+ * A spare database takes the first snapshot of a member, or the state that repairs it, and then
+ * replaces the database in use. It is a folder inside of `db/`, and its files move up one by one:
+ * `db/` itself has the lock of the data directory, and may be a link or a mount point.
  *
  *     db/repair-<generation>/    is being received, or waits until the old files are deleted
  *     db/repair-moving/          the old files are gone, and these are moving up
@@ -24,6 +24,24 @@ export async function createSpare(databasePath: string, generation: number): Pro
   const path = join(databasePath, PREFIX + generation);
   await mkdir(path, { mode: PRIVATE, recursive: true });
   await syncDirectory(databasePath);
+  return path;
+}
+
+/** Returns the generation of a spare database that was being received. */
+export async function findSpare(databasePath: string): Promise<number | undefined> {
+  const name = (await readdir(databasePath)).find((each) => each.startsWith(PREFIX));
+  const generation = Number(name?.slice(PREFIX.length));
+  return Number.isSafeInteger(generation) ? generation : undefined;
+}
+
+/**
+ * Deletes the write-ahead files of a spare database, and returns its path. LevelDB would silently
+ * skip a damaged batch in them, and they have no chain that shows the gap. The tables have all
+ * batches up to some point, and the sender continues from there.
+ */
+export async function rewindSpare(databasePath: string, generation: number): Promise<string> {
+  const path = join(databasePath, PREFIX + generation);
+  for (const name of await readdir(path)) if (name.endsWith('.log')) await rm(join(path, name));
   return path;
 }
 

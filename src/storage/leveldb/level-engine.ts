@@ -1,7 +1,9 @@
 /** LevelDB as the engine of the store. */
 import type { ClassicLevel } from 'classic-level';
 import { randomInt } from 'node:crypto';
+import { readdir } from 'node:fs/promises';
 import { performance } from 'node:perf_hooks';
+import { setTimeout as delay } from 'node:timers/promises';
 import { KvorumError, messageOf } from '../../errors.ts';
 import type {
   Engine,
@@ -15,6 +17,7 @@ import type {
 import type { KeyBounds } from '../keys.ts';
 import { corrupt } from '../record.ts';
 import { readErrorOf, ShortageGuard } from '../shortage.ts';
+import { isWorthReading, TableIterator } from './table-iterator.ts';
 import { scanTables } from './table-scan.ts';
 
 /** The real function, even while a test fakes the global one. */
@@ -48,6 +51,11 @@ const FETCH_BYTES = 1024 * 1024;
 
 /** A larger batch is not used again, since an empty batch keeps its memory. */
 const MAX_SPARE_BYTES = 4 * 1024 * 1024;
+
+/** No table has this key, so its compaction only writes the memory table. */
+const AFTER_ALL_KEYS = Uint8Array.of(0xff);
+/** Interval at which a flush looks for its end. Batches wait meanwhile. */
+const FLUSH_LOOK_MS = 10;
 
 type Bytes = Uint8Array;
 type Database = ClassicLevel<Bytes, Bytes>;
@@ -100,6 +108,24 @@ function lacksWriteAheadFile(error: unknown): boolean {
   return /\d\.log: (?:Too many open files|No file descriptors)/.test(messageOf(error));
 }
 
+/** Turns runs batches and flushes one after the other. An action that need not wait runs at once. */
+class Turns {
+  #last: Promise<unknown> = Promise.resolve();
+  #count = 0;
+
+  get isIdle(): boolean {
+    return this.#count === 0;
+  }
+
+  run<T>(action: () => Promise<T>): Promise<T> {
+    const result = this.#count++ === 0 ? action() : this.#last.then(action);
+    const end = (): number => this.#count--;
+    // The caller gets the error.
+    this.#last = result.then(end, end);
+    return result;
+  }
+}
+
 class LevelEngine implements Engine {
   readonly nonce = randomInt(2 ** 32);
   readonly #directory: string;
@@ -107,6 +133,7 @@ class LevelEngine implements Engine {
   readonly #guard: ShortageGuard;
   /** Empty native batches. Two exist at most, since one is staged while one is written. */
   readonly #spare: NativeBatch[] = [];
+  readonly #turns = new Turns();
 
   constructor(directory: string, database: Database, guard: ShortageGuard) {
     this.#directory = directory;
@@ -142,7 +169,7 @@ class LevelEngine implements Engine {
   }
 
   batch(): EngineBatch {
-    return new LevelBatch(this.#database, this.#spare, this.#guard);
+    return new LevelBatch(this.#database, this.#spare, this.#guard, this.#turns);
   }
 
   iterate(range: EngineRange): EngineIterator {
@@ -160,8 +187,8 @@ class LevelEngine implements Engine {
    * `classic-level` for as long as it is open.
    *
    * Nothing written after the snapshot can be compacted before this returns. The single batch that
-   * may be in flight goes into the memory table, and only the next batch could push that to the
-   * disk.
+   * may be in flight goes into the memory table, and only the next batch or a flush could push that
+   * to the disk. Both wait for their turn.
    */
   withSnapshot<T>(read: (reader: EngineReader) => T): T {
     const database = this.#database;
@@ -173,11 +200,49 @@ class LevelEngine implements Engine {
     try {
       return read({
         get: (key) => this.#getAt(snapshot, key),
-        iterate: (range) => new LevelIterator(database, snapshot, range),
+        iterate: (range) => this.#iterate(snapshot, range),
       });
     } finally {
       // Not awaited: without references, the snapshot is released before `close` returns.
       void snapshot.close();
+    }
+  }
+
+  /**
+   * Reads a long range from the tables. They equal the snapshot if they are flushed and opened
+   * before the next batch, and no batch is in flight, which the snapshot may or may not have.
+   */
+  #iterate(snapshot: Snapshot, range: EngineRange): EngineIterator {
+    const iterator = new LevelIterator(this.#database, snapshot, range);
+    if (range.isLong !== true || !this.#turns.isIdle) return iterator;
+    const tables = new TableIterator(range, iterator);
+    const open = async (): Promise<void> => {
+      if ((await isWorthReading(this.#directory)) && (await this.#flush())) await tables.open(this.#directory);
+    };
+    return tables.after(this.#turns.run(open));
+  }
+
+  flush(): Promise<boolean> {
+    return this.#turns.run(() => this.#flush());
+  }
+
+  /**
+   * LevelDB reports no failure of `compactRange`. But it deletes a write-ahead file only when the
+   * table and the MANIFEST are synced. The call itself may end seconds later, since it also waits
+   * for a running compaction.
+   */
+  async #flush(): Promise<boolean> {
+    try {
+      const before = new Set((await readdir(this.#directory)).filter((name) => name.endsWith('.log')));
+      const ended = this.#database.compactRange(AFTER_ALL_KEYS, AFTER_ALL_KEYS).then(() => true);
+      for (;;) {
+        const hasEnded = await Promise.race([ended, delay(FLUSH_LOOK_MS, false)]);
+        if (!(await readdir(this.#directory)).some((name) => before.has(name))) return true;
+        if (hasEnded) return false;
+      }
+    } catch {
+      // The next read or write meets the same error, and reports it.
+      return false;
     }
   }
 
@@ -218,12 +283,14 @@ class LevelBatch implements EngineBatch {
   readonly #database: Database;
   readonly #spare: NativeBatch[];
   readonly #guard: ShortageGuard;
+  readonly #turns: Turns;
   readonly #batch: NativeBatch;
   #bytes = 0;
 
-  constructor(database: Database, spare: NativeBatch[], guard: ShortageGuard) {
+  constructor(database: Database, spare: NativeBatch[], guard: ShortageGuard, turns: Turns) {
     this.#database = database;
     this.#spare = spare;
+    this.#turns = turns;
     this.#guard = guard;
     this.#batch = spare.pop() ?? (database.batch() as unknown as NativeBatch);
   }
@@ -245,7 +312,7 @@ class LevelBatch implements EngineBatch {
    * last one can be torn, and invalid data before it is damage.
    */
   write(_sync: boolean, callback: (error: Error | null) => void): void {
-    this.#write().then(
+    this.#turns.run(() => this.#write()).then(
       () => callback(null),
       (error: unknown) => callback(writeErrorOf(error)),
     );

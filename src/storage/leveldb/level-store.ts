@@ -15,9 +15,11 @@ import { permittedFormat } from '../directory/format-permit.ts';
 import {
   createSpare,
   databaseBytes,
+  findSpare,
   isPromotionDue,
   promoteSpare,
   removeSpares,
+  rewindSpare,
 } from '../directory/spare-directory.ts';
 import type { Engine } from '../engine.ts';
 import { checkFiles } from '../file-check/file-check.ts';
@@ -29,7 +31,7 @@ import { deleteMovedLog, moveLog } from '../log-files/move-log.ts';
 import { loadLevel, openLevelEngine } from './level-engine.ts';
 import { corrupt } from '../record.ts';
 import { isShortage, ShortageGuard } from '../shortage.ts';
-import type { SpareFiles } from '../state-database.ts';
+import { isBlank, type SpareFiles } from '../state-database.ts';
 import { installedGeneration, openStore } from '../store.ts';
 import type { DiskSpace, OpenOptions, Store } from '../types.ts';
 import { openValueEngine, type ValueEngine } from '../value-files/value-engine.ts';
@@ -76,6 +78,7 @@ async function open(options: OpenOptions): Promise<Store> {
   const hasLogFiles = directory.format > FIRST_DATA_FORMAT;
   let lastScanned: ChainLink | null = null;
   let values: ValueEngine | null = null;
+  let leftGeneration: number | undefined;
 
   const openDatabase = async (): Promise<Engine> => {
     if (options.skipsState === true && hasLogFiles) throw corrupt('the state was not opened');
@@ -128,7 +131,8 @@ async function open(options: OpenOptions): Promise<Store> {
         await usable(directory.path, () => promoteSpare(databasePath, generation));
         state = await orDamage(openDatabase());
       }
-      await usable(directory.path, () => removeSpares(databasePath));
+      if (isBlank(state)) leftGeneration = await usable(directory.path, () => findSpare(databasePath));
+      if (leftGeneration === undefined) await usable(directory.path, () => removeSpares(databasePath));
       // A later format needs no migration: the large records that LevelDB has stay there.
       if (directory.format < DATA_FORMAT && permittedFormat(logEngine) >= DATA_FORMAT)
         await directory.upgraded(DATA_FORMAT);
@@ -137,17 +141,17 @@ async function open(options: OpenOptions): Promise<Store> {
         state = await orDamage(deleteMovedLog(level).then(() => withValues(level, databasePath)));
       if (KvorumError.is(state) && !KvorumError.is(level)) await level.close();
     }
+    const openAt = async (path: string): Promise<Engine> => await withValues(await reopen(path, guard), path);
     const spares: SpareFiles = {
-      create: async (generation) => {
-        const path = await createSpare(databasePath, generation);
-        return await withValues(await reopen(path, guard), path);
-      },
+      create: async (generation) => await openAt(await createSpare(databasePath, generation)),
+      leftGeneration,
+      resume: async (generation) => await openAt(await rewindSpare(databasePath, generation)),
       checkRoom: async (need) => checkRoom(databasePath, need === 'copy' ? await databaseBytes(databasePath) : 0),
       remove: () => removeSpares(databasePath),
       promote: async (generation) => {
         values = null;
         await guard.outlast(() => promoteSpare(databasePath, generation));
-        return await withValues(await reopen(databasePath, guard), databasePath);
+        return await openAt(databasePath);
       },
     };
     const { format } = directory;

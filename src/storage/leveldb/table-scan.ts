@@ -24,7 +24,7 @@ import { TableCursor } from './table-cursor.ts';
  */
 const MAX_ATTEMPTS = 10;
 
-interface OpenTable extends TableKeys {
+export interface OpenTable extends TableKeys {
   readonly file: FileHandle;
   readonly path: string;
 }
@@ -32,7 +32,7 @@ interface OpenTable extends TableKeys {
 /**
  * Visits the records of a range in key order. `key` and `value` are overwritten after each call.
  * Returns false if the tables could not be opened; then nothing was visited. The result lacks what
- * was written since the database was opened.
+ * was written since the database was opened or flushed.
  * @throws KvorumError ERR_CORRUPT
  */
 export async function scanTables(directory: string, range: KeyBounds, visit: RecordVisitor): Promise<boolean> {
@@ -40,7 +40,7 @@ export async function scanTables(directory: string, range: KeyBounds, visit: Rec
     const tables: OpenTable[] = [];
     try {
       if (!(await openTables(directory, range, tables))) continue;
-      await merge(tables, range, visit);
+      await mergeTables(tables, range, visit);
       return true;
     } finally {
       for (const { file } of tables) await file.close();
@@ -52,7 +52,7 @@ export async function scanTables(directory: string, range: KeyBounds, visit: Rec
 }
 
 /** Opens the tables with records in the range. False if one is gone, or too many files are open. */
-async function openTables(directory: string, { from, to }: KeyBounds, opened: OpenTable[]): Promise<boolean> {
+export async function openTables(directory: string, { from, to }: KeyBounds, opened: OpenTable[]): Promise<boolean> {
   const { keys } = await readLiveFiles(directory);
   for (const table of keys) {
     if (compareBytes(table.largest, from) < 0 || compareBytes(table.smallest, to) >= 0) continue;
@@ -66,7 +66,8 @@ async function openTables(directory: string, { from, to }: KeyBounds, opened: Op
   return true;
 }
 
-async function merge(tables: readonly OpenTable[], range: KeyBounds, visit: RecordVisitor): Promise<void> {
+/** Visits the records of a range in open tables, as `scanTables` does. */
+export async function mergeTables(tables: readonly OpenTable[], range: KeyBounds, visit: RecordVisitor): Promise<void> {
   const waiting = tables.toSorted((a, b) => compareBytes(a.smallest, b.smallest));
   let active: { readonly table: OpenTable; readonly cursor: TableCursor }[] = [];
   /** The last key. Older records of it may follow. */

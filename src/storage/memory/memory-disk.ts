@@ -73,7 +73,7 @@ export class MemoryDisk {
   #open = false;
   #dead = false;
   #opened = 0;
-  /** Spare database of a repair, on a disk of its own. */
+  /** Spare database, on a disk of its own. */
   #spare: { readonly generation: number; readonly disk: MemoryDisk } | null = null;
 
   constructor(options: MemoryDiskOptions = {}) {

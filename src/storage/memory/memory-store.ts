@@ -7,7 +7,7 @@ import type { Engine } from '../engine.ts';
 import { MemoryDisk } from './memory-disk.ts';
 import type { CrashOptions, MemoryDiskOptions } from './memory-disk.ts';
 import { openLogEngine } from '../log-files/log-scan.ts';
-import type { SpareFiles } from '../state-database.ts';
+import { isBlank, type SpareFiles } from '../state-database.ts';
 import { installedGeneration, openStore } from '../store.ts';
 import type { StoreEngines } from '../store.ts';
 import type { Store } from '../types.ts';
@@ -71,6 +71,10 @@ function withValues(disk: MemoryDisk, inner = disk.engine()): Promise<Engine> {
 export function sparesOf(disk: MemoryDisk): SpareFiles {
   return {
     create: (generation) => withValues(disk.createSpare(generation)),
+    get leftGeneration() {
+      return disk.spareGeneration ?? undefined;
+    },
+    resume: () => withValues(disk.spare!),
     remove: () => Promise.resolve(disk.removeSpare()),
     promote: () => {
       disk.promoteSpare();
@@ -97,7 +101,7 @@ export async function openEngines(disk: MemoryDisk): Promise<StoreEngines> {
       growBytes: GROW_BYTES,
     });
     if (disk.spareGeneration === (await installedGeneration(log))) disk.promoteSpare();
-    else disk.removeSpare();
+    else if (!isBlank(state)) disk.removeSpare();
   } catch (error) {
     await state.close();
     throw error;

@@ -138,6 +138,10 @@ export class ValueEngine implements Engine {
     return isScanned === true;
   }
 
+  async flush(): Promise<boolean> {
+    return (await this.#inner.flush?.()) !== false;
+  }
+
   schedule(task: () => void): void {
     this.#inner.schedule(task);
   }
