@@ -4,7 +4,7 @@
  */
 import { KvorumError, invariant } from '../errors.ts';
 import type { GroupId, SnapshotMeta } from '../raft/types.ts';
-import { stateKey } from './keys.ts';
+import { CHAIN_KEY, stateKey } from './keys.ts';
 import { encodeState } from './record.ts';
 import { openGeneration } from './state-snapshot.ts';
 import type { StorePart } from './store-part.ts';
@@ -56,26 +56,39 @@ export class Receiver implements SnapshotReceiver {
     if (this.#retired) throw new KvorumError('ERR_CLOSED', 'this snapshot receiver was superseded or is done');
     const last = records.at(-1);
     if (last === undefined) return;
+    const prefix = stateKey(this.#group, this.generation);
     for (const { key, value } of records) {
-      this.part.queue.put(stateKey(this.#group, this.generation, key), encodeState(key, value));
+      // From the pool: native code would first move a small array out of the heap.
+      const full = Buffer.allocUnsafe(prefix.length + key.length);
+      full.set(prefix);
+      full.set(key, prefix.length);
+      this.part.queue.put(full, encodeState(key, value));
     }
     this.#after = last.key.slice();
+    await this.#commit();
+    await this.#owner.written();
+  }
+
+  #commit(): Promise<void> {
     this.#isFlushed = false;
     this.#writing++;
-    await new Promise<void>((resolve, reject) => {
+    return new Promise<void>((resolve, reject) => {
       this.part.queue.commit(false, (error) => {
         this.#writing--;
         if (error === null) resolve();
         else reject(error);
       });
     });
-    await this.#owner.written();
   }
 
   async finish(): Promise<void> {
     if (!this.#owner.isSpare) return;
-    if ((await this.part.engine.flush?.()) === false)
+    if ((await this.part.engine.flush?.()) === false) {
+      // LevelDB tells the cause, such as a full disk, only to a write. This one changes nothing.
+      this.part.queue.delete(CHAIN_KEY);
+      await this.#commit();
       throw new KvorumError('ERR_OVERLOADED', 'LevelDB could not write the last table of a snapshot; retry');
+    }
     this.#isFlushed = true;
     await this.#owner.written();
   }

@@ -1,4 +1,5 @@
 import { execFile, spawn } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -78,6 +79,20 @@ describe('a full disk', needs({ name: 'kernel', obstacle }), () => {
     expect(log.lastIndex()).toBeGreaterThanOrEqual(acknowledged);
     expect(log.entries(1, log.lastIndex() + 1, Infinity)).toHaveLength(log.lastIndex());
     await store.close();
+  });
+
+  it('without room for the last table of a first snapshot: the error names the cause', async () => {
+    const store = await openLevelStore({ directory: join(mountPoint, 'data') });
+    try {
+      const receiver = await store.group(1).state.receiveFirst({ source: 'backup', index: 9, term: 2 });
+      // The records fit once, in the write-ahead file.
+      await receiver.write(
+        Array.from({ length: 1250 }, (_, at) => ({ key: Uint8Array.of(at >> 8, at), value: randomBytes(2000) })),
+      );
+      await expect(receiver.finish()).rejects.toThrow('No space left on device');
+    } finally {
+      await store.close();
+    }
   });
 });
 
