@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import type { Engine, EngineIterator } from '../../src/storage/engine.ts';
 import { openLevelEngine } from '../../src/storage/leveldb/level-engine.ts';
+import { TableIterator } from '../../src/storage/leveldb/table-iterator.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
 
 const KEYS = 2500;
@@ -35,7 +36,7 @@ async function filled(): Promise<{ engine: Engine; directory: string; countSteps
   const steps: { mock: { calls: unknown[] } }[] = [];
   const { iterator } = ClassicLevel.prototype;
   vi.spyOn(ClassicLevel.prototype, 'iterator').mockImplementation(function (this: unknown, options) {
-    const made = Reflect.apply(iterator, this, [options]) as ReturnType<typeof iterator>;
+    const made = Reflect.apply<unknown, [typeof options], ReturnType<typeof iterator>>(iterator, this, [options]);
     steps.push(vi.spyOn(made, 'nextv'));
     return made;
   });
@@ -85,7 +86,10 @@ test('it seeks back and forth, also after its end', async () => {
 test('it leaves the tables alone if a batch is in flight, which they would have too', async () => {
   const { engine, countSteps } = await filled();
   const written = write(engine, 2, 20);
-  const iterators = engine.withSnapshot((reader) => [reader.iterate(RANGE), reader.iterate({ ...RANGE, isLong: true })]);
+  const iterators = engine.withSnapshot((reader) => [
+    reader.iterate(RANGE),
+    reader.iterate({ ...RANGE, isLong: true }),
+  ]);
   await written;
   expect(await read(iterators[1]!)).toEqual(await read(iterators[0]!));
   expect(countSteps()).toBeGreaterThan(0);
@@ -98,9 +102,26 @@ test('it leaves the tables alone if the last batches cannot be flushed', async (
   expect(await read(engine.iterate({ ...RANGE, isLong: true }))).toEqual(expected);
 });
 
+test('the iterators of a database share one limit of descriptors', async () => {
+  const { engine, directory } = await filled();
+  // One table, and the one that a flush would add.
+  const descriptors = { free: 2 };
+  const first = new TableIterator(RANGE, engine.iterate(RANGE), descriptors);
+  const second = new TableIterator(RANGE, engine.iterate(RANGE), descriptors);
+  expect(await first.isWorthOpening(directory)).toBe(true);
+  await first.open(directory);
+  expect(await second.isWorthOpening(directory)).toBe(false);
+  await first.close();
+  expect(await second.isWorthOpening(directory)).toBe(true);
+  await second.close();
+});
+
 test("LevelDB's iterator continues at a block that fails its checksum", async () => {
   const { engine, directory, countSteps } = await filled();
-  const path = join(directory, (await readdir(directory)).find((name) => name.endsWith('.ldb'))!);
+  const path = join(
+    directory,
+    (await readdir(directory)).find((name) => name.endsWith('.ldb'))!,
+  );
   const file = await readFile(path);
   // The old value of a key that was overwritten: the bytes follow those of the key before.
   const at = file.indexOf(engine.get(keyOf(1502))!) + 2100;

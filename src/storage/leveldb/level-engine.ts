@@ -17,7 +17,7 @@ import type {
 import type { KeyBounds } from '../keys.ts';
 import { corrupt } from '../record.ts';
 import { readErrorOf, ShortageGuard } from '../shortage.ts';
-import { isWorthReading, TableIterator } from './table-iterator.ts';
+import { MAX_OPEN_TABLES, TableIterator } from './table-iterator.ts';
 import { scanTables } from './table-scan.ts';
 
 /** The real function, even while a test fakes the global one. */
@@ -108,7 +108,7 @@ function lacksWriteAheadFile(error: unknown): boolean {
   return /\d\.log: (?:Too many open files|No file descriptors)/.test(messageOf(error));
 }
 
-/** Turns runs batches and flushes one after the other. An action that need not wait runs at once. */
+/** Turns runs batches and flushes one after the other. If none is running, it begins at once. */
 class Turns {
   #last: Promise<unknown> = Promise.resolve();
   #count = 0;
@@ -134,6 +134,7 @@ class LevelEngine implements Engine {
   /** Empty native batches. Two exist at most, since one is staged while one is written. */
   readonly #spare: NativeBatch[] = [];
   readonly #turns = new Turns();
+  readonly #descriptors = { free: MAX_OPEN_TABLES };
 
   constructor(directory: string, database: Database, guard: ShortageGuard) {
     this.#directory = directory;
@@ -215,9 +216,9 @@ class LevelEngine implements Engine {
   #iterate(snapshot: Snapshot, range: EngineRange): EngineIterator {
     const iterator = new LevelIterator(this.#database, snapshot, range);
     if (range.isLong !== true || !this.#turns.isIdle) return iterator;
-    const tables = new TableIterator(range, iterator);
+    const tables = new TableIterator(range, iterator, this.#descriptors);
     const open = async (): Promise<void> => {
-      if ((await isWorthReading(this.#directory)) && (await this.#flush())) await tables.open(this.#directory);
+      if ((await tables.isWorthOpening(this.#directory)) && (await this.#flush())) await tables.open(this.#directory);
     };
     return tables.after(this.#turns.run(open));
   }
@@ -312,10 +313,12 @@ class LevelBatch implements EngineBatch {
    * last one can be torn, and invalid data before it is damage.
    */
   write(_sync: boolean, callback: (error: Error | null) => void): void {
-    this.#turns.run(() => this.#write()).then(
-      () => callback(null),
-      (error: unknown) => callback(writeErrorOf(error)),
-    );
+    this.#turns
+      .run(() => this.#write())
+      .then(
+        () => callback(null),
+        (error: unknown) => callback(writeErrorOf(error)),
+      );
   }
 
   discard(): void {

@@ -13,17 +13,17 @@ import { mergeTables, openTables, type OpenTable } from './table-scan.ts';
 const STEP_BYTES = 256 * 1024;
 /** With smaller tables, the flush costs more than it saves. */
 const MIN_BYTES = 4 * 1024 * 1024;
-/** Limits the descriptors of one iterator, which may stay open for minutes. About 1 GiB. */
-const MAX_TABLES = 256;
-
-export async function isWorthReading(directory: string): Promise<boolean> {
-  const { keys } = await readLiveFiles(directory);
-  return keys.length <= MAX_TABLES && keys.reduce((bytes, { size }) => bytes + size, 0) >= MIN_BYTES;
-}
+/**
+ * Limits the descriptors of all iterators of a database, which may stay open for minutes. They must
+ * fit into the share of the store (open-files.ts). So many tables have about 1 GiB.
+ */
+export const MAX_OPEN_TABLES = 256;
 
 export class TableIterator implements EngineIterator {
   readonly #range: KeyBounds;
   readonly #fallback: EngineIterator;
+  /** Shared by the iterators of a database. */
+  readonly #descriptors: { free: number };
   readonly #tables: OpenTable[] = [];
   #readsTables = false;
   /** First key that was not returned yet. */
@@ -35,15 +35,22 @@ export class TableIterator implements EngineIterator {
   #work: Promise<unknown> = Promise.resolve();
   #closed: Promise<void> | null = null;
 
-  constructor(range: KeyBounds, fallback: EngineIterator) {
+  constructor(range: KeyBounds, fallback: EngineIterator, descriptors: { free: number }) {
     this.#range = range;
     this.#from = range.from;
     this.#fallback = fallback;
+    this.#descriptors = descriptors;
+  }
+
+  async isWorthOpening(directory: string): Promise<boolean> {
+    const { keys } = await readLiveFiles(directory);
+    return keys.length < this.#descriptors.free && keys.reduce((bytes, { size }) => bytes + size, 0) >= MIN_BYTES;
   }
 
   /** Opens the tables, which must have the same records as the other iterator now. */
   async open(directory: string): Promise<void> {
     this.#readsTables = await openTables(directory, this.#range, this.#tables);
+    this.#descriptors.free -= this.#tables.length;
     if (!this.#readsTables) await this.#closeTables();
   }
 
@@ -106,10 +113,16 @@ export class TableIterator implements EngineIterator {
   }
 
   close(): Promise<void> {
-    return (this.#closed ??= this.#work.then(() => this.#fallback.close()).finally(() => this.#closeTables()));
+    return (this.#closed ??= this.#close());
+  }
+
+  async #close(): Promise<void> {
+    await this.#work;
+    await Promise.all([this.#fallback.close(), this.#closeTables()]);
   }
 
   async #closeTables(): Promise<void> {
+    this.#descriptors.free += this.#tables.length;
     for (const { file } of this.#tables.splice(0)) await file.close();
   }
 }
