@@ -178,7 +178,14 @@ export class KvorumCluster extends Cluster {
 
   protected admit({ name, dataDir, http, peerAddress }: Member): Promise<readonly string[]> {
     const own = ['--name', name, '--data-dir', dataDir, '--listen', peerAddress, '--http', http];
-    const joining = ['--join', this.#peerAddresses[0]!, '--role', 'learner', '--secret-file', this.processes.secretFile];
+    const joining = [
+      '--join',
+      this.#peerAddresses[0]!,
+      '--role',
+      'learner',
+      '--secret-file',
+      this.processes.secretFile,
+    ];
     return Promise.resolve([process.execPath, commandOf(CHECKOUT), 'start', ...own, ...joining]);
   }
 

@@ -69,7 +69,7 @@ export async function measureKeys(cluster: Cluster, keys: number): Promise<Figur
   return { loadedRssMiB, restartSeconds, restartedRssMiB, restartedPrivateMiB, ...(await measureNewMember(cluster)) };
 }
 
-/** Adds a learner. The CPU time is that of both members, and includes their work at rest afterwards. */
+/** Adds a learner. The CPU time is of both members, and includes a rest after the catch-up. */
 async function measureNewMember(cluster: Cluster): Promise<Figures> {
   const key = Buffer.from('last');
   const writer = new EtcdConnection(cluster.clientAddresses()[0]!);

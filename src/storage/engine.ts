@@ -61,6 +61,8 @@ export interface Engine extends EngineReader {
    * Returns false if that has failed. Absent if the engine has no such files.
    */
   flush?(): Promise<boolean>;
+  /** Records that a spare database has left out. They must be put before it is installed. */
+  deferredRecords?(): Iterable<EngineRecord>;
   /** The engine frees space with each batch, and has more to free. */
   readonly wantsBatch?: boolean;
   /** Runs `task` soon, after the caller has returned. */

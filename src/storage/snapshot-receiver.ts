@@ -10,6 +10,9 @@ import { openGeneration } from './state-snapshot.ts';
 import type { StorePart } from './store-part.ts';
 import type { SnapshotId, SnapshotReceiver, StateRecord, StateSnapshot } from './types.ts';
 
+/** Deferred records in one batch: about as many bytes as a chunk of a snapshot has. */
+const DEFERRED_AT_ONCE = 5000;
+
 export interface ReceiverOwner {
   /** Awaited after each write. Rejects if the reception must not go on. */
   written(): Promise<void> | undefined;
@@ -83,6 +86,12 @@ export class Receiver implements SnapshotReceiver {
 
   async finish(): Promise<void> {
     if (!this.#owner.isSpare) return;
+    let count = 0;
+    for (const [key, value] of this.part.engine.deferredRecords?.() ?? []) {
+      this.part.queue.put(key, value);
+      if (++count % DEFERRED_AT_ONCE === 0) await this.#commit();
+    }
+    await this.#commit();
     if ((await this.part.engine.flush?.()) === false) {
       // LevelDB tells the cause, such as a full disk, only to a write. This one changes nothing.
       this.part.queue.delete(CHAIN_KEY);

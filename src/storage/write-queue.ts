@@ -74,7 +74,11 @@ export class WriteQueue {
   #maxSyncMs = 0;
   #writingSinceMs: number | null = null;
 
-  constructor(engine: Engine, link: ChainLink | null, { syncsAll = false, writesChain = true }: WriteQueueOptions = {}) {
+  constructor(
+    engine: Engine,
+    link: ChainLink | null,
+    { syncsAll = false, writesChain = true }: WriteQueueOptions = {},
+  ) {
     this.#engine = engine;
     this.#link = link;
     this.#syncsAll = syncsAll;

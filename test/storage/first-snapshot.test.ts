@@ -35,7 +35,8 @@ async function fillMemory(receiver: SnapshotReceiver): Promise<void> {
 
 async function sendRest(receiver: SnapshotReceiver): Promise<void> {
   const { after } = receiver;
-  for (const record of RECORDS) if (after === null || compareBytes(record.key, after) > 0) await receiver.write([record]);
+  for (const record of RECORDS)
+    if (after === null || compareBytes(record.key, after) > 0) await receiver.write([record]);
   await receiver.finish();
 }
 
@@ -51,7 +52,7 @@ async function contentOf(store: Store): Promise<unknown[]> {
   return records;
 }
 
-/** Receives what is missing, and installs it. Returns the key after which the sender has resumed. */
+/** Receives the rest, and installs it. Returns the key after which the sender has resumed. */
 async function complete(store: Store, id = ID): Promise<string | undefined> {
   const receiver = await store.group(1).state.receiveFirst(id);
   const after = text(receiver.after ?? undefined);
@@ -76,7 +77,11 @@ async function interrupted(lastOfTables = [1, 3]): Promise<string> {
 
 async function fileOfSpare(directory: string, ending: string): Promise<string> {
   const names = await readdir(join(directory, SPARE));
-  return join(directory, SPARE, names.toSorted().findLast((name) => name.endsWith(ending))!);
+  return join(
+    directory,
+    SPARE,
+    names.toSorted().findLast((name) => name.endsWith(ending))!,
+  );
 }
 
 async function change(path: string, edit: (file: Buffer) => Buffer): Promise<void> {
@@ -86,13 +91,16 @@ async function change(path: string, edit: (file: Buffer) => Buffer): Promise<voi
 test('the tables of a first snapshot do not overlap, so LevelDB need not compact them', async () => {
   const directory = testDirectory();
   const receiver = await (await open(directory)).group(1).state.receiveFirst(ID);
-  for (const record of RECORDS.filter(({ value }) => value.length < 100)) {
+  for (const record of RECORDS) {
     await receiver.write([record]);
     await fillMemory(receiver);
   }
+  // The last table has the copies of the pointers.
+  await receiver.finish();
   const { keys } = await readLiveFiles(join(directory, SPARE));
-  expect(keys).toHaveLength(6);
-  for (let at = 1; at < keys.length; at++) expect(compareBytes(keys[at - 1]!.largest, keys[at]!.smallest)).toBeLessThan(0);
+  expect(keys).toHaveLength(RECORDS.length + 1);
+  for (let at = 1; at < keys.length; at++)
+    expect(compareBytes(keys[at - 1]!.largest, keys[at]!.smallest)).toBeLessThan(0);
 });
 
 test('a member that is killed after any batch finds no damage, and resumes after its last table', async () => {
@@ -131,19 +139,43 @@ test.each<[string, (file: Buffer) => Buffer]>([
   expect(await contentOf(store)).toEqual(WHOLE);
 });
 
-test.each(['.ldb', '.val', 'CURRENT'])('a spare database that lost its %s is received from the start', async (ending) => {
-  const directory = await interrupted();
-  await rm(await fileOfSpare(directory, ending));
+test.each(['.ldb', '.val', 'CURRENT'])(
+  'a spare database that lost its %s is received from the start',
+  async (ending) => {
+    const directory = await interrupted();
+    await rm(await fileOfSpare(directory, ending));
+    const store = await open(directory);
+    expect(await complete(store)).toBeUndefined();
+    expect(await contentOf(store)).toEqual(WHOLE);
+  },
+);
+
+test('a spare database with a damaged table is received from the start', async () => {
+  const directory = await interrupted([0, 1]);
+  await change(await fileOfSpare(directory, '.ldb'), (file) => file.fill(file[30]! ^ 1, 30, 31));
   const store = await open(directory);
   expect(await complete(store)).toBeUndefined();
   expect(await contentOf(store)).toEqual(WHOLE);
 });
 
-test('a damaged table of a resumed snapshot is noticed before its state is used', async () => {
+test('a table that is damaged during the transfer is noticed before its state is used', async () => {
   const directory = await interrupted([0, 1]);
-  await change(await fileOfSpare(directory, '.ldb'), (file) => file.fill(file[30]! ^ 1, 30, 31));
+  const table = await fileOfSpare(directory, '.ldb');
   const store = await open(directory);
+  await store.group(1).state.receiveFirst(ID);
+  await change(table, (file) => file.fill(file[30]! ^ 1, 30, 31));
   await expect(complete(store).then(() => contentOf(store))).rejects.toMatchObject({ code: 'ERR_CORRUPT' });
+});
+
+test('a snapshot with more large records than one batch has copies of pointers keeps them all', async () => {
+  const store = await openMemoryStore({ disk: new MemoryDisk({ hasLogFiles: true }) });
+  const receiver = await store.group(1).state.receiveFirst(ID);
+  const value = new Uint8Array(300);
+  await receiver.write(Array.from({ length: 5001 }, (_, at) => ({ key: Uint8Array.of(at >> 8, at), value })));
+  await receiver.finish();
+  stageInstall(store, receiver);
+  await commit(store);
+  expect(await contentOf(await store.crash())).toHaveLength(5001);
 });
 
 test('another snapshot replaces the interrupted one', async () => {

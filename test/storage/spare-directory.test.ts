@@ -42,47 +42,50 @@ async function contentOf(directory: string): Promise<object> {
   }
 }
 
-test.each(['receiveRepair', 'receiveFirst'] as const)('%s: a crash before any step of the exchange leaves the new state, the log and foreign files', async (receive) => {
-  const root = testDirectory();
-  onTestFinished(() => {
+test.each(['receiveRepair', 'receiveFirst'] as const)(
+  '%s: a crash before any step of the exchange leaves the new state, the log and foreign files',
+  async (receive) => {
+    const root = testDirectory();
+    onTestFinished(() => {
+      hook.beforeStep = null;
+    });
+    const directory = join(root, 'n1');
+    const store = await openLevelStore({ directory });
+    const group = store.group(1);
+    group.log.append(entries(1, 9, 1));
+    if (receive === 'receiveRepair') {
+      for (const [key, value] of recordsOf('old')) group.state.put(bytes(key), bytes(value));
+      applyTo(group, 4, 1);
+    }
+    await commit(store);
+    await writeFile(join(directory, 'db', 'notes'), 'of the operator');
+    const receiver = await group.state[receive]({ source: '2:1', index: 7, term: 1 });
+    await receiver.write(recordsOf('new').map(([key, value]) => ({ key: bytes(key), value: bytes(value) })));
+    await receiver.finish();
+
+    // A copy of the directory is what a killed process leaves behind.
+    const crashes: string[] = [];
+    hook.beforeStep = async (path) => {
+      if (!path.startsWith(join(directory, 'db'))) return;
+      crashes.push(join(root, `crash-${crashes.length}`));
+      await cp(directory, crashes.at(-1)!, { recursive: true });
+    };
+    receiver.stageInstall({ index: 7, term: 1, configuration: EMPTY_CONFIGURATION });
+    group.log.setHardState({ term: 1, vote: null, commit: 7 });
+    await commit(store);
+    await group.state.scan(() => undefined);
     hook.beforeStep = null;
-  });
-  const directory = join(root, 'n1');
-  const store = await openLevelStore({ directory });
-  const group = store.group(1);
-  group.log.append(entries(1, 9, 1));
-  if (receive === 'receiveRepair') {
-    for (const [key, value] of recordsOf('old')) group.state.put(bytes(key), bytes(value));
-    applyTo(group, 4, 1);
-  }
-  await commit(store);
-  await writeFile(join(directory, 'db', 'notes'), 'of the operator');
-  const receiver = await group.state[receive]({ source: '2:1', index: 7, term: 1 });
-  await receiver.write(recordsOf('new').map(([key, value]) => ({ key: bytes(key), value: bytes(value) })));
-  await receiver.finish();
+    await store.close();
 
-  // A copy of the directory is what a killed process leaves behind.
-  const crashes: string[] = [];
-  hook.beforeStep = async (path) => {
-    if (!path.startsWith(join(directory, 'db'))) return;
-    crashes.push(join(root, `crash-${crashes.length}`));
-    await cp(directory, crashes.at(-1)!, { recursive: true });
-  };
-  receiver.stageInstall({ index: 7, term: 1, configuration: EMPTY_CONFIGURATION });
-  group.log.setHardState({ term: 1, vote: null, commit: 7 });
-  await commit(store);
-  await group.state.scan(() => undefined);
-  hook.beforeStep = null;
-  await store.close();
-
-  // CURRENT, manifest, write-ahead file and value file of both, and two steps of the folder.
-  expect(crashes.length).toBeGreaterThanOrEqual(10);
-  const whole = { records: recordsOf('new'), index: 7, lastIndex: 9, others: ['notes'] };
-  for (const crash of [...crashes, directory]) {
-    // The second start finds what the first one has completed.
-    expect([crash, await contentOf(crash), await contentOf(crash)]).toEqual([crash, whole, whole]);
-  }
-});
+    // CURRENT, manifest, write-ahead file and value file of both, and two steps of the folder.
+    expect(crashes.length).toBeGreaterThanOrEqual(10);
+    const whole = { records: recordsOf('new'), index: 7, lastIndex: 9, others: ['notes'] };
+    for (const crash of [...crashes, directory]) {
+      // The second start finds what the first one has completed.
+      expect([crash, await contentOf(crash), await contentOf(crash)]).toEqual([crash, whole, whole]);
+    }
+  },
+);
 
 test('a repair begins only if the disk has room for a whole copy, beside the reserve of the log', async () => {
   const directory = join(testDirectory(), 'n1');

@@ -94,8 +94,9 @@ async function open(options: OpenOptions): Promise<Store> {
     if (directory.format < DATA_FORMAT) return engine;
     try {
       const files = new DiskLogFiles(path, VALUE_FILES, guard);
-      const outer = await openValueEngine(engine, { ...VALUE_OPTIONS, files, nextTurn });
-      if (path === databasePath) values = outer;
+      const isSpare = path !== databasePath;
+      const outer = await openValueEngine(engine, { ...VALUE_OPTIONS, files, nextTurn, isSpare });
+      if (!isSpare) values = outer;
       return outer;
     } catch (error) {
       await engine.close();

@@ -68,13 +68,17 @@ function withValues(disk: MemoryDisk, inner = disk.engine()): Promise<Engine> {
   return openValueEngine(inner, { ...VALUE_OPTIONS, files: disk.valueFiles });
 }
 
+function openSpare(disk: MemoryDisk): Promise<Engine> {
+  return openValueEngine(disk.engine(), { ...VALUE_OPTIONS, files: disk.valueFiles, isSpare: true });
+}
+
 export function sparesOf(disk: MemoryDisk): SpareFiles {
   return {
-    create: (generation) => withValues(disk.createSpare(generation)),
+    create: (generation) => openSpare(disk.createSpare(generation)),
     get leftGeneration() {
       return disk.spareGeneration ?? undefined;
     },
-    resume: () => withValues(disk.spare!),
+    resume: () => openSpare(disk.spare!),
     remove: () => Promise.resolve(disk.removeSpare()),
     promote: () => {
       disk.promoteSpare();

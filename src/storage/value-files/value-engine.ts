@@ -8,10 +8,19 @@
  *
  * Each pointer is stored twice. Under the key of its record, iterators find it in order. Under the
  * same key with the kind `pointer`, a start finds all pointers without reading the whole state.
+ * A spare database gets these copies last, because its tables would otherwise overlap (ADR 0094).
  */
 import { KvorumError } from '../../errors.ts';
 import { byteString } from '../bytes.ts';
-import type { Engine, EngineBatch, EngineIterator, EngineRange, EngineReader, RecordVisitor } from '../engine.ts';
+import type {
+  Engine,
+  EngineBatch,
+  EngineIterator,
+  EngineRange,
+  EngineReader,
+  EngineRecord,
+  RecordVisitor,
+} from '../engine.ts';
 import { KIND, STATE_PREFIX_BYTES, kindKey, withKind, type KeyBounds } from '../keys.ts';
 import { VALUE_FILES, type LogFiles } from '../log-files/log-files.ts';
 import { corrupt, decodeState, RecordDamage } from '../record.ts';
@@ -29,6 +38,8 @@ export interface ValueEngineOptions {
   readonly fileBytes: number;
   /** Resolves in a later turn of the event loop. */
   readonly nextTurn: () => Promise<void>;
+  /** A spare database defers the copies of its pointers, and moves no records. Default: false. */
+  readonly isSpare?: boolean;
 }
 
 /**
@@ -38,7 +49,8 @@ export interface ValueEngineOptions {
 export async function openValueEngine(inner: Engine, options: ValueEngineOptions): Promise<ValueEngine> {
   const index = new ValueIndex(options.fileBytes);
   for (const name of await options.files.list()) index.addFile(name.number, await options.files.size(name));
-  await visitPointers(inner, (key, stored) => {
+  await visitKind(inner, options.isSpare === true ? KIND.state : KIND.pointer, (key, stored) => {
+    if (key[0] === KIND.state && !isPointer(stored)) return;
     const { file, at, length } = pointerOf(index, key, stored);
     const name = byteString(withKind(KIND.state, key));
     index.set(name, { name, file, at, length });
@@ -47,8 +59,12 @@ export async function openValueEngine(inner: Engine, options: ValueEngineOptions
 }
 
 /** Prefers the scan that verifies LevelDB's blocks: a flipped bit could restore an old pointer. */
-async function visitPointers(inner: Engine, visit: (key: Uint8Array, stored: Uint8Array) => void): Promise<void> {
-  const range = { from: kindKey(KIND.pointer), to: kindKey(KIND.pointer + 1) };
+async function visitKind(
+  inner: Engine,
+  kind: number,
+  visit: (key: Uint8Array, stored: Uint8Array) => void,
+): Promise<void> {
+  const range = { from: kindKey(kind), to: kindKey(kind + 1) };
   if ((await inner.scanOpened?.(range, visit)) === true) return;
   const iterator = inner.iterate(range);
   try {
@@ -142,6 +158,15 @@ export class ValueEngine implements Engine {
     return (await this.#inner.flush?.()) !== false;
   }
 
+  *deferredRecords(): Iterable<EngineRecord> {
+    for (const { pointers } of this.#index.files.values()) {
+      for (const pointer of pointers) {
+        const key = Buffer.from(pointer.name, 'latin1');
+        yield [withKind(KIND.pointer, key), recordOf(key, pointer)];
+      }
+    }
+  }
+
   schedule(task: () => void): void {
     this.#inner.schedule(task);
   }
@@ -203,8 +228,9 @@ export class ValueEngine implements Engine {
     // Frees the garbage of earlier starts, even if the disk is too full for this batch.
     this.#removeUnused();
     this.#isMoveBlocked = false;
+    const { isSpare = false } = this.#options;
     try {
-      this.#moveRecords(batch);
+      if (!isSpare) this.#moveRecords(batch);
     } catch (error) {
       if (!isShortage(error)) return this.schedule(() => callback(error as Error));
       this.#isMoveBlocked = true;
@@ -216,7 +242,7 @@ export class ValueEngine implements Engine {
     for (const [name, staged] of changes) {
       const pointer = staged === null ? null : { name, file: file!, at: start + staged.at, length: staged.length };
       pointers.set(name, pointer);
-      stagePointer(inner, Buffer.from(name, 'latin1'), pointer);
+      stagePointer(inner, Buffer.from(name, 'latin1'), pointer, isSpare);
     }
     const writePointers = (): void =>
       inner.write(true, (error) => {
@@ -263,9 +289,13 @@ function verifyRecord(key: Uint8Array, record: Uint8Array, { file, at }: Pointer
   }
 }
 
-function stagePointer(batch: EngineBatch, key: Uint8Array, pointer: Pointer | null): void {
+function stagePointer(batch: EngineBatch, key: Uint8Array, pointer: Pointer | null, isSpare: boolean): void {
   if (pointer === null) return batch.delete(withKind(KIND.pointer, key));
-  const record = encodePointer(key, { number: pointer.file.number, at: pointer.at, length: pointer.length });
+  const record = recordOf(key, pointer);
   batch.put(key, record);
-  batch.put(withKind(KIND.pointer, key), record);
+  if (!isSpare) batch.put(withKind(KIND.pointer, key), record);
+}
+
+function recordOf(key: Uint8Array, { file, at, length }: Pointer): Uint8Array {
+  return encodePointer(key, { number: file.number, at, length });
 }

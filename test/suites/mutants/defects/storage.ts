@@ -107,6 +107,20 @@ export const storage = inArea('storage', [
     replace: 'void name;',
   },
   {
+    name: 'spare-installed-without-copies-of-pointers',
+    file: 'src/storage/snapshot-receiver.ts',
+    about: 'A spare database gets the copies of its pointers before it is installed: a start reads only these.',
+    find: 'this.part.engine.deferredRecords?.() ?? []',
+    replace: '[]',
+  },
+  {
+    name: 'spare-resumed-without-pointers',
+    file: VALUES,
+    about: 'A resumed spare database finds its pointers among the records, because it has no copies yet.',
+    find: 'options.isSpare === true ? KIND.state : KIND.pointer',
+    replace: 'KIND.pointer',
+  },
+  {
     name: 'number-of-left-spare-used-again',
     file: STATE,
     about: 'No snapshot gets the generation of a spare database that may still be on disk.',
