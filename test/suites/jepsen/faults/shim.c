@@ -22,6 +22,7 @@
 #include <limits.h>
 #include <pthread.h>
 #include <semaphore.h>
+#include <signal.h>
 #include <stdarg.h>
 #include <stdatomic.h>
 #include <stddef.h>
@@ -73,6 +74,7 @@ struct control {
   _Atomic int64_t clock_offset_ns;
   _Atomic int64_t clock_drift_ppb;
   _Atomic int64_t clock_drift_since_ns; /* CLOCK_MONOTONIC */
+  _Atomic uint64_t fatal_sync; /* value of `syncs` at which the process is killed; 0: none */
   /* Told by it. */
   _Atomic uint64_t syncs;
   _Atomic uint64_t syncs_failed;
@@ -82,7 +84,7 @@ struct control {
   /* Changes that no sync has followed: from `ops_begin` to before `ops_end`, each in its place modulo OPS. */
   _Atomic uint64_t ops_begin;
   _Atomic uint64_t ops_end;
-  char pad[4096 - 17 * 8];
+  char pad[4096 - 18 * 8];
   struct slot slots[SLOTS];
   struct op ops[OPS];
 };
@@ -317,7 +319,7 @@ static int synced(int fd, int (*real)(int)) {
   char path[PATH_MAX];
   if (shared == NULL || below_fd(fd, path) == NULL) return real(fd);
   wait_for_disk();
-  shared->syncs++;
+  if (++shared->syncs == shared->fatal_sync) raise(SIGKILL);
   if (take(&shared->sync_failures)) {
     shared->syncs_failed++;
     errno = (int)shared->sync_errno;

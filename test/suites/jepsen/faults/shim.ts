@@ -39,6 +39,7 @@ const FIELDS = [
   'clockOffsetNs',
   'clockDriftPpb',
   'clockDriftSinceNs',
+  'fatalSync',
   'syncs',
   'syncsFailed',
   'writesFailed',
@@ -156,6 +157,11 @@ export class Shim {
     this.#set('syncFailures', BigInt(count));
   }
 
+  /** Kills the process with SIGKILL instead of its sync number `count` from now. 0 cancels that. */
+  killAtSync(count: number): void {
+    this.#set('fatalSync', BigInt(count === 0 ? 0 : this.#get('syncs') + count));
+  }
+
   /** The next `count` writes fail; by default all, until a call with 0. */
   failWrites(count = -1, error: 'EIO' | 'ENOSPC' = 'ENOSPC'): void {
     this.#set('writeErrno', BigInt(os.constants.errno[error]));
@@ -182,6 +188,7 @@ export class Shim {
     this.slowSyncs(0);
     this.failSyncs(0);
     this.failWrites(0);
+    this.killAtSync(0);
     this.moveClock(0);
     this.driftClock(0);
   }
