@@ -152,7 +152,7 @@ export const storage = inArea('storage', [
     name: 'batch-overtakes-flush',
     file: 'src/storage/leveldb/level-engine.ts',
     about: 'A batch waits until the tables of an earlier snapshot are flushed and open.',
-    find: 'this.#turns.run(() => this.#write())',
+    find: 'this.#turns\n      .run(() => this.#write())',
     replace: 'this.#write()',
   },
   {
