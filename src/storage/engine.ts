@@ -58,9 +58,10 @@ export interface Engine extends EngineReader {
   scanOpened?(range: KeyBounds, visit: RecordVisitor): Promise<boolean>;
   /**
    * Moves all written batches from the write-ahead files into tables, and deletes those files.
-   * Returns false if that has failed. Absent if the engine has no such files.
+   * Returns false if that has failed, or if the disk is nearly full and the flush is not needed.
+   * Absent if the engine has no such files.
    */
-  flush?(): Promise<boolean>;
+  flush?(isNeeded?: boolean): Promise<boolean>;
   /** Records that a spare database has left out. They must be put before it is installed. */
   deferredRecords?(): Iterable<EngineRecord>;
   /** The engine frees space with each batch, and has more to free. */

@@ -92,7 +92,7 @@ export class Receiver implements SnapshotReceiver {
       if (++count % DEFERRED_AT_ONCE === 0) await this.#commit();
     }
     await this.#commit();
-    if ((await this.part.engine.flush?.()) === false) {
+    if (!(await this.part.queue.flush())) {
       // LevelDB tells the cause, such as a full disk, only to a write. This one changes nothing.
       this.part.queue.delete(CHAIN_KEY);
       await this.#commit();

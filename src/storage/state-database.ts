@@ -12,7 +12,8 @@ import type { Engine } from './engine.ts';
 import { CHAIN_KEY } from './keys.ts';
 import { corrupt } from './record.ts';
 import { closePart, makePart, makeSparePart, type StorePart } from './store-part.ts';
-import type { WriteQueue } from './write-queue.ts';
+import type { StoreStats } from './types.ts';
+import { addStats, type WriteQueue } from './write-queue.ts';
 
 /** The files of spare databases. There is at most one, and it is named after its generation. */
 export interface SpareFiles {
@@ -38,6 +39,8 @@ export class StateDatabase {
   readonly #logQueue: WriteQueue;
   #part: StorePart;
   #spare: StorePart | null = null;
+  /** Sum of the counters of the databases that are closed. */
+  #earlierStats: StoreStats | null = null;
   #leftGeneration: number | undefined;
   #failure: KvorumError | null = null;
   #isClosed = false;
@@ -60,6 +63,27 @@ export class StateDatabase {
   /** See `StateStore.failure`. */
   get failure(): KvorumError | null {
     return this.#failure;
+  }
+
+  /** Includes the writes of spare databases. */
+  stats(): StoreStats {
+    const others = [this.#spare?.queue.stats(), this.#earlierStats];
+    return others.reduce<StoreStats>((sum, each) => (each ? addStats(sum, each) : sum), this.#part.queue.stats());
+  }
+
+  #keepStats({ queue }: StorePart): void {
+    const stats = { ...queue.stats(), pendingWriteMs: 0 };
+    this.#earlierStats = this.#earlierStats === null ? stats : addStats(this.#earlierStats, stats);
+  }
+
+  /** Its last write may hang, so the database stays in `stats` until it is closed. */
+  async #closeSpare(): Promise<void> {
+    const spare = this.#spare;
+    if (spare === null) return;
+    await closePart(spare).finally(() => {
+      this.#spare = null;
+      this.#keepStats(spare);
+    });
   }
 
   /** A write that fails for another reason than damage, such as a full disk, stops the log too. */
@@ -114,9 +138,7 @@ export class StateDatabase {
   }
 
   async #removeSpare(): Promise<void> {
-    const spare = this.#spare;
-    this.#spare = null;
-    if (spare !== null) await closePart(spare);
+    await this.#closeSpare();
     await this.#files.remove();
   }
 
@@ -125,12 +147,13 @@ export class StateDatabase {
     return this.#inTurn(async () => {
       try {
         invariant(this.#spare === spare, 'the spare database to promote was dropped');
-        this.#spare = null;
-        await closePart(spare);
+        await this.#closeSpare();
         await closePart(this.#part);
         const engine = await this.#files.promote(generation);
         const link = engine.get(CHAIN_KEY);
-        this.#part = makePart(engine, link === undefined ? null : decodeLink(link), true);
+        const part = makePart(engine, link === undefined ? null : decodeLink(link), true);
+        this.#keepStats(this.#part);
+        this.#part = part;
       } catch (error) {
         this.#logQueue.poison(error);
         throw this.#logQueue.poisoned ?? error;
@@ -143,7 +166,7 @@ export class StateDatabase {
   close(): Promise<void> {
     const closed = this.#inTurn(async () => {
       // The files stay, since the log may have decided for them.
-      if (this.#spare !== null) await closePart(this.#spare);
+      await this.#closeSpare();
       await closePart(this.#part);
     });
     this.#isClosed = true;

@@ -22,7 +22,7 @@ import { failedPart, StateDatabase, type SpareFiles } from './state-database.ts'
 import { decodeInstalled, GroupState } from './state-store.ts';
 import { closePart, makePart, type StorePart } from './store-part.ts';
 import type { GroupStore, Store, StoreStats } from './types.ts';
-import type { CommitCallback } from './write-queue.ts';
+import { addStats, type CommitCallback } from './write-queue.ts';
 
 interface StoredGroup extends GroupStore {
   readonly log: GroupLog;
@@ -102,15 +102,7 @@ export class EngineStore implements Store {
 
   stats(): StoreStats {
     const log = this.#log.queue.stats();
-    if (this.#state === this.#log) return log;
-    const state = this.#state.queue.stats();
-    return {
-      ...log,
-      batches: log.batches + state.batches,
-      syncedBatches: log.syncedBatches + state.syncedBatches,
-      bytesWritten: log.bytesWritten + state.bytesWritten,
-      pendingWriteMs: Math.max(log.pendingWriteMs, state.pendingWriteMs),
-    };
+    return this.#parts.database === null ? log : addStats(log, this.#parts.database.stats());
   }
 
   close(): Promise<void> {

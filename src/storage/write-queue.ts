@@ -45,6 +45,17 @@ export interface WriteQueueOptions {
   readonly writesChain?: boolean;
 }
 
+/** Adds the counters of `other`. The times of syncs are those of `main`. */
+export function addStats(main: StoreStats, other: StoreStats): StoreStats {
+  return {
+    ...main,
+    batches: main.batches + other.batches,
+    syncedBatches: main.syncedBatches + other.syncedBatches,
+    bytesWritten: main.bytesWritten + other.bytesWritten,
+    pendingWriteMs: Math.max(main.pendingWriteMs, other.pendingWriteMs),
+  };
+}
+
 export class WriteQueue {
   readonly #engine: Engine;
   readonly #syncsAll: boolean;
@@ -192,6 +203,14 @@ export class WriteQueue {
     }
     this.#waiting.push(callback);
     this.#requestBatch(sync);
+  }
+
+  /** Calls `Engine.flush` while no batch is in flight. It counts as a pending write. */
+  async flush(): Promise<boolean> {
+    this.#writingSinceMs = this.#engine.now();
+    const isFlushed = (await this.#engine.flush?.(true)) !== false;
+    this.#writingSinceMs = null;
+    return isFlushed;
   }
 
   /** Called when background work has something to stage. */

@@ -8,9 +8,11 @@ import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { EMPTY_CONFIGURATION } from '../../src/raft/configuration.ts';
 import { openLevelStore } from '../../src/storage/leveldb/level-store.ts';
 import { needs } from '../support/needs.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
+import { commit } from './harness.ts';
 
 // Starts processes, which takes seconds on a busy machine.
 vi.setConfig({ testTimeout: 40_000 });
@@ -79,6 +81,27 @@ describe('a full disk', needs({ name: 'kernel', obstacle }), () => {
     expect(log.lastIndex()).toBeGreaterThanOrEqual(acknowledged);
     expect(log.entries(1, log.lastIndex() + 1, Infinity)).toHaveLength(log.lastIndex());
     await store.close();
+  });
+
+  it('without room for a table: a scan of the state does not flush, so writes go on', async () => {
+    const store = await openLevelStore({ directory: join(mountPoint, 'data') });
+    try {
+      const { state } = store.group(1);
+      const receiver = await state.receiveSnapshot({ source: '2:1', index: 9, term: 2 });
+      await receiver.write(
+        Array.from({ length: 1250 }, (_, at) => ({ key: Uint8Array.of(at >> 8, at), value: randomBytes(2000) })),
+      );
+      receiver.stageInstall({ index: 9, term: 2, configuration: EMPTY_CONFIGURATION });
+      store.group(1).log.reset(9, 2);
+      await commit(store);
+      let count = 0;
+      await state.scan(() => count++);
+      expect(count).toBe(1250);
+      const next = await state.receiveSnapshot({ source: '2:1', index: 12, term: 2 });
+      await next.write([{ key: Uint8Array.of(1), value: Uint8Array.of(1) }]);
+    } finally {
+      await store.close();
+    }
   });
 
   it('without room for the last table of a first snapshot: the error names the cause', async () => {

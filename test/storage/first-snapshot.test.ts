@@ -195,6 +195,39 @@ test('a start deletes the interrupted snapshot of a member that has caught up by
   expect((await readdir(join(directory, 'db'))).join()).not.toContain('repair-');
 });
 
+test('a member that receives only large records resumes within 16 MiB of its last one', async () => {
+  const directory = join(testDirectory(), 'n1');
+  const store = await open(directory);
+  const receiver = await store.group(1).state.receiveFirst(ID);
+  for (let at = 10; at < 30; at++) await receiver.write([{ key: bytes(`key ${at}`), value: new Uint8Array(2 ** 20) }]);
+  await store.close();
+  expect(text((await (await open(directory)).group(1).state.receiveFirst(ID)).after ?? undefined)).toBe('key 25');
+});
+
+test('the counters of the store have the first snapshot, and show a flush that hangs', async () => {
+  const store = await open(testDirectory());
+  const receiver = await store.group(1).state.receiveFirst(ID);
+  const { promise: hang, resolve } = Promise.withResolvers<void>();
+  const { compactRange } = ClassicLevel.prototype;
+  const flush = vi.spyOn(ClassicLevel.prototype, 'compactRange').mockImplementationOnce(function (
+    this: unknown,
+    ...args
+  ) {
+    return hang.then(() => Reflect.apply(compactRange, this, args));
+  });
+  const sent = sendRest(receiver);
+  await vi.waitUntil(() => flush.mock.calls.length > 0, 60_000);
+  const during = store.stats();
+  resolve();
+  await sent;
+  expect(during.pendingWriteMs).toBeGreaterThan(0);
+  expect(during.bytesWritten).toBeGreaterThan(14_000);
+  stageInstall(store, receiver);
+  await commit(store);
+  expect(await contentOf(store)).toEqual(WHOLE);
+  expect(store.stats().bytesWritten).toBeGreaterThanOrEqual(during.bytesWritten);
+});
+
 test('a snapshot whose last table cannot be written is not installed', async () => {
   const store = await open(testDirectory());
   const receiver = await store.group(1).state.receiveFirst(ID);

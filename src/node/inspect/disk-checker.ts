@@ -150,7 +150,10 @@ export class DiskChecker implements MemberPart {
       if (!isReplaced()) throw error;
     }
     if (isReplaced() && damage.length === 0) {
-      throw new KvorumError('ERR_OVERLOADED', 'a repair has replaced the files during their check; retry');
+      throw new KvorumError(
+        'ERR_OVERLOADED',
+        'a repair or a first snapshot has replaced the files during their check; retry',
+      );
     }
     this.#lastEndMs = env.now();
     this.#hasLogDamage = hasLogDamage;

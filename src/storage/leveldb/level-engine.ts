@@ -1,7 +1,7 @@
 /** LevelDB as the engine of the store. */
 import type { ClassicLevel } from 'classic-level';
 import { randomInt } from 'node:crypto';
-import { readdir } from 'node:fs/promises';
+import { readdir, statfs } from 'node:fs/promises';
 import { performance } from 'node:perf_hooks';
 import { setTimeout as delay } from 'node:timers/promises';
 import { KvorumError, messageOf } from '../../errors.ts';
@@ -56,6 +56,11 @@ const MAX_SPARE_BYTES = 4 * 1024 * 1024;
 const AFTER_ALL_KEYS = Uint8Array.of(0xff);
 /** Interval at which a flush looks for its end. Batches wait meanwhile. */
 const FLUSH_LOOK_MS = 10;
+/**
+ * Free space below which a flush that only saves work is left out. If its table did not fit, LevelDB
+ * would refuse all later writes, so a backup would stop a member whose disk is nearly full.
+ */
+const FLUSH_ROOM_BYTES = 6 * OPTIONS.writeBufferSize;
 
 type Bytes = Uint8Array;
 type Database = ClassicLevel<Bytes, Bytes>;
@@ -223,8 +228,8 @@ class LevelEngine implements Engine {
     return tables.after(this.#turns.run(open));
   }
 
-  flush(): Promise<boolean> {
-    return this.#turns.run(() => this.#flush());
+  flush(isNeeded?: boolean): Promise<boolean> {
+    return this.#turns.run(() => this.#flush(isNeeded));
   }
 
   /**
@@ -232,9 +237,11 @@ class LevelEngine implements Engine {
    * table and the MANIFEST are synced. The call itself may end seconds later, since it also waits
    * for a running compaction.
    */
-  async #flush(): Promise<boolean> {
+  async #flush(isNeeded = false): Promise<boolean> {
     try {
-      const before = new Set((await readdir(this.#directory)).filter((name) => name.endsWith('.log')));
+      const disk = isNeeded ? null : await statfs(this.#directory);
+      if (disk !== null && disk.bavail * disk.bsize < FLUSH_ROOM_BYTES) return false;
+      const before = new Set((await readdir(this.#directory)).filter((name) => /^\d+\.log$/u.test(name)));
       const ended = this.#database.compactRange(AFTER_ALL_KEYS, AFTER_ALL_KEYS).then(() => true);
       for (;;) {
         const hasEnded = await Promise.race([ended, delay(FLUSH_LOOK_MS, false)]);

@@ -30,6 +30,12 @@ import { ValueBatch, type ValueBatchOwner } from './value-batch.ts';
 import { ValueIndex, type Pointer, type ValueFile } from './value-index.ts';
 import { STEP_BYTES, ValueIterator } from './value-iterator.ts';
 
+/**
+ * Large records after which a spare database is flushed. A restart keeps only its tables, and the
+ * small pointers would not fill one.
+ */
+const SPARE_FLUSH_BYTES = 16 * 1024 * 1024;
+
 export interface ValueEngineOptions {
   readonly files: LogFiles;
   /** Size from which a state record goes into a value file. */
@@ -95,6 +101,8 @@ export class ValueEngine implements Engine {
   /** The last batch could not open the file to empty. Only a batch with content tries again. */
   #isMoveBlocked = false;
   #isClosed = false;
+  /** Large records that a spare database has written since its last flush. */
+  #unflushedBytes = 0;
 
   /** Use `openValueEngine` instead. */
   constructor(inner: Engine, options: ValueEngineOptions, index: ValueIndex) {
@@ -154,8 +162,9 @@ export class ValueEngine implements Engine {
     return isScanned === true;
   }
 
-  async flush(): Promise<boolean> {
-    return (await this.#inner.flush?.()) !== false;
+  async flush(isNeeded?: boolean): Promise<boolean> {
+    this.#unflushedBytes = 0;
+    return (await this.#inner.flush?.(isNeeded)) !== false;
   }
 
   *deferredRecords(): Iterable<EngineRecord> {
@@ -247,9 +256,12 @@ export class ValueEngine implements Engine {
     const writePointers = (): void =>
       inner.write(true, (error) => {
         if (error === null) this.#written(batch, pointers);
-        callback(error);
+        // A flush that fails costs only its progress: the next write or flush reports the cause.
+        if (error === null && this.#unflushedBytes >= SPARE_FLUSH_BYTES) void this.flush().then(() => callback(null));
+        else callback(error);
       });
     if (file === null) return writePointers();
+    if (isSpare) this.#unflushedBytes += records.length;
     file.size += records.length;
     this.#options.files.write(file, start, records.take(), (error) => {
       if (error !== null) return callback(error);

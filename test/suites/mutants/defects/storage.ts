@@ -96,7 +96,7 @@ export const storage = inArea('storage', [
     name: 'spare-installed-with-write-ahead-file',
     file: 'src/storage/snapshot-receiver.ts',
     about: 'A spare database is flushed before it is installed: a start takes a batch without a chain for damage.',
-    find: '(await this.part.engine.flush?.()) === false',
+    find: '!(await this.part.queue.flush())',
     replace: 'false',
   },
   {
@@ -133,6 +133,13 @@ export const storage = inArea('storage', [
     about: 'A first snapshot replaces only a database that was never written.',
     find: 'if (!this.#part.queue.isBlank)',
     replace: 'if (false)',
+  },
+  {
+    name: 'read-flushes-on-a-full-disk',
+    file: 'src/storage/leveldb/level-engine.ts',
+    about: 'A flush that only saves work is left out on a nearly full disk: its failure would stop all writes.',
+    find: 'disk.bavail * disk.bsize < FLUSH_ROOM_BYTES',
+    replace: 'false',
   },
   {
     name: 'failed-flush-not-noticed',
