@@ -17,6 +17,7 @@ import type {
 import type { KeyBounds } from '../keys.ts';
 import { corrupt } from '../record.ts';
 import { readErrorOf, ShortageGuard } from '../shortage.ts';
+import { readLiveFiles } from './leveldb-manifest.ts';
 import { MAX_OPEN_TABLES, TableIterator } from './table-iterator.ts';
 import { scanTables } from './table-scan.ts';
 
@@ -56,11 +57,9 @@ const MAX_SPARE_BYTES = 4 * 1024 * 1024;
 const AFTER_ALL_KEYS = Uint8Array.of(0xff);
 /** Interval at which a flush looks for its end. Batches wait meanwhile. */
 const FLUSH_LOOK_MS = 10;
-/**
- * Free space below which a flush that only saves work is left out. If its table did not fit, LevelDB
- * would refuse all later writes, so a backup would stop a member whose disk is nearly full.
- */
+/** Free space and inodes that a flush needs, in addition to the space for a copy of all tables. */
 const FLUSH_ROOM_BYTES = 6 * OPTIONS.writeBufferSize;
+const FLUSH_ROOM_FILES = 64;
 
 type Bytes = Uint8Array;
 type Database = ClassicLevel<Bytes, Bytes>;
@@ -111,6 +110,16 @@ function writeErrorOf(error: unknown): Error {
  */
 function lacksWriteAheadFile(error: unknown): boolean {
   return /\d\.log: (?:Too many open files|No file descriptors)/.test(messageOf(error));
+}
+
+/**
+ * Whether a flush that only saves work is safe. If its table did not fit, or the compaction that it
+ * may start, LevelDB would refuse all later writes. A backup would then stop its member.
+ */
+async function hasRoomToFlush(directory: string): Promise<boolean> {
+  const { bavail, bsize, files, ffree } = await statfs(directory);
+  const tableBytes = (await readLiveFiles(directory)).keys.reduce((bytes, { size }) => bytes + size, 0);
+  return bavail * bsize >= FLUSH_ROOM_BYTES + tableBytes && (files === 0 || ffree >= FLUSH_ROOM_FILES);
 }
 
 /** Turns runs batches and flushes one after the other. If none is running, it begins at once. */
@@ -239,8 +248,7 @@ class LevelEngine implements Engine {
    */
   async #flush(isNeeded = false): Promise<boolean> {
     try {
-      const disk = isNeeded ? null : await statfs(this.#directory);
-      if (disk !== null && disk.bavail * disk.bsize < FLUSH_ROOM_BYTES) return false;
+      if (!isNeeded && !(await hasRoomToFlush(this.#directory))) return false;
       const before = new Set((await readdir(this.#directory)).filter((name) => /^\d+\.log$/u.test(name)));
       const ended = this.#database.compactRange(AFTER_ALL_KEYS, AFTER_ALL_KEYS).then(() => true);
       for (;;) {

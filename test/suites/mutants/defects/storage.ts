@@ -138,7 +138,7 @@ export const storage = inArea('storage', [
     name: 'read-flushes-on-a-full-disk',
     file: 'src/storage/leveldb/level-engine.ts',
     about: 'A flush that only saves work is left out on a nearly full disk: its failure would stop all writes.',
-    find: 'disk.bavail * disk.bsize < FLUSH_ROOM_BYTES',
+    find: '!(await hasRoomToFlush(this.#directory))',
     replace: 'false',
   },
   {
