@@ -39,6 +39,7 @@ export interface Surroundings extends Host {
   readonly currentKey: () => string | null | undefined;
   /** A function has got a message with this data. */
   readonly got: (data: unknown, life: number) => void;
+  readonly log: ((line: string) => void) | undefined;
 }
 
 export const BOOKS_TABLE = `create table books (
@@ -154,11 +155,13 @@ class Execution {
 
   async #one(node: ProgramNode): Promise<void> {
     const books = this.#books;
+    this.#log(`comes to ${node.type}`);
     switch (node.type) {
       case 'step':
         try {
-          await this.#step(node);
+          this.#log(`gets ${JSON.stringify(await this.#step(node))} from ${node.name}`);
         } catch (error) {
+          this.#log(`gets ${String(error)} from ${node.name}`);
           if (node.payment === 'undeclared') throw error;
           if (node.trouble !== 'lost answers' && node.trouble !== 'bad card') throw error;
           await this.#one(elsewhere(node));
@@ -195,6 +198,10 @@ class Execution {
         // oxlint-disable-next-line typescript/only-throw-error
         throw node.type === 'return' ? RETURNED : CONTINUED;
     }
+  }
+
+  #log(line: string): void {
+    this.#surroundings.log?.(`${this.#run.id}: ${line}`);
   }
 
   #now(): number {
@@ -255,6 +262,7 @@ class Execution {
 
   async #call(node: StepNode, attempt: StepAttempt, calls: number): Promise<string> {
     const { name, effect, form, hasUndo, trouble, isKeyless = false } = node;
+    this.#log(`executes ${name}`);
     // The payments without a key share a booking, and are counted separately.
     const key = isKeyless ? effect : attempt.key;
     if (isKeyless) this.#books.payments.set(effect, [...(this.#books.payments.get(effect) ?? []), this.#now()]);
@@ -300,6 +308,7 @@ class Execution {
 
   #undo({ name, effect, form, trouble }: StepNode, { key, result }: UndoAttempt): void {
     const books = this.#books;
+    this.#log(`undoes ${name} with ${key} and ${JSON.stringify(result)}`);
     this.#surroundings.works(this.#run.id);
     // A child that was cancelled has undone its own steps.
     if (form === 'child' && result === undefined) return;
@@ -384,6 +393,7 @@ class Execution {
         form === 'race' ? [run.waitFor(message), run.sleep(timeout)] : [run.sleep(timeout), run.waitFor(message)];
       got = (await this.#watch(message, { ms }, Promise.race<unknown>(rivals))) as typeof got;
     }
+    this.#log(`gets ${JSON.stringify(got)} from ${message}`);
     if (got) this.#surroundings.got(got.data, this.#order.life);
     // A skipped wait resolves with undefined.
     const hasCome = got !== null;

@@ -209,6 +209,7 @@ class World {
           ...own,
           maxIdleBytes,
           onDoubt: (cause: string, id: string) => {
+            this.#options.log?.(`${id}: doubt: ${cause}`);
             if (cause === 'repeated_id') this.#report(id, 'the start has no effect');
             // A strict service must also name the messages in `onError`.
             if (cause === 'unread_message' && !this.#plan.isStrict) this.#accounts.doubted(id);
@@ -236,6 +237,7 @@ class World {
           takesDates: judgedKit === kit,
           currentKey: () => judgedKit.currentTrace().key,
           got: (data, life) => this.#accounts.got(data, life),
+          log: this.#options.log,
         };
         const isReleased = this.#options.oldKit !== undefined;
         const child = orders.flow(CHILD.name, childFlow(surroundings), isReleased ? {} : { concurrency: 2 });
