@@ -47,8 +47,9 @@ async function compare(subject: string): Promise<void> {
   const file = join(cache, subject);
   if (!existsSync(file)) renameSync(await play(base.root, subject), file);
   const before = linesOf(file);
-  const after = new Set(linesOf(await play(ROOT, subject)));
-  const different = before.filter((line) => !after.has(line));
+  // By digest alone, so that a test may get another title.
+  const after = new Set(linesOf(await play(ROOT, subject)).map((line) => line.split(' ')[0]));
+  const different = before.filter((line) => !after.has(line.split(' ')[0]));
   console.log(`${subject}: ${different.length} of ${before.length} digests differ`);
   for (const line of different.slice(0, SHOWN_DIFFERENCES)) console.log(`  ${line.slice(line.indexOf(' ') + 1)}`);
   if (different.length > 0 || before.length === 0) process.exitCode = 1;

@@ -14,6 +14,7 @@ import { promiseHooks } from 'node:v8';
 import { Counter } from 'prom-client';
 
 import { EventQueue } from '../../../src/testing/event-queue.ts';
+import { Random } from '../../../src/testing/random.ts';
 import { SimTransport } from '../../../src/testing/sim-transport.ts';
 
 /** Tests may replace the global function by that of a fake clock. */
@@ -50,6 +51,9 @@ export function observe(write: Note): Note {
     callbacks = 0;
     count();
   };
+  // An operator's request takes its id from the real environment.
+  const random = new Random(1);
+  Math.random = () => random.float();
   promiseHooks.onBefore(() => void (isCounting && callbacks++));
   before(EventQueue.prototype, 'step', (queue) => {
     [now, callbacks] = [queue.nextAt, 0];

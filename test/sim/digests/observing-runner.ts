@@ -1,5 +1,6 @@
 /** Runner of Vitest that appends a digest of each test on virtual time to `KVORUM_DIGESTS`. */
 import { appendFileSync } from 'node:fs';
+import { setImmediate } from 'node:timers/promises';
 import { TestRunner, type RunnerTestCase } from 'vitest';
 
 import { Digest, observe } from './observations.ts';
@@ -15,6 +16,8 @@ const note = observe((line) => {
 export default class ObservingRunner extends TestRunner {
   /** Observes only the function of the test. Around its hooks, Vitest acts by the real clock. */
   async runTask(test: RunnerTestCase): Promise<void> {
+    // Otherwise the first count would include the callbacks of Vitest's report on the last test.
+    await setImmediate();
     note('start');
     digest.take();
     hasTimers = false;

@@ -11,6 +11,8 @@ export default defineConfig({
     runner: join(import.meta.dirname, 'observing-runner.ts'),
     experimental: { viteModuleRunner: false, nodeLoader: false },
     maxWorkers: 1,
+    reporters: ['dot'],
+    silent: true,
     restoreMocks: true,
     unstubEnvs: true,
     unstubGlobals: true,
