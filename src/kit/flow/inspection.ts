@@ -5,7 +5,7 @@ import { checkPart } from '../keys.ts';
 import type { RunName } from './record/describe-run.ts';
 import { RunScan } from './record/run-scan.ts';
 import type { ExportedRun, RunRecord } from './records.ts';
-import { Journal } from './run/journal.ts';
+import { Journal } from './run/journal/journal.ts';
 
 /** Journals that an export has in memory. Each may have 1 MiB. */
 const EXPORT_BATCH = 64;

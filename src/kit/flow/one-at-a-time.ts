@@ -9,7 +9,7 @@ import type { NextRun } from './loops/loop-messages.ts';
 import type { QueueMarker } from './loops/queue-markers.ts';
 import { asJson, bytesOf } from './records.ts';
 import { CancelledError } from './repair/cancelled-error.ts';
-import { reportInFlow } from './run/flow-context.ts';
+import { reportInFlow } from './run/calls/flow-context.ts';
 import type { Flow, FlowFunction, Run, SendOptions } from './types.ts';
 
 /**

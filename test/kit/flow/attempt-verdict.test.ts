@@ -1,14 +1,14 @@
 /** Enumerates all facts about an attempt of a step, and checks the properties of the verdict. */
 import { describe, expect, test } from 'vitest';
 
-import { verdictOn } from '../../../src/kit/flow/run/attempt-verdict.ts';
+import { verdictOn } from '../../../src/kit/flow/run/attempts/attempt-verdict.ts';
 import type {
   AttemptFacts,
   AttemptVerdict,
   FailureFacts,
   RepairFacts,
   SuccessFacts,
-} from '../../../src/kit/flow/run/attempt-verdict.ts';
+} from '../../../src/kit/flow/run/attempts/attempt-verdict.ts';
 import { BOTH, enumerate } from '../../support/enumerate.ts';
 
 const STEP = { openRequests: ['none', 'conflicts', 'unknown'], isKeyRead: BOTH, hasSent: BOTH } as const;

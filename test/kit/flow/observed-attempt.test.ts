@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 
-import { ObservedAttempt } from '../../../src/kit/flow/run/observed-attempt.ts';
+import { ObservedAttempt } from '../../../src/kit/flow/run/attempts/observed-attempt.ts';
 
 const given = { key: 'orders/checkout/42/1/charge', signal: new AbortController().signal };
 const step = { cancelSignal: new AbortController().signal };

@@ -5,7 +5,7 @@ import { KvorumError } from '../../../src/errors.ts';
 import type { Flows } from '../../../src/kit/flow/flows.ts';
 import { readRun } from '../../../src/kit/flow/record/read-run.ts';
 import type { ChildrenState } from '../../../src/kit/flow/records.ts';
-import { Journal } from '../../../src/kit/flow/run/journal.ts';
+import { Journal } from '../../../src/kit/flow/run/journal/journal.ts';
 import { RunMachine } from '../../../src/kit/flow/run/run-machine.ts';
 import type { RunEffect } from '../../../src/kit/flow/run/run-machine.ts';
 import type { Run } from '../../../src/kit/index.ts';

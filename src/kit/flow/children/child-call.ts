@@ -5,7 +5,7 @@ import { checkOptions } from '../../options.ts';
 import { asJson, bytesOf } from '../records.ts';
 import type { ChildOutcome, JournalEntry, StoredValue } from '../records.ts';
 import { digestOfIds } from '../run-id.ts';
-import { valueOf } from '../run/call-results.ts';
+import { valueOf } from '../run/calls/call-results.ts';
 import type { ChildUndoAttempt, StepChanges } from '../types.ts';
 import { MAX_CHILD_BYTES, MAX_CHILDREN } from './child-keys.ts';
 import type { ChildSlot } from './child-keys.ts';

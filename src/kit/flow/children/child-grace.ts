@@ -11,7 +11,7 @@ import { unpublishedMessages } from '../../tx/outbox.ts';
 import type { KitContext } from '../../types.ts';
 import { recoveredShards } from '../copies/marks.ts';
 import { NOW } from '../requests.ts';
-import { Journal } from '../run/journal.ts';
+import { Journal } from '../run/journal/journal.ts';
 import type { OwnedRun } from '../run/run-types.ts';
 import { CallKeys, indexOfKey } from './child-keys.ts';
 import type { ChildSlot } from './child-keys.ts';

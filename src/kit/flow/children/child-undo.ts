@@ -6,7 +6,7 @@ import { KvorumError } from '../../../errors.ts';
 import { currentContext, runInContext, shortKey } from '../../calls/call-context.ts';
 import { inParallel } from '../../in-parallel.ts';
 import type { ChildOutcome } from '../records.ts';
-import type { Journal } from '../run/journal.ts';
+import type { Journal } from '../run/journal/journal.ts';
 import type { RunOwner } from '../run/run-types.ts';
 import type { ChildUndoAttempt, StepAttempt } from '../types.ts';
 import { valueOfChild } from './child-call.ts';

@@ -26,7 +26,7 @@ import { ensureChildOfLoop } from '../loops/loop-children.ts';
 import type { ChildOutcome, ChildrenState, JournalEntry } from '../records.ts';
 import { digestOfIds } from '../run-id.ts';
 import type { StoredRun } from '../record/recorded-end.ts';
-import type { Journal } from '../run/journal.ts';
+import type { Journal } from '../run/journal/journal.ts';
 import { runInvariant, RunInvariantError } from '../run/run-invariants.ts';
 import type { OwnedRun, RunOwner } from '../run/run-types.ts';
 import { checkChildCount } from './child-call.ts';

@@ -15,7 +15,7 @@ import type { RunName } from '../record/describe-run.ts';
 import type { RunHistory } from '../record/run-history.ts';
 import { refusalOf } from '../record/runs-table.ts';
 import type { RunRecord } from '../records.ts';
-import type { Journal } from '../run/journal.ts';
+import type { Journal } from '../run/journal/journal.ts';
 import { selectCopies, selectParts } from './copies-table.ts';
 import type { StoredCopy } from './copies-table.ts';
 import { putBack, write } from './put-back.ts';

@@ -27,7 +27,7 @@ import type { StoredRun } from '../record/recorded-end.ts';
 import { refusalOf, withoutBuried } from '../record/runs-table.ts';
 import type { RunRow } from '../record/runs-table.ts';
 import type { FinishedRun } from '../records.ts';
-import { Journal, readAll } from '../run/journal.ts';
+import { Journal, readAll } from '../run/journal/journal.ts';
 import { changeCopies, selectCopies, selectParts } from './copies-table.ts';
 import type { CopyChange, StoredCopy } from './copies-table.ts';
 import { comparedShards, confirmGrant } from './marks.ts';

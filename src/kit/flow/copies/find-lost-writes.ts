@@ -17,7 +17,7 @@ import type { KitContext } from '../../types.ts';
 import type { WrittenRow } from '../record/runs-table.ts';
 import { RUN_FORMAT } from '../records.ts';
 import type { RunRecord, RunWrite } from '../records.ts';
-import { Journal } from '../run/journal.ts';
+import { Journal } from '../run/journal/journal.ts';
 
 /** Whether the cluster may lack a write of the database. `present`: the journal in the cluster. */
 export async function isWriteLost(

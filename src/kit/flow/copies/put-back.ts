@@ -25,7 +25,7 @@ import type { RunHistory } from '../record/run-history.ts';
 import type { WrittenRow } from '../record/runs-table.ts';
 import { NOW } from '../requests.ts';
 import { originOf } from '../run-id.ts';
-import { decisionsKey, Journal, readAll } from '../run/journal.ts';
+import { decisionsKey, Journal, readAll } from '../run/journal/journal.ts';
 import type { RunOwner } from '../run/run-types.ts';
 import { messageKey } from '../run/waits/early-messages.ts';
 import { selectCopies, selectParts } from './copies-table.ts';

@@ -22,7 +22,7 @@ import type { KitContext } from '../../types.ts';
 import type { RunHistory } from '../record/run-history.ts';
 import { refusalOf, selectWrittenRows } from '../record/runs-table.ts';
 import type { ResultLease } from '../result-lease.ts';
-import { readAll } from '../run/journal.ts';
+import { readAll } from '../run/journal/journal.ts';
 import { hasCopies } from './copies-table.ts';
 import { readMarks } from './marks.ts';
 import type { Mark } from './marks.ts';

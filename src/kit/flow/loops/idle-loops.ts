@@ -8,7 +8,7 @@ import { endOf, joined } from '../../keys.ts';
 import type { KitContext } from '../../types.ts';
 import type { RunName } from '../record/describe-run.ts';
 import { startRun } from '../requests.ts';
-import type { Journal } from '../run/journal.ts';
+import type { Journal } from '../run/journal/journal.ts';
 
 /** Time for which a loop waits for its first message, which mostly follows the start at once. */
 const IDLE_MS = 3000;

@@ -10,7 +10,7 @@ import { contextOf, ensureChild } from '../children/child-requests.ts';
 import { recoveredShards } from '../copies/marks.ts';
 import type { RunName } from '../record/describe-run.ts';
 import { refusalOf, selectRows } from '../record/runs-table.ts';
-import type { Journal } from '../run/journal.ts';
+import type { Journal } from '../run/journal/journal.ts';
 import type { RunOwner } from '../run/run-types.ts';
 import { earlyPuts, expiryTimer } from '../run/waits/early-messages.ts';
 import { shardOf } from '../../keys.ts';

@@ -5,7 +5,7 @@
  * Earlier releases hold such a run, since its journal does not fit the function of the flow.
  */
 import { contextOf } from '../children/child-requests.ts';
-import type { Journal } from '../run/journal.ts';
+import type { Journal } from '../run/journal/journal.ts';
 import { isUnbegun } from '../run/replay/flow-code.ts';
 import type { RunOwner } from '../run/run-types.ts';
 import { joined } from '../../keys.ts';

@@ -7,7 +7,7 @@ import { mergeWrites } from '../../calls/step-scope.ts';
 import type { StepScope, StepWrite } from '../../calls/step-scope.ts';
 import type { KitEnvironment } from '../../types.ts';
 import type { RunWrite } from '../records.ts';
-import type { AttemptResult, OpenBackOff } from '../run/attempts.ts';
+import type { AttemptResult, OpenBackOff } from '../run/attempts/attempt-loop.ts';
 import type { OwnedRun, RunAttemptOptions } from '../run/run-types.ts';
 import type { ReceivedRequest } from './repair-inbox.ts';
 

@@ -1,6 +1,6 @@
 /** RequestReader reads the requests of operators for one run, also while the run is loading. */
 import type { FinishedRun } from '../records.ts';
-import type { Journal } from '../run/journal.ts';
+import type { Journal } from '../run/journal/journal.ts';
 import type { KitContext } from '../../types.ts';
 import type { ReceivedRequest, RepairInbox } from './repair-inbox.ts';
 import { conflict } from './repair-rules.ts';

@@ -13,7 +13,7 @@
 import { RequestReader } from '../repair/request-reader.ts';
 import type { QueuedRun } from '../run-queue.ts';
 import { LiveRun } from './live-run.ts';
-import { loadRun } from './load-run.ts';
+import { loadRun } from './journal/load-run.ts';
 import type { ActiveRun } from './run-gauges.ts';
 import type { DeclaredFlow, RunOwner, Resident, WakeUps } from './run-types.ts';
 

@@ -4,7 +4,7 @@ import type { DatabaseSync } from 'node:sqlite';
 import type { Client } from '../../../../src/client/index.ts';
 import { describeFinishedRun } from '../../../../src/kit/flow/record/describe-run.ts';
 import type { FinishedRun } from '../../../../src/kit/flow/records.ts';
-import { readAll } from '../../../../src/kit/flow/run/journal.ts';
+import { readAll } from '../../../../src/kit/flow/run/journal/journal.ts';
 import { kitTableStatements, KvorumError } from '../../../../src/kit/index.ts';
 import type { Database, KitEnvironment } from '../../../../src/kit/index.ts';
 import { ServiceKeys } from '../../../../src/kit/keys.ts';

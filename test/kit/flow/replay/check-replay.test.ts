@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 
 import type { JournalEntry } from '../../../../src/kit/flow/records.ts';
-import { Journal } from '../../../../src/kit/flow/run/journal.ts';
+import { Journal } from '../../../../src/kit/flow/run/journal/journal.ts';
 import { checkReplay } from '../../../../src/testing/index.ts';
 import { testDirectory } from '../../../support/temporary-directory.ts';
 import { startOrders } from './flow-versions.ts';

@@ -5,7 +5,7 @@
 import { inArea } from '../types.ts';
 
 const REPLAY = 'src/kit/flow/run/replay/replay.ts';
-const CALLS = 'src/kit/flow/run/run-calls.ts';
+const CALLS = 'src/kit/flow/run/calls/run-calls.ts';
 const ORDER = 'src/kit/flow/run/replay/result-order.ts';
 const FORGET_POSITIONS = 'for (const names of [this.#unasked, this.#owed]) names.clear();';
 
@@ -65,7 +65,7 @@ export const flows = inArea('flows', [
   },
   {
     name: 'negative-sleep-throws',
-    file: 'src/kit/flow/run/run-handle.ts',
+    file: 'src/kit/flow/run/calls/run-handle.ts',
     about: '`sleep(due - Date.now())` works in a replay after that time.',
     find: 'Number.isFinite(duration) ? 0 : duration;',
     replace: 'Number.isFinite(duration) ? duration : duration;',
@@ -122,7 +122,7 @@ export const flows = inArea('flows', [
   },
   {
     name: 'lost-transaction-is-undone',
-    file: 'src/kit/flow/run/transaction-step.ts',
+    file: 'src/kit/flow/run/steps/transaction-step.ts',
     about: 'A transaction that a failover has lost is not undone.',
     find: 'if (row !== null || mayHaveExpired(run.journal, entry, run.now())) return { result };',
     replace: 'return { result };',
@@ -153,7 +153,7 @@ export const flows = inArea('flows', [
   },
   {
     name: 'undo-overtakes-timed-out-attempt',
-    file: 'src/kit/flow/run/attempt-timeout.ts',
+    file: 'src/kit/flow/run/attempts/attempt-timeout.ts',
     about: 'An attempt that has timed out may still take effect, so its step is repeated before its undo.',
     find: 'reject(error);\n    timedOut.abort(error);\n    onTimeout(error, call);',
     replace:
@@ -196,7 +196,7 @@ export const flows = inArea('flows', [
   },
   {
     name: 'keyless-step-pays-again',
-    file: 'src/kit/flow/run/step-doubt.ts',
+    file: 'src/kit/flow/run/steps/step-guard.ts',
     about: 'A strict service repeats a step beyond its attempts only if the step has used its key.',
     find: 'const hasAttempts = (this.#keyUse.keylessAttempts ?? 0) < this.#attempts;',
     replace: 'const hasAttempts = true;',

@@ -19,7 +19,7 @@ export const kit = inArea('kit', [
   },
   {
     name: 'refusal-hides-earlier-work',
-    file: 'src/kit/flow/run/attempts.ts',
+    file: 'src/kit/flow/run/attempts/attempt-loop.ts',
     about: 'A refusal by a rate limit leaves a step certain only if the step has done nothing else.',
     find: 'hasWaited && (requests.hasSent || requests.hasWorked)',
     replace: 'hasWaited && false',
@@ -40,7 +40,7 @@ export const kit = inArea('kit', [
   },
   {
     name: 'restored-run-counts-as-unbegun',
-    file: 'src/kit/flow/run/load-run.ts',
+    file: 'src/kit/flow/run/journal/load-run.ts',
     about: 'After a restore without copies, a run that looks new may have begun.',
     find: 'mayBeUnbegun && (await hasBegunEmpty(owner))',
     replace: 'mayBeUnbegun',
@@ -89,7 +89,7 @@ export const kit = inArea('kit', [
   },
   {
     name: 'flow-changes-stored-result',
-    file: 'src/kit/flow/run/call-results.ts',
+    file: 'src/kit/flow/run/calls/call-results.ts',
     about: 'A flow gets a copy of a result: an undo stores the entry again.',
     find: 'lost === undefined ? ownCopy(result)',
     replace: 'lost === undefined ? result',
@@ -103,7 +103,7 @@ export const kit = inArea('kit', [
   },
   {
     name: 'abandoned-wait-takes-message',
-    file: 'src/kit/flow/run/waits/call-promise.ts',
+    file: 'src/kit/flow/run/calls/call-promise.ts',
     about: 'A wait that has lost a race takes no message.',
     find: 'called.add(onResult);',
     replace: '',
@@ -117,7 +117,7 @@ export const kit = inArea('kit', [
   },
   {
     name: 'changed-code-is-not-held',
-    file: 'src/kit/flow/run/run-calls.ts',
+    file: 'src/kit/flow/run/calls/run-calls.ts',
     about: 'A replay begins no new step before the code has asked for all steps of the journal.',
     find: 'this.#replay.permit(call, this.#isAborting, this.#run.now()) ?? (await this.#defer(call));',
     replace:
@@ -132,28 +132,28 @@ export const kit = inArea('kit', [
   },
   {
     name: 'message-changes-key-of-open-step',
-    file: 'src/kit/flow/run/message-counts.ts',
+    file: 'src/kit/flow/run/steps/message-counts.ts',
     about: 'A step that is open when the run takes a message keeps its idempotency key.',
     find: 'for (const [name, fields] of openSteps) this.keep(name, fields);',
     replace: '',
   },
   {
     name: 'begun-step-is-not-named',
-    file: 'src/kit/flow/run/run-calls.ts',
+    file: 'src/kit/flow/run/calls/run-calls.ts',
     about: 'The journal names a step before it begins, so that other code does not repeat it.',
     find: 'if (!this.#replay.hasBegun(name)) this.#journal.begins(name, open);',
     replace: '',
   },
   {
     name: 'aborted-step-counts',
-    file: 'src/kit/flow/run/run-attempts.ts',
+    file: 'src/kit/flow/run/attempts/run-attempts.ts',
     about: 'A step that the loss of its shard has cut short is repeated.',
     find: 'result?.isAborted === false && ',
     replace: '',
   },
   {
     name: 'key-of-older-run-changes',
-    file: 'src/kit/flow/run/step-key.ts',
+    file: 'src/kit/flow/run/steps/step-key.ts',
     about: 'A step that an older version may have begun keeps its long idempotency key.',
     find: 'return isShort ? ',
     replace: 'return isShort || messages >= 0 ? ',
@@ -167,7 +167,7 @@ export const kit = inArea('kit', [
   },
   {
     name: 'cancel-forgets-untraced-step',
-    file: 'src/kit/flow/run/run-calls.ts',
+    file: 'src/kit/flow/run/calls/run-calls.ts',
     about: 'A cancel undoes the step that a lost owner may have begun without a trace.',
     find: 'if (this.#run.isTakenOver) this.#uncertain.set(name, fields);',
     replace: '',

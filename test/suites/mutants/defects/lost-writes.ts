@@ -2,8 +2,8 @@
 import { inArea } from '../types.ts';
 
 const FIND = 'src/kit/flow/copies/find-lost-writes.ts';
-const HOLD = 'src/kit/flow/run/lost-writes.ts';
-const CALLS = 'src/kit/flow/run/run-calls.ts';
+const HOLD = 'src/kit/flow/run/journal/lost-writes.ts';
+const CALLS = 'src/kit/flow/run/calls/run-calls.ts';
 const END = 'src/kit/flow/run/end/run-end.ts';
 const REPAIRS = 'src/kit/flow/repair/run-repairs.ts';
 const SCOPE = 'src/kit/calls/step-scope.ts';
@@ -103,14 +103,14 @@ export const lostWrites = inArea('kit', [
   },
   {
     name: 'lost-write-of-a-kept-outcome',
-    file: 'src/kit/flow/run/run-attempts.ts',
+    file: 'src/kit/flow/run/attempts/run-attempts.ts',
     about: 'An outcome that is kept over a blocked event loop keeps its write.',
     find: 'if (earlier.outcome.write !== undefined)',
     replace: 'if (false)',
   },
   {
     name: 'lost-write-is-copied-before-its-commit',
-    file: 'src/kit/flow/run/journal.ts',
+    file: 'src/kit/flow/run/journal/journal.ts',
     about: 'The copy of a write follows its commit, so that a crash holds no run.',
     find: 'if (parts.some((part) => this.#writes?.has(part.slice(2)))) return false;',
     replace: '',
@@ -173,7 +173,7 @@ export const lostWrites = inArea('kit', [
   },
   {
     name: 'repeated-start-is-held-in-an-empty-cluster',
-    file: 'src/kit/flow/run/load-run.ts',
+    file: 'src/kit/flow/run/journal/load-run.ts',
     about: 'An equal revision proves no loss in a cluster that began empty.',
     find: 'isLost && !(isUnbegun(journal) && (await hasBegunEmpty(owner)))',
     replace: 'isLost',

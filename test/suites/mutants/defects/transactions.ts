@@ -198,7 +198,7 @@ export const transactions = inArea('transactions', [
   },
   {
     name: 'transact-leaves-a-step-in-doubt',
-    file: 'src/kit/flow/run/attempt-verdict.ts',
+    file: 'src/kit/flow/run/attempts/attempt-verdict.ts',
     about: 'A transaction that throws shows that its step has had no effect.',
     find: ' || facts.rulesOutEffect',
     replace: '',

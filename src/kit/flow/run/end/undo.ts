@@ -6,18 +6,18 @@
  * - `open`: the undo has to run. It is repeated until it succeeds.
  * - `unknown`: an attempt of the step may still take effect, for example a request that has timed
  *   out. An undo now could come before that effect. So the step is first repeated with its
- *   idempotency key, until its outcome is settled (attempts.ts).
+ *   idempotency key, until its outcome is settled (attempt-loop.ts).
  * - `done`: the undo has succeeded, or an operator has settled it.
  */
 import { KvorumError } from '../../../../errors.ts';
-import type { FailedAttempt, StepOutcome } from '../attempts.ts';
+import type { FailedAttempt, StepOutcome } from '../attempts/attempt-loop.ts';
 import type { JournalEntry, StoredValue } from '../../records.ts';
 import { storedMessage } from '../../stored-error.ts';
 import type { StepAttempt, UndoAttempt } from '../../types.ts';
-import { valueOf } from '../call-results.ts';
-import type { Journal } from '../journal.ts';
+import { valueOf } from '../calls/call-results.ts';
+import type { Journal } from '../journal/journal.ts';
 import type { DeclaredStep, FailedRun, StepFailure } from '../run-types.ts';
-import { StepDoubt } from '../step-doubt.ts';
+import { StepDoubt } from '../steps/step-guard.ts';
 
 type Entries = ReadonlyMap<string, JournalEntry>;
 

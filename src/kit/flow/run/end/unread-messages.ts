@@ -14,7 +14,7 @@ import { KvorumError } from '../../../../errors.ts';
 import { endOf } from '../../../keys.ts';
 import { isLoopMessage } from '../../loops/loop-messages.ts';
 import type { StoredMessage } from '../../records.ts';
-import type { Journal, Message } from '../journal.ts';
+import type { Journal, Message } from '../journal/journal.ts';
 import type { RunOwner } from '../run-types.ts';
 import type { MessageReader } from '../waits/message-reader.ts';
 

@@ -10,7 +10,7 @@ import type { RunDecisions, RunRecord } from '../../records.ts';
 import { putJson } from '../../repair/repair-calls.ts';
 import { requestsKey } from '../../repair/repair-request.ts';
 import { DECISION_CAUSE, NOW } from '../../requests.ts';
-import { decisionsKey, Journal } from '../journal.ts';
+import { decisionsKey, Journal } from '../journal/journal.ts';
 import { NO_UNDO } from '../end/undo.ts';
 import { putText } from '../waits/early-messages.ts';
 

@@ -14,16 +14,16 @@ import { ShardEnds } from '../../copies/shard-ends.ts';
 import { RepairInbox } from '../../repair/repair-inbox.ts';
 import { ResultLease } from '../../result-lease.ts';
 import type { ChildOptions, Flow, FlowFunction, Run, StepChanges } from '../../types.ts';
-import { Overruns } from '../attempt-timeout.ts';
-import { forever } from '../call-results.ts';
-import { FailingSteps } from '../failing-steps.ts';
-import { Journal } from '../journal.ts';
-import { KeptAttempts } from '../kept-attempts.ts';
+import { Overruns } from '../attempts/attempt-timeout.ts';
+import { forever } from '../calls/call-results.ts';
+import { FailingSteps } from '../attempts/failing-steps.ts';
+import { Journal } from '../journal/journal.ts';
+import { KeptAttempts } from '../attempts/kept-attempts.ts';
 import { LiveRun } from '../live-run.ts';
 import { ResidentRun } from '../resident-run.ts';
 import { NO_DELIVERIES } from '../run-types.ts';
 import type { DeclaredFlow, RunOwner } from '../run-types.ts';
-import { StallWatch } from '../stall-watch.ts';
+import { StallWatch } from '../attempts/stall-watch.ts';
 
 /** Interval at which a replay is looked at. */
 const LOOK_MS = 1000;

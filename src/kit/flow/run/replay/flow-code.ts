@@ -1,6 +1,6 @@
 /** Selects the function of a flow for a run. A run stays with the version that has begun it. */
 import type { FlowFunction } from '../../types.ts';
-import type { Journal } from '../journal.ts';
+import type { Journal } from '../journal/journal.ts';
 import type { DeclaredFlow } from '../run-types.ts';
 
 export interface FlowCode {

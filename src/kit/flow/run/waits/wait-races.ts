@@ -19,7 +19,7 @@
  * 4. If the function has asked again once, all its outrun waits for that message leave it alone
  *    while a step runs, or a wait that is not outrun is open.
  */
-import type { CallPromise } from './call-promise.ts';
+import type { CallPromise } from '../calls/call-promise.ts';
 
 export type WaitPromise = Pick<CallPromise<unknown>, 'lastUse' | 'isAbandoned' | 'isInAll' | 'isGathered'>;
 

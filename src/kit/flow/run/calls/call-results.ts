@@ -1,10 +1,10 @@
 /** Answers that the function of a flow gets for its steps and waits. */
-import { KvorumError } from '../../../errors.ts';
-import { ownCopy } from '../../own-copy.ts';
-import { withPlaceholders } from '../../placeholders.ts';
-import { resultName } from '../records.ts';
-import type { JournalEntry } from '../records.ts';
-import { restoredError } from '../stored-error.ts';
+import { KvorumError } from '../../../../errors.ts';
+import { ownCopy } from '../../../own-copy.ts';
+import { withPlaceholders } from '../../../placeholders.ts';
+import { resultName } from '../../records.ts';
+import type { JournalEntry } from '../../records.ts';
+import { restoredError } from '../../stored-error.ts';
 
 /** Returns the result of a step or wait as the function gets it, or throws its error. */
 export function valueOf(name: string, { result, lost, error }: JournalEntry, cause?: unknown): unknown {

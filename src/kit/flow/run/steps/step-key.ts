@@ -2,11 +2,11 @@
  * Idempotency keys of steps and undos. Invariant: each attempt has the key of the first attempt,
  * also if an older version has made it. Older versions do not shorten keys.
  */
-import { MAX_KEY_LENGTH, shortKey } from '../../calls/call-context.ts';
-import { joined } from '../../keys.ts';
-import type { JournalEntry } from '../records.ts';
-import { runIdAfter } from '../run-id.ts';
-import type { Journal } from './journal.ts';
+import { MAX_KEY_LENGTH, shortKey } from '../../../calls/call-context.ts';
+import { joined } from '../../../keys.ts';
+import type { JournalEntry } from '../../records.ts';
+import { runIdAfter } from '../../run-id.ts';
+import type { Journal } from '../journal/journal.ts';
 
 const UNDO = '/undo';
 

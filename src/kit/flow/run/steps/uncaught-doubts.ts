@@ -4,11 +4,11 @@
  * A step without an undo may be a charge, or a mail that the flow can do without. Only the flow
  * knows, so it gets the error. If it does not catch that, a failure would release the goods of a
  * charged order, and a restart would charge under a new key. So the run is held before any undo.
- * A retry or settle opens the step again, and from then on step-doubt.ts has it.
+ * A retry or settle opens the step again, and from then on step-guard.ts has it.
  */
-import { doubtReason, isDoubtOf, type JournalEntry } from '../records.ts';
-import { valueOf } from './call-results.ts';
-import type { Journal } from './journal.ts';
+import { doubtReason, isDoubtOf, type JournalEntry } from '../../records.ts';
+import { valueOf } from '../calls/call-results.ts';
+import type { Journal } from '../journal/journal.ts';
 
 /** Depth to which the causes of an error are searched. They may form a cycle. */
 const MAX_DEPTH = 5;

@@ -10,9 +10,9 @@
  * Invariant: a step without an entry has begun after all messages that this version has taken. It
  * holds across owners because the journal names each step before its first attempt.
  */
-import type { JournalEntry } from '../records.ts';
-import type { Journal } from './journal.ts';
-import type { Replay } from './replay/replay.ts';
+import type { JournalEntry } from '../../records.ts';
+import type { Journal } from '../journal/journal.ts';
+import type { Replay } from '../replay/replay.ts';
 
 export class MessageCounts {
   readonly #journal: Journal;

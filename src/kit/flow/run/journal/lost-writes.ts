@@ -21,14 +21,14 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 
-import type { StepWrite } from '../../calls/step-scope.ts';
-import { lossReason } from '../records.ts';
-import type { JournalEntry, LostWrite, RunWrite } from '../records.ts';
-import { storedMessage } from '../stored-error.ts';
-import type { StepOutcome } from './attempts.ts';
-import type { Replay } from './replay/replay.ts';
-import type { LossFacts } from './run-machine.ts';
-import type { DeclaredStep, FailedRun } from './run-types.ts';
+import type { StepWrite } from '../../../calls/step-scope.ts';
+import { lossReason } from '../../records.ts';
+import type { JournalEntry, LostWrite, RunWrite } from '../../records.ts';
+import { storedMessage } from '../../stored-error.ts';
+import type { StepOutcome } from '../attempts/attempt-loop.ts';
+import type { Replay } from '../replay/replay.ts';
+import type { LossFacts } from '../run-machine.ts';
+import type { DeclaredStep, FailedRun } from '../run-types.ts';
 
 interface HeldRun extends Pick<FailedRun, 'attempt' | 'journal' | 'save'> {
   readonly replay: Pick<Replay, 'isFree' | 'isStill' | 'mismatch'>;

@@ -1,5 +1,5 @@
 /**
- * Decides what follows an attempt of a step or undo. Pure: attempts.ts gathers the facts, and acts.
+ * Decides what follows an attempt of a step or undo. Pure: attempt-loop.ts gathers the facts, and acts.
  *
  * A wrong verdict costs money. If a charge that has timed out counts as settled, its refund can
  * overtake it. If the flow gets the error of such a charge, it may charge another card. So an
@@ -54,7 +54,7 @@ export interface FailureFacts extends ErrorFacts {
   readonly wasCertain: boolean;
   /** The function of an attempt that has timed out is still running. */
   readonly hasOverrun: boolean;
-  /** A strict run must know the outcome of this step: see step-doubt.ts. */
+  /** A strict run must know the outcome of this step: see step-guard.ts. */
   readonly isWatched: boolean;
   /** `cut short`: a repair has ended the attempts, and the error is that of an ended wait. */
   readonly repair: 'none' | 'ended' | 'cut short';

@@ -17,13 +17,13 @@
  * steps after `KEY_MS`, although the flow still gets their errors. And it stops a step that gives
  * its key to a second transaction, since each further attempt would repeat its other effects.
  */
-import { KvorumError } from '../../../errors.ts';
-import { isDeclined } from '../../calls/non-retryable-error.ts';
-import { ABANDONED_EFFECT, KEYLESS_EFFECT, UNDECLARED_EFFECT } from '../doubts.ts';
-import { KEYLESS, withAdvice, type KeyUse } from '../records.ts';
-import type { OutcomeDoubt, StepOutcome } from './attempts.ts';
-import type { Journal } from './journal.ts';
-import type { DeclaredStep, FailedRun } from './run-types.ts';
+import { KvorumError } from '../../../../errors.ts';
+import { isDeclined } from '../../../calls/non-retryable-error.ts';
+import { ABANDONED_EFFECT, KEYLESS_EFFECT, UNDECLARED_EFFECT } from '../../doubts.ts';
+import { KEYLESS, withAdvice, type KeyUse } from '../../records.ts';
+import type { OutcomeDoubt, StepOutcome } from '../attempts/attempt-loop.ts';
+import type { Journal } from '../journal/journal.ts';
+import type { DeclaredStep, FailedRun } from '../run-types.ts';
 
 /** Time for which a provider is trusted to know an idempotency key. Many keep it for a day. */
 const KEY_MS = 23 * 3_600_000;

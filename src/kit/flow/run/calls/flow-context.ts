@@ -2,10 +2,10 @@
  * Finds the run whose function makes a call, in order to report to its `onError`. Steps have other
  * contexts, so they find no run.
  */
-import { observeLockRequests } from '../../../client/locks/lock-requests.ts';
-import { KvorumError } from '../../../errors.ts';
-import { currentContext } from '../../calls/call-context.ts';
-import type { DeclaredFlow } from './run-types.ts';
+import { observeLockRequests } from '../../../../client/locks/lock-requests.ts';
+import { KvorumError } from '../../../../errors.ts';
+import { currentContext } from '../../../calls/call-context.ts';
+import type { DeclaredFlow } from '../run-types.ts';
 
 interface ReportingRun {
   readonly flow: DeclaredFlow;

@@ -1,18 +1,18 @@
 /** Reads a run whose timer is due, and finds out what may have happened to it before. */
-import { Backoff } from '../../../base/backoff.ts';
-import { pause } from '../../../base/environment.ts';
-import type { Client } from '../../../client/index.ts';
-import { KvorumError } from '../../../errors.ts';
-import { wakeChildren } from '../children/run-children.ts';
-import { catchUp } from '../copies/catch-up.ts';
-import { isWriteLost } from '../copies/find-lost-writes.ts';
-import { hasBegunEmpty } from '../copies/marks.ts';
-import { startForMessages } from '../loops/idle-loops.ts';
-import type { FinishedRun } from '../records.ts';
+import { Backoff } from '../../../../base/backoff.ts';
+import { pause } from '../../../../base/environment.ts';
+import type { Client } from '../../../../client/index.ts';
+import { KvorumError } from '../../../../errors.ts';
+import { wakeChildren } from '../../children/run-children.ts';
+import { catchUp } from '../../copies/catch-up.ts';
+import { isWriteLost } from '../../copies/find-lost-writes.ts';
+import { hasBegunEmpty } from '../../copies/marks.ts';
+import { startForMessages } from '../../loops/idle-loops.ts';
+import type { FinishedRun } from '../../records.ts';
 import { Journal } from './journal.ts';
-import { isUnbegun } from './replay/flow-code.ts';
-import { NO_DELIVERIES } from './run-types.ts';
-import type { Backlog, MessagesRead, ReadJournal, Resident, RunOwner } from './run-types.ts';
+import { isUnbegun } from '../replay/flow-code.ts';
+import { NO_DELIVERIES } from '../run-types.ts';
+import type { Backlog, MessagesRead, ReadJournal, Resident, RunOwner } from '../run-types.ts';
 
 export interface LoadedRun {
   readonly journal: Journal;

@@ -1,27 +1,27 @@
 /** The object that the function of a flow gets. It validates arguments. */
-import { durationMs } from '../../../base/duration-option.ts';
-import { reasonOf } from '../../../base/environment.ts';
-import type { Duration, StandardSchema } from '../../../client/index.ts';
-import { KvorumError } from '../../../errors.ts';
-import { currentContext } from '../../calls/call-context.ts';
-import { currentStep } from '../../calls/open-requests.ts';
-import { checkIsolation } from '../../database/open-transaction.ts';
-import { nameOfFlow } from '../../flow-name.ts';
-import { checkPart } from '../../keys.ts';
-import { checkOptions } from '../../options.ts';
-import type { OptionNames } from '../../options.ts';
-import type { Transaction } from '../../tx/types.ts';
-import type { AttemptLimits } from './attempts.ts';
-import { RunInvariantError } from './run-invariants.ts';
-import type { CalledRun, DeclaredStep, WaitCall, WaitRequest } from './run-types.ts';
-import { transactionStep } from './transaction-step.ts';
-import type { TransactionScope } from './transaction-step.ts';
-import { CallPromise } from './waits/call-promise.ts';
-import { limitOf } from './waits/wait-limit.ts';
-import { checkChildren } from '../children/child-call.ts';
-import type { ChildCall } from '../children/child-call.ts';
-import { asJson } from '../records.ts';
-import { isStandard } from '../../schema/event-schema.ts';
+import { durationMs } from '../../../../base/duration-option.ts';
+import { reasonOf } from '../../../../base/environment.ts';
+import type { Duration, StandardSchema } from '../../../../client/index.ts';
+import { KvorumError } from '../../../../errors.ts';
+import { currentContext } from '../../../calls/call-context.ts';
+import { currentStep } from '../../../calls/open-requests.ts';
+import { checkIsolation } from '../../../database/open-transaction.ts';
+import { nameOfFlow } from '../../../flow-name.ts';
+import { checkPart } from '../../../keys.ts';
+import { checkOptions } from '../../../options.ts';
+import type { OptionNames } from '../../../options.ts';
+import type { Transaction } from '../../../tx/types.ts';
+import type { AttemptLimits } from '../attempts/attempt-loop.ts';
+import { RunInvariantError } from '../run-invariants.ts';
+import type { CalledRun, DeclaredStep, WaitCall, WaitRequest } from '../run-types.ts';
+import { transactionStep } from '../steps/transaction-step.ts';
+import type { TransactionScope } from '../steps/transaction-step.ts';
+import { CallPromise } from './call-promise.ts';
+import { limitOf } from '../waits/wait-limit.ts';
+import { checkChildren } from '../../children/child-call.ts';
+import type { ChildCall } from '../../children/child-call.ts';
+import { asJson } from '../../records.ts';
+import { isStandard } from '../../../schema/event-schema.ts';
 import type {
   ChildOptions,
   Flow,
@@ -33,7 +33,7 @@ import type {
   TxStepOptions,
   UndoAttempt,
   WaitOptions,
-} from '../types.ts';
+} from '../../types.ts';
 
 type WaitForOptions = WaitOptions<Duration | Date> & { readonly schema?: StandardSchema | undefined };
 

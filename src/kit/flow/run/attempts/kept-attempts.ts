@@ -3,8 +3,8 @@
  * has probably lost its shards then, and cannot store their outcomes. If it gets the run again and
  * the journal has no outcome, it uses the kept one: a repetition would block the event loop again.
  */
-import type { KitEnvironment } from '../../types.ts';
-import type { StepOutcome } from './attempts.ts';
+import type { KitEnvironment } from '../../../types.ts';
+import type { StepOutcome } from './attempt-loop.ts';
 
 export interface KeptAttempt {
   /** Null if further attempts have to follow. */

@@ -1,21 +1,21 @@
 /** RunAttempts calls the steps and undos of one run, each until it has an outcome. */
-import { KvorumError } from '../../../errors.ts';
-import type { SpanOptions } from '../../calls/spans.ts';
-import type { KitEnvironment } from '../../types.ts';
-import { NonRetryableError } from '../../calls/non-retryable-error.ts';
-import { resultName, storedValue } from '../records.ts';
-import type { StoredBackOff } from '../records.ts';
-import type { Activity, AttemptControl } from '../repair/attempt-control.ts';
-import type { RunRepairs } from '../repair/run-repairs.ts';
-import { storedError } from '../stored-error.ts';
-import { attempt } from './attempts.ts';
-import type { AttemptResult, FailedAttempt, StepOutcome } from './attempts.ts';
+import { KvorumError } from '../../../../errors.ts';
+import type { SpanOptions } from '../../../calls/spans.ts';
+import type { KitEnvironment } from '../../../types.ts';
+import { NonRetryableError } from '../../../calls/non-retryable-error.ts';
+import { resultName, storedValue } from '../../records.ts';
+import type { StoredBackOff } from '../../records.ts';
+import type { Activity, AttemptControl } from '../../repair/attempt-control.ts';
+import type { RunRepairs } from '../../repair/run-repairs.ts';
+import { storedError } from '../../stored-error.ts';
+import { attempt } from './attempt-loop.ts';
+import type { AttemptResult, FailedAttempt, StepOutcome } from './attempt-loop.ts';
 import { pauseAfterLosses } from './lost-owners.ts';
-import type { DeclaredFlow, DeclaredStep, FailedRun, RunAttemptOptions, Resident, RunOwner } from './run-types.ts';
+import type { DeclaredFlow, DeclaredStep, FailedRun, RunAttemptOptions, Resident, RunOwner } from '../run-types.ts';
 import type { Stall } from './stall-watch.ts';
-import { keyLifetimeMs, startOfStep } from './step-doubt.ts';
-import { stepKey } from './step-key.ts';
-import type { KeyedRun } from './step-key.ts';
+import { keyLifetimeMs, startOfStep } from '../steps/step-guard.ts';
+import { stepKey } from '../steps/step-key.ts';
+import type { KeyedRun } from '../steps/step-key.ts';
 
 /** Time after which operators see that an attempt is still under way. */
 const HANG_MS = 60_000;

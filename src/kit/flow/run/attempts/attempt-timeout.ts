@@ -2,9 +2,9 @@
  * Time limit of an attempt. The kit cannot stop the function of a step, so it stops serving it, and
  * remembers that it may still have an effect.
  */
-import { KvorumError } from '../../../errors.ts';
-import type { StepScope } from '../../calls/step-scope.ts';
-import type { KitEnvironment } from '../../types.ts';
+import { KvorumError } from '../../../../errors.ts';
+import type { StepScope } from '../../../calls/step-scope.ts';
+import type { KitEnvironment } from '../../../types.ts';
 
 /** Time after its timeout for which an undo waits for a function. It may never end. */
 const OVERRUN_MS = 60_000;

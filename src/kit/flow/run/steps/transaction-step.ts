@@ -3,14 +3,14 @@
  * their idempotency key, so each takes effect once. The row of the transaction also tells its undo
  * whether there is anything to reverse: a failover of the database may have lost the commit.
  */
-import { KvorumError } from '../../../errors.ts';
-import { DONE_RETENTION_MS } from '../../tx/cleaner.ts';
-import { doneKey, findDone } from '../../tx/done.ts';
-import type { Transaction } from '../../tx/types.ts';
-import type { JournalEntry } from '../records.ts';
-import type { TxStepOptions } from '../types.ts';
-import type { Journal } from './journal.ts';
-import type { DeclaredStep, FailedRun, RunOwner } from './run-types.ts';
+import { KvorumError } from '../../../../errors.ts';
+import { DONE_RETENTION_MS } from '../../../tx/cleaner.ts';
+import { doneKey, findDone } from '../../../tx/done.ts';
+import type { Transaction } from '../../../tx/types.ts';
+import type { JournalEntry } from '../../records.ts';
+import type { TxStepOptions } from '../../types.ts';
+import type { Journal } from '../journal/journal.ts';
+import type { DeclaredStep, FailedRun, RunOwner } from '../run-types.ts';
 import { keyOfUndone } from './step-key.ts';
 
 type Work = (tx: Transaction) => unknown;

@@ -7,12 +7,12 @@
  * The pause is random: the same losses may have interrupted many innocent runs, and some of them
  * then end before the next loss.
  */
-import { exists } from '../../../client/index.ts';
-import { ownedShard } from '../../cells/cell-shard.ts';
-import { lossesText, MAX_LOSSES } from '../record/describe-run.ts';
-import type { AttemptControl } from '../repair/attempt-control.ts';
-import type { Journal } from './journal.ts';
-import type { RunOwner } from './run-types.ts';
+import { exists } from '../../../../client/index.ts';
+import { ownedShard } from '../../../cells/cell-shard.ts';
+import { lossesText, MAX_LOSSES } from '../../record/describe-run.ts';
+import type { AttemptControl } from '../../repair/attempt-control.ts';
+import type { Journal } from '../journal/journal.ts';
+import type { RunOwner } from '../run-types.ts';
 
 /** Mean of the first pause. Each further one is four times as long, up to the limit. */
 const FIRST_PAUSE_MS = 10_000;

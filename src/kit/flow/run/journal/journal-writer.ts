@@ -1,8 +1,8 @@
 /** Writes the journal of a run to the cluster, one commit after the other, and copies each. */
-import type { Operation } from '../../../client/index.ts';
-import type { RunName } from '../record/describe-run.ts';
+import type { Operation } from '../../../../client/index.ts';
+import type { RunName } from '../../record/describe-run.ts';
 import type { Journal } from './journal.ts';
-import type { RunOwner } from './run-types.ts';
+import type { RunOwner } from '../run-types.ts';
 
 /** The cluster accepts 128 operations in a transaction. */
 const MAX_OPERATIONS = 128;

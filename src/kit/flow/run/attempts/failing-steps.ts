@@ -5,9 +5,9 @@
  */
 import { Counter, Gauge } from 'prom-client';
 
-import type { KitContext } from '../../types.ts';
-import { FailureReports } from '../record/failure-reports.ts';
-import type { FailedAttempt } from './attempts.ts';
+import type { KitContext } from '../../../types.ts';
+import { FailureReports } from '../../record/failure-reports.ts';
+import type { FailedAttempt } from './attempt-loop.ts';
 
 /** Time after which a step is shown as failing. Most failures are over before. */
 const FAILING_MS = 5000;

@@ -12,23 +12,23 @@
  * settled (`untilSettled`). A strict service does so before the flow gets the error (`doubt`).
  * attempt-verdict.ts decides which outcomes are settled, and which attempts are repeated.
  */
-import { Backoff } from '../../../base/backoff.ts';
-import type { Shard } from '../../../client/index.ts';
-import { KvorumError } from '../../../errors.ts';
-import { runInContext } from '../../calls/call-context.ts';
-import type { Trace } from '../../calls/call-context.ts';
-import { retryAfterMs } from '../../http/http-exchange.ts';
+import { Backoff } from '../../../../base/backoff.ts';
+import type { Shard } from '../../../../client/index.ts';
+import { KvorumError } from '../../../../errors.ts';
+import { runInContext } from '../../../calls/call-context.ts';
+import type { Trace } from '../../../calls/call-context.ts';
+import { retryAfterMs } from '../../../http/http-exchange.ts';
 import { ObservedAttempt } from './observed-attempt.ts';
-import { OpenRequests } from '../../calls/open-requests.ts';
-import { isRefusal } from '../../calls/refusals.ts';
-import { inSpan } from '../../calls/spans.ts';
-import type { SpanOptions } from '../../calls/spans.ts';
-import type { StepScope, StepWrite } from '../../calls/step-scope.ts';
-import type { KitContext } from '../../types.ts';
-import { isDeclined, NonRetryableError } from '../../calls/non-retryable-error.ts';
-import type { KeyUse, StoredValue } from '../records.ts';
-import { CancelledError } from '../repair/cancelled-error.ts';
-import type { StepAttempt, StepContext } from '../types.ts';
+import { OpenRequests } from '../../../calls/open-requests.ts';
+import { isRefusal } from '../../../calls/refusals.ts';
+import { inSpan } from '../../../calls/spans.ts';
+import type { SpanOptions } from '../../../calls/spans.ts';
+import type { StepScope, StepWrite } from '../../../calls/step-scope.ts';
+import type { KitContext } from '../../../types.ts';
+import { isDeclined, NonRetryableError } from '../../../calls/non-retryable-error.ts';
+import type { KeyUse, StoredValue } from '../../records.ts';
+import { CancelledError } from '../../repair/cancelled-error.ts';
+import type { StepAttempt, StepContext } from '../../types.ts';
 import { verdictOn } from './attempt-verdict.ts';
 import type { AttemptVerdict, FailureFacts, OpenRequestState } from './attempt-verdict.ts';
 import { withTimeout } from './attempt-timeout.ts';
@@ -89,7 +89,7 @@ export interface FailedAttempt {
   readonly pauseMs?: number;
 }
 
-/** See step-doubt.ts. */
+/** See step-guard.ts. */
 export interface OutcomeDoubt {
   /** The attempts are used up, and the outcome is unknown. */
   isOpen: boolean;

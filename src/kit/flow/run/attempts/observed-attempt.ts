@@ -1,6 +1,6 @@
 /** ObservedAttempt is the argument of a step's function. It notes which fields are read. */
-import type { StepAttempt, StepContext } from '../types.ts';
-import type { StepScope } from '../../calls/step-scope.ts';
+import type { StepAttempt, StepContext } from '../../types.ts';
+import type { StepScope } from '../../../calls/step-scope.ts';
 
 /** Fields that were read. */
 export interface AttemptReads {

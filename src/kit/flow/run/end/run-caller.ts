@@ -2,9 +2,9 @@
  * The instance whose caller waits for the result of a run. The owner of the run reports an error
  * that no caller gets. The last caller counts, and each of them may end before the run.
  */
-import { exists, put, text } from '../../../client/index.ts';
-import type { KitContext } from '../../types.ts';
-import type { RunRecord } from '../records.ts';
+import { exists, put, text } from '../../../../client/index.ts';
+import type { KitContext } from '../../../types.ts';
+import type { RunRecord } from '../../records.ts';
 
 interface RunId {
   readonly flow: string;

@@ -2,8 +2,8 @@
  * StallWatch measures how long the event loop stands still while steps run. The instance cannot
  * renew its lease meanwhile. A paused process looks the same.
  */
-import { leaseNow } from '../../../base/environment.ts';
-import type { KitEnvironment } from '../../types.ts';
+import { leaseNow } from '../../../../base/environment.ts';
+import type { KitEnvironment } from '../../../types.ts';
 
 const INTERVAL_MS = 1000;
 /** Shortest time between two timers that is a stall. A shorter one does not end a lease. */

@@ -14,10 +14,10 @@
  * writes into the operations of a commit, which JournalWriter sends. A taken message is deleted no
  * earlier than the result that contains it is stored, so a crash cannot lose the message.
  */
-import { del, delPrefix, put } from '../../../client/index.ts';
-import type { Client, Entry, ListOptions, Operation } from '../../../client/index.ts';
-import { KvorumError } from '../../../errors.ts';
-import { inParallel } from '../../in-parallel.ts';
+import { del, delPrefix, put } from '../../../../client/index.ts';
+import type { Client, Entry, ListOptions, Operation } from '../../../../client/index.ts';
+import { KvorumError } from '../../../../errors.ts';
+import { inParallel } from '../../../in-parallel.ts';
 import {
   BARRIER_PART,
   BARRIER_TEXT,
@@ -26,13 +26,13 @@ import {
   CHILDREN_PART,
   END_PART,
   SIGNAL_PART,
-} from '../children/child-keys.ts';
-import { mergeWrites } from '../../calls/step-scope.ts';
-import { readOutcomes } from '../children/child-requests.ts';
-import { isCopied, KEPT_STAMP_MS, nextStamp, parseStamp, STAMP_PART, stampText } from '../copies/version-stamp.ts';
-import type { CopiedCommit, VersionStamp } from '../copies/version-stamp.ts';
-import type { RunRepair } from '../record/run-description.ts';
-import { bytesOf, haltOf, HELD, MAX_RUN_BYTES, parseEntry, textWithNext } from '../records.ts';
+} from '../../children/child-keys.ts';
+import { mergeWrites } from '../../../calls/step-scope.ts';
+import { readOutcomes } from '../../children/child-requests.ts';
+import { isCopied, KEPT_STAMP_MS, nextStamp, parseStamp, STAMP_PART, stampText } from '../../copies/version-stamp.ts';
+import type { CopiedCommit, VersionStamp } from '../../copies/version-stamp.ts';
+import type { RunRepair } from '../../record/run-description.ts';
+import { bytesOf, haltOf, HELD, MAX_RUN_BYTES, parseEntry, textWithNext } from '../../records.ts';
 import type {
   ChildOutcome,
   ExportedRun,
@@ -44,8 +44,8 @@ import type {
   RunRecord,
   RunWrite,
   StoredMessage,
-} from '../records.ts';
-import type { StoredError } from '../stored-error.ts';
+} from '../../records.ts';
+import type { StoredError } from '../../stored-error.ts';
 
 export interface Message extends StoredMessage {
   readonly id: string;
