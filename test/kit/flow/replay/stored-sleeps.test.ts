@@ -2,7 +2,8 @@
 import { expect, test } from 'vitest';
 
 import type { JournalEntry } from '../../../../src/kit/flow/records.ts';
-import { Replay, REPLAY_MS } from '../../../../src/kit/flow/run/replay/replay.ts';
+import { GuessingReplay } from '../../../../src/kit/flow/run/guesses/guessing-replay.ts';
+import { REPLAY_MS } from '../../../../src/kit/flow/run/replay/replay.ts';
 import { Random } from '../../../../src/testing/index.ts';
 
 const SEED = Number(process.env['KVORUM_TEST_SEED'] ?? 1);
@@ -26,10 +27,11 @@ function replayed(stored: readonly number[], asked: readonly number[], now: numb
     const counted = new Proxy(entry, { get: (_, field): unknown => (reads++, Reflect.get(entry, field)) });
     return [`sleep/${i + 1}`, counted] as const;
   });
-  const replay = new Replay({ entries: new Map(entries), decisions: {}, messages: [] }, [], false);
+  const replay = new GuessingReplay({ entries: new Map(entries), decisions: {}, messages: [] }, []);
+  const facts = { now, hasOpenStep: false, hasOpenWait: false, isAborting: false };
   const matches: Replayed['matches'] = [];
   for (const [i, ms] of asked.entries()) {
-    if (afterPromises) replay.quiet(now, false, false);
+    if (afterPromises) replay.quiet(facts);
     const request = { message: null, name: undefined, duration: Math.max(0, ms), overdueMs: Math.max(0, -ms) };
     const call = replay.identifyWait(request, { inStep: undefined, isInner: false, from: now }, now);
     const note = (name: string, from: number | null): void => void (matches[i] = [Number(name.slice(6)) - 1, from]);
@@ -37,9 +39,9 @@ function replayed(stored: readonly number[], asked: readonly number[], now: numb
     if (call.sleep === undefined) note(call.name, null);
     else replay.defer(call, (match) => typeof match === 'object' && note(match.storedAs, match.guessedFrom));
   }
-  replay.quiet(now, false, false);
+  replay.quiet(facts);
   replay.stoodStill(REPLAY_MS);
-  replay.quiet(now, false, false);
+  replay.quiet(facts);
   return { matches, reads };
 }
 

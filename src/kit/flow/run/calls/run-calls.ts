@@ -142,7 +142,7 @@ export class RunCalls implements CalledRun {
   /** Steps that may have begun, here or at an earlier owner, with the fields of their entries. */
   get #stepsInDoubt(): ReadonlyMap<string, JournalEntry> {
     const { entries } = this.#journal;
-    const unasked = this.#replay.unaskedSteps.map(
+    const unasked = this.#replay.positions.unaskedSteps.map(
       (name) => [name, { isOptional: false, ...this.#fieldsOf(name, 'step', entries.get(name)) }] as const,
     );
     return new Map<string, JournalEntry>([...unasked, ...this.#uncertain, ...this.#open]);
@@ -158,7 +158,7 @@ export class RunCalls implements CalledRun {
 
   /** Called just before the function of the flow, in its context. */
   start(): void {
-    this.#messages = new MessageCounts(this.#journal, this.#replay);
+    this.#messages = new MessageCounts(this.#journal, this.#replay.positions);
     this.#context = currentContext();
     enterFlow(this.#run);
     const { isCancelled, failure } = this.#journal.record;
@@ -470,7 +470,7 @@ export class RunCalls implements CalledRun {
 
   #gotNewResult({ isOptional }: Pick<JournalEntry, 'isOptional'>): void {
     this.hasNewResult = true;
-    if (isOptional !== true) this.#replay.progressed();
+    if (isOptional !== true) this.#replay.positions.progressed();
   }
 
   /** The caller is a running step. The run waits for that step even if the function has ended. */

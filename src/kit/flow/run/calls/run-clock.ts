@@ -14,7 +14,7 @@ export class RunClock {
   readonly #order: ResultOrder;
   /** Calls that steps have made. A replay does not repeat them. */
   #inner: Set<string> | null = null;
-  /** Calls whose turn has come since the last reading. */
+  /** Calls whose results the function has got since the last reading. */
   #given: string[] = [];
   /** Latest end of the positions that the function has got. */
   #positionsMs = 0;
@@ -28,7 +28,7 @@ export class RunClock {
   constructor(journal: Journal, order: ResultOrder) {
     this.#journal = journal;
     this.#order = order;
-    order.isStrict = journal.record.clockAt !== undefined;
+    if (journal.record.clockAt !== undefined) order.awaitQuiet();
   }
 
   /**
@@ -58,8 +58,8 @@ export class RunClock {
   read(wallMs: number): number {
     const { entries } = this.#journal;
     const clockAt = this.start(wallMs);
-    this.#order.isStrict = true;
-    // The entry of a new result follows its turn.
+    this.#order.awaitQuiet();
+    // A new result gets its entry after it is due.
     this.#given = this.#given.filter((name) => {
       const entry = entries.get(name);
       if (entry?.order !== undefined) this.#advance(entry);
@@ -77,7 +77,7 @@ export class RunClock {
       this.#addedMs = 0;
       return;
     }
-    // The first replay has skipped such a call without a turn.
+    // The first replay has skipped such a call, and has given it no time.
     const isExecuted =
       type === 'sleep' || type === 'message' ? isSkipped !== true : (started ?? children) !== undefined;
     if (isExecuted) this.#addedMs = Math.max(this.#addedMs, end);

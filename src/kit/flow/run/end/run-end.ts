@@ -35,7 +35,7 @@ export type RunOutcome = StoredValue | { readonly error: unknown };
 export interface EndingRun extends EndingChild {
   readonly journal: Journal;
   readonly mayBeRestored: boolean;
-  readonly replay: Pick<Replay, 'unused'>;
+  readonly replay: Pick<Replay, 'positions'>;
   now(): number;
 }
 
@@ -84,7 +84,7 @@ export class RunEnd {
       this.#owner.isAwaited(run) ||
       ('error' in outcome && (await hasCaller(context, name, record)));
     const value = 'error' in outcome ? { error: storedError(outcome.error) } : outcome;
-    const unused = run.replay.unused.slice(0, MAX_UNUSED);
+    const unused = [...run.replay.positions.removed.keys()].slice(0, MAX_UNUSED).map(decodeURIComponent);
     const { journal } = run;
     if (this.#waits.reader.hasNews && !(await readLastMessages(this.#owner, this.#waits.reader))) return run.leave();
     // A taken message is deleted no earlier than its result is stored.

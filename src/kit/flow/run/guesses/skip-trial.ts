@@ -5,12 +5,9 @@
  * journal does not know the branches, so the replay tries to skip one call. A call of the journal
  * proves that right. If only an unknown call follows, the run had not come so far. The replay then
  * starts again, and skips that call only as a last resort. If a skip stays without any proof, the
- * next replay guesses first, like earlier releases. Exact runs make no such trials.
+ * next replay guesses first, like earlier releases.
  */
-import type { RunRecord } from '../../records.ts';
-
-/** Facts about failed trials, which the record of a run keeps for its next replays. */
-export type FailedTrials = Pick<RunRecord, 'wrongSkips' | 'guessesFirst'>;
+import type { FailedTrials } from '../replay/replay.ts';
 
 /** Time in which the proof of a tentative skip must come. A later call is that of a slow branch. */
 const PROOF_MS = 1000;
@@ -27,8 +24,8 @@ export class SkipTrial {
   readonly #earlier: FailedTrials;
   /** Calls of one branch that were skipped since the function's last call of the journal. */
   #skipped: string[] = [];
-  /** Skips that a guess might have made needless. */
-  #tentative: string[] = [];
+  /** A guess might have made one of the skips needless. */
+  #isTentative = false;
   /** Skips that only an unknown call has followed. */
   #refuted: readonly string[] = [];
   /** Calls that were waiting at the last skip. They lie in other branches. */
@@ -44,9 +41,9 @@ export class SkipTrial {
     this.#earlier = earlier;
   }
 
-  /** Skips that must be taken back unless they are proved. Nothing may act on them until then. */
-  get tentative(): readonly string[] {
-    return this.#tentative;
+  /** Skips must be taken back unless they are proved. Nothing may act on them until then. */
+  get isTentative(): boolean {
+    return this.#isTentative;
   }
 
   /** Whether this call may be skipped before the replay has guessed. */
@@ -57,7 +54,7 @@ export class SkipTrial {
   /** Returns null unless the trial has failed. `isOver`: no further call can be skipped. */
   failure(isOver: boolean): FailedTrials | null {
     if (this.#refuted.length > 0) return { wrongSkips: [...(this.#earlier.wrongSkips ?? []), ...this.#refuted] };
-    return this.#tentative.length > 0 && (isOver || this.#isLate) ? { guessesFirst: true } : null;
+    return this.#isTentative && (isOver || this.#isLate) ? { guessesFirst: true } : null;
   }
 
   #isWrong(name: string): boolean {
@@ -75,7 +72,7 @@ export class SkipTrial {
     }
     this.#skipped.push(call.name);
     // A skipped call would win its race, and the calls behind that race follow any winner.
-    if (canGuess) this.#tentative.push(call.name);
+    if (canGuess) this.#isTentative = true;
     this.#last = facts;
     this.#beside = new Set(facts.waiting);
     this.#isReacting = true;
@@ -86,9 +83,9 @@ export class SkipTrial {
   found(name: string, now: number): void {
     if (this.#last === null) return;
     this.#skipped = [];
-    if (this.#tentative.length === 0) this.#refuted = [];
+    if (!this.#isTentative) this.#refuted = [];
     else if (now - this.#last.now > PROOF_MS) this.#isLate = true;
-    else if (!this.#isLate && this.#last.blockers.includes(name)) [this.#tentative, this.#refuted] = [[], []];
+    else if (!this.#isLate && this.#last.blockers.includes(name)) [this.#isTentative, this.#refuted] = [false, []];
   }
 
   /** The function is quiet. `newCalls`: its unknown calls without `added`. */

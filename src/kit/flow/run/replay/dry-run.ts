@@ -136,11 +136,11 @@ export class DryRuns {
     while (isReplaying());
     run.leave();
     // An owner would replay the run again. Each failed trial excludes some skips, so this ends.
-    const { failedTrials } = run.replay;
-    if (failedTrials !== null)
+    const { failedTrials } = run.replay.correction ?? {};
+    if (failedTrials !== undefined)
       return await this.verdict(flow, { ...exported, record: { ...exported.record, ...failedTrials } });
     if (journal.halt !== null) return steps.explain(journal.halt.reason);
-    const [older] = run.replay.olderUnasked;
+    const [older] = [...run.replay.positions.olderUnasked].map(decodeURIComponent);
     if (older === undefined || steps.next === null || exported.entries[encodeURIComponent(steps.next)]) return warning;
     return (
       `the run would execute ${steps.next}, and the code has not asked for ${older}. An older version has stored ` +

@@ -13,10 +13,6 @@ export interface SleepTime {
 
 /** Difference up to which `sleep(due - Date.now())` has the deadline of a stored sleep. */
 const SAME_DEADLINE_MS = 1000;
-/** Difference that jitter, or the clock of another machine, explains in a sleep of any length. */
-const JITTER_MS = 600_000;
-/** Largest ratio of two neighbouring durations in a group. An hour and 90 minutes stay apart. */
-const GROUP_RATIO = 1.25;
 
 /** `overdueMs`: amount of a negative duration, as in `sleep(due - Date.now())` after `due`. */
 export function askedTime(duration: Duration, from: number, overdueMs: number): SleepTime {
@@ -30,34 +26,12 @@ export function storedTime({ duration, at = 0, due }: JournalEntry): SleepTime {
   return { ms, from: at, deadline: typeof duration === 'number' ? (due ?? at + ms) : null };
 }
 
-function deadlineGap(a: SleepTime, b: SleepTime): number {
+export function deadlineGap(a: SleepTime, b: SleepTime): number {
   return a.deadline === null || b.deadline === null ? Infinity : Math.abs(a.deadline - b.deadline);
 }
 
 export function isSame(a: SleepTime, b: SleepTime): boolean {
   return a.ms === b.ms || deadlineGap(a, b) <= SAME_DEADLINE_MS;
-}
-
-/** Whether one sleep with jitter, or with a deadline on another clock, may have both times. */
-export function isSimilar(a: SleepTime, b: SleepTime): boolean {
-  return Math.abs(a.ms - b.ms) <= Math.min(a.ms, b.ms) + JITTER_MS || deadlineGap(a, b) <= JITTER_MS;
-}
-
-/** Whether the deadlines are closer than the durations, as for `sleep(due - Date.now())`. */
-export function sharesDeadline(a: SleepTime, b: SleepTime): boolean {
-  return deadlineGap(a, b) < Math.abs(a.ms - b.ms);
-}
-
-/** Splits times into groups of similar durations. Returns the number of each time's group. */
-export function groupsOf(times: readonly SleepTime[]): ReadonlyMap<SleepTime, number> {
-  const groups = new Map<SleepTime, number>();
-  let [group, lastMs] = [0, 0];
-  for (const time of times.toSorted((a, b) => a.ms - b.ms)) {
-    if (time.ms > GROUP_RATIO * lastMs) group++;
-    groups.set(time, group);
-    lastMs = time.ms;
-  }
-  return groups;
 }
 
 /** SleepIndex finds the sleeps with the same duration or deadline, without a look at the others. */

@@ -7,18 +7,12 @@
  * clock. With `if (ms > 0) await run.sleep(ms)`, a replay even leaves a sleep out.
  *
  * So a sleep is known by the newest result that the function had when the sleep began. The replay
- * stops after that result, and gives the sleep to the first waiting call that resembles it most:
- *
- * 1. A call with the same duration or deadline.
- * 2. If the result has led straight to as many calls as there are sleeps, the call in its position.
- * 3. A call with a similar duration, or else any call.
- *
- * No rule is exact for code that is not deterministic. So where a match is a guess, the sleep also
- * lasts as long as the call asks for: a payout may come late, but never early.
+ * stops after that result, and gives the sleep to the first waiting call with the same duration or
+ * deadline. An exact run without such a call is held. Other runs go on with sleep-guesses.ts.
  */
 import type { JournalEntry } from '../../records.ts';
-import { groupsOf, isSame, isSimilar, sharesDeadline, SleepIndex, storedTime } from './sleep-times.ts';
-import type { SleepTime } from './sleep-times.ts';
+import type { NamedEntry } from './positions.ts';
+import { isSame, SleepIndex, storedTime, type SleepTime } from './sleep-times.ts';
 import { isElapsed, isNumberedSleep, isWaitName } from './wait-names.ts';
 
 export interface SleepCall extends SleepTime {
@@ -36,13 +30,7 @@ export interface SleepMatch {
   readonly guessedFrom: number | null;
 }
 
-/**
- * Weakest rule of the file's head that may be used: 1, 2 or 3. `any` is for the time when no
- * further call is expected, since a later call might fit better.
- */
-export type Likeness = 'same' | 'position' | 'any';
-
-interface StoredSleep extends SleepTime {
+export interface StoredSleep extends SleepTime {
   readonly name: string;
   readonly entry: JournalEntry;
   /** Order of the newest result when the sleep began: its point in the history of the run. */
@@ -58,27 +46,22 @@ export class StoredSleeps {
   /** Sleeps that no call has got. Each is also in one of the next four sets, the oldest first. */
   readonly #free = new Map<string, StoredSleep>();
   /** The replay has not come to these sleeps yet. */
-  readonly #ahead = new Set<StoredSleep>();
+  readonly ahead = new Set<StoredSleep>();
   /** The replay has come to these sleeps, and stops for them. */
-  readonly #here = new Set<StoredSleep>();
+  readonly here = new Set<StoredSleep>();
   /** The replay has gone on without these sleeps. A slow branch may still ask for them. */
-  readonly #behind = new Set<StoredSleep>();
-  /**
-   * The function need not ask for these: an earlier replay passed them, or a step may call them.
-   */
-  readonly #optional = new Set<StoredSleep>();
+  readonly behind = new Set<StoredSleep>();
+  /** The function need not ask for these: a replay has passed them, or a step may call them. */
+  readonly optional = new Set<StoredSleep>();
   readonly #index = new SleepIndex<StoredSleep>();
   /** Deferred calls of `run.sleep` that have no stored sleep yet. */
-  readonly #waiting = new Set<SleepCall>();
-  readonly #entries: readonly (readonly [name: string, entry: JournalEntry])[];
+  readonly waiting = new Set<SleepCall>();
+  readonly entries: readonly NamedEntry[];
   readonly #isUnasked: (name: string) => boolean;
 
   /** `isUnasked`: the name is that of a position for which the function has not asked. */
-  constructor(
-    entries: readonly (readonly [name: string, entry: JournalEntry])[],
-    isUnasked: (name: string) => boolean,
-  ) {
-    this.#entries = entries;
+  constructor(entries: readonly NamedEntry[], isUnasked: (name: string) => boolean) {
+    this.entries = entries;
     this.#isUnasked = isUnasked;
     const waits = groupBy(
       entries.filter(([name]) => isWaitName(name) && !isNumberedSleep(name) && isUnasked(name)),
@@ -94,18 +77,13 @@ export class StoredSleeps {
     for (const sleep of sleeps.toSorted((a, b) => a.beganAfter - b.beganAfter || numberOf(a) - numberOf(b))) {
       this.#free.set(sleep.name, sleep);
       this.#index.add(sleep);
-      (isUnasked(sleep.name) ? this.#ahead : this.#optional).add(sleep);
+      (isUnasked(sleep.name) ? this.ahead : this.optional).add(sleep);
     }
   }
 
   /** Order of the last result that the function may get before it asks for another sleep. */
   get limit(): number {
-    return (first(this.#here) ?? first(this.#ahead))?.beganAfter ?? Infinity;
-  }
-
-  /** A sleep to which the replay has come may still get a call. */
-  get isUndecided(): boolean {
-    return this.#here.size > 0 || (this.#waiting.size > 0 && this.#behind.size > 0);
+    return (first(this.here) ?? first(this.ahead))?.beganAfter ?? Infinity;
   }
 
   /**
@@ -113,21 +91,21 @@ export class StoredSleeps {
    * began until then. Returns whether there are new ones.
    */
   arrive(nextOrder: number): boolean {
-    const before = this.#here.size;
-    for (const sleep of this.#ahead) {
+    const before = this.here.size;
+    for (const sleep of this.ahead) {
       if (sleep.beganAfter >= nextOrder) break;
-      this.#ahead.delete(sleep);
-      this.#here.add(sleep);
+      this.ahead.delete(sleep);
+      this.here.add(sleep);
     }
-    return this.#here.size > before;
+    return this.here.size > before;
   }
 
   /** Lets the replay move past the sleeps that the function has left out; with `all`, past any. */
   goOn(now: number, all: boolean): void {
-    for (const sleep of this.#here) {
-      if (!all && !this.#isLeftOut(sleep, now)) continue;
-      this.#here.delete(sleep);
-      this.#behind.add(sleep);
+    for (const sleep of this.here) {
+      if (!all && !this.isLeftOut(sleep, now)) continue;
+      this.here.delete(sleep);
+      this.behind.add(sleep);
     }
   }
 
@@ -136,27 +114,18 @@ export class StoredSleeps {
    * not wait for the replay, and would otherwise be a new sleep.
    */
   find(call: SleepCall, now: number, beginsAtOnce: boolean): string | null {
-    const next = this.#waiting.size === 0 ? first(this.#here) : undefined;
+    const next = this.waiting.size === 0 ? first(this.here) : undefined;
     if (next !== undefined && isSame(call, next)) return next.name;
     // `sleep(Math.max(0, due - Date.now()))` asks for 0 ms after `due`, and is still that sleep.
-    const isOver = call.ms === 0 && call.isPrompt && this.#here.size === 1;
-    if (next?.beganAfter === call.reached && isOver && isElapsed(next.entry, now) && !this.#isLeftOut(next, now))
+    const isOver = call.ms === 0 && call.isPrompt && this.here.size === 1;
+    if (next?.beganAfter === call.reached && isOver && isElapsed(next.entry, now) && !this.isLeftOut(next, now))
       return next.name;
-    if (!beginsAtOnce && this.#optional.size === 0) return null;
+    if (!beginsAtOnce && this.optional.size === 0) return null;
     const fits = (sleep: StoredSleep): boolean => {
-      if (!this.#optional.has(sleep)) return beginsAtOnce && this.#isUnasked(sleep.name);
+      if (!this.optional.has(sleep)) return beginsAtOnce && this.#isUnasked(sleep.name);
       return sleep.entry.order === undefined || (beginsAtOnce && call.reached <= sleep.beganAfter);
     };
     return this.#index.find(call, fits)?.name ?? null;
-  }
-
-  /** The call waits until it gets a stored sleep, or the replay is complete. */
-  add(call: SleepCall): void {
-    this.#waiting.add(call);
-  }
-
-  delete(call: SleepCall): void {
-    this.#waiting.delete(call);
   }
 
   /** A call has got the sleep with this name, so no other call can get it. */
@@ -165,182 +134,88 @@ export class StoredSleeps {
     if (sleep === undefined) return;
     this.#free.delete(name);
     this.#index.delete(sleep);
-    for (const sleeps of [this.#ahead, this.#here, this.#behind, this.#optional]) sleeps.delete(sleep);
+    for (const sleeps of [this.ahead, this.here, this.behind, this.optional]) sleeps.delete(sleep);
   }
 
   /** The function has passed the wait or sleep. */
   pass(name: string): void {
     const sleep = this.#free.get(name);
-    if (sleep !== undefined && (this.#ahead.delete(sleep) || this.#here.delete(sleep))) this.#behind.add(sleep);
+    if (sleep !== undefined && (this.ahead.delete(sleep) || this.here.delete(sleep))) this.behind.add(sleep);
   }
 
   /** Matches waiting calls with the sleeps to which the replay has come. `take` follows. */
-  match(now: number, likeness: Likeness): SleepMatch[] {
-    if (this.#waiting.size === 0 || this.#here.size + this.#behind.size === 0) return [];
-    const same = this.#matchSame(now);
-    const byPosition = this.#matchPositions(now);
+  match(now: number): SleepMatch[] {
+    const same = this.matchSame(now);
     // Among many random durations, a few are the same by chance.
-    if (byPosition.length > same.length) return likeness === 'same' ? [] : byPosition;
-    return same.length > 0 || likeness !== 'any' ? same : this.#matchSimilar(now);
+    return same.length > 0 && this.pairsByPosition(now).length > same.length ? [] : same;
   }
 
-  /** Last resort before the run is held: also matches the sleeps that seemed to be left out. */
-  matchRest(now: number): SleepMatch[] {
-    const sleeps = [...this.#behind, ...this.#optional];
-    const fits = (call: SleepCall, sleep: StoredSleep): boolean => {
-      if (this.#isNeeded(sleep)) return true;
-      if (isSame(call, sleep)) return sleep.followers.length === 0 || call.reached <= sleep.beganAfter;
-      if (call.reached > sleep.beganAfter || this.#isLeftOut(sleep, now) || this.#hasSleepAhead(call)) return false;
-      return call.deadline !== null || sleep.deadline === null;
+  /**
+   * If one result has led straight to as many calls as it had to sleeps, pairs them in their order.
+   * A function that awaits no promise of its own repeats the order of its calls.
+   */
+  pairsByPosition(now: number): readonly (readonly [SleepCall, StoredSleep])[] {
+    const sleeps = [...this.here];
+    const calls = [...this.waiting].filter(({ isPrompt, reached }) => isPrompt && reached === sleeps[0]?.beganAfter);
+    if (calls.length !== sleeps.length) return [];
+    const fits = (sleep: StoredSleep, i: number): boolean => {
+      const [call, before] = [calls[i]!, sleeps[i - 1] ?? sleep];
+      if (sleep.beganAfter !== call.reached || Math.abs(sleep.from - before.from) > MAX_GAP_MS) return false;
+      return (
+        sleeps.length === 1 || ((call.deadline === null) === (sleep.deadline === null) && !this.isLeftOut(sleep, now))
+      );
     };
-    const calls = new Set(this.#waiting);
-    const ordered = sleeps.toSorted((a, b) => Number(this.#isNeeded(b)) - Number(this.#isNeeded(a)));
-    return inOrder(ordered, calls, fits).map(([call, sleep]) => this.#matchOf(call, sleep, now, false));
+    return sleeps.every(fits) ? sleeps.map((sleep, i) => [calls[i]!, sleep]) : [];
   }
 
-  /** Rule 1: the same duration or deadline. */
-  #matchSame(now: number): SleepMatch[] {
+  matchSame(now: number): SleepMatch[] {
+    if (this.waiting.size === 0) return [];
     const arrived = new SleepIndex<StoredSleep>();
-    for (const sleep of [...this.#behind, ...this.#here]) arrived.add(sleep);
-    return [...this.#waiting].flatMap((call) => {
-      const sleep = arrived.find(call, (each) => !this.#isPast(call, each, now));
+    for (const sleep of [...this.behind, ...this.here]) arrived.add(sleep);
+    return [...this.waiting].flatMap((call) => {
+      const sleep = arrived.find(call, (each) => !this.isPast(call, each, now));
       if (sleep === undefined) return [];
       arrived.delete(sleep);
       return { call, storedAs: sleep.name, guessedFrom: null };
     });
   }
 
-  /** Rule 2. A function that awaits no promise of its own repeats the order of its calls. */
-  #matchPositions(now: number): SleepMatch[] {
-    const sleeps = [...this.#here];
-    const calls = [...this.#waiting].filter(({ isPrompt, reached }) => isPrompt && reached === sleeps[0]?.beganAfter);
-    if (calls.length !== sleeps.length) return [];
-    const fits = (sleep: StoredSleep, i: number): boolean => {
-      const [call, before] = [calls[i]!, sleeps[i - 1] ?? sleep];
-      if (sleep.beganAfter !== call.reached || Math.abs(sleep.from - before.from) > MAX_GAP_MS) return false;
-      if (sleeps.length === 1) return this.#mayGuess(call, sleep, now, false);
-      return (call.deadline === null) === (sleep.deadline === null) && !this.#isLeftOut(sleep, now);
-    };
-    return sleeps.every(fits) ? sleeps.map((sleep, i) => this.#matchOf(calls[i]!, sleep, now, false)) : [];
-  }
-
-  /** Rule 3: pairs sleeps and calls within groups of similar durations, and then the rest. */
-  #matchSimilar(now: number): SleepMatch[] {
-    const nextBegin = first(this.#ahead)?.beganAfter ?? Infinity;
-    // If the function has left a sleep out, a call may belong to a later sleep of another branch.
-    const isBesideLater = ({ entry }: StoredSleep): boolean => nextBegin < (entry.order ?? Infinity);
-    const arrived = [...this.#behind, ...this.#here].filter((sleep) => !this.#isLeftOut(sleep, now));
-    const sleeps = new Set(arrived.filter((sleep) => !(this.#mayBeLeftOut(sleep, now) && isBesideLater(sleep))));
-    const calls = new Set(this.#waiting);
-    // Another call or sleep could be meant, which makes a match less certain.
-    const isAmbiguous = calls.size > 1 || sleeps.size > 1 || arrived.some(isBesideLater);
-    const matches: SleepMatch[] = [];
-    const pair = (someSleeps: readonly StoredSleep[], someCalls: readonly SleepCall[]): void => {
-      // If calls are too few, the function has left sleeps out.
-      let surplus = someSleeps.length - someCalls.length;
-      const wanted = someSleeps.filter((sleep) => !(this.#mayBeLeftOut(sleep, now) && surplus-- > 0));
-      const fits = (call: SleepCall, sleep: StoredSleep): boolean => this.#mayGuess(call, sleep, now, isAmbiguous);
-      for (const [call, sleep] of inOrder(wanted, new Set(someCalls), fits)) {
-        calls.delete(call);
-        sleeps.delete(sleep);
-        matches.push(this.#matchOf(call, sleep, now, isAmbiguous));
-      }
-    };
-    const unclaimed = [...calls].filter((call) => !this.#hasSleepAhead(call));
-    const groups = groupsOf([...sleeps, ...unclaimed]);
-    const callsByGroup = groupBy(unclaimed, (call) => groups.get(call));
-    for (const [group, similar] of groupBy([...sleeps], (sleep) => groups.get(sleep)))
-      pair(similar, callsByGroup.get(group) ?? []);
-    pair(
-      [...sleeps],
-      unclaimed.filter((call) => calls.has(call)),
-    );
-    pair([...sleeps], [...calls]);
-    return matches;
-  }
-
-  /** Whether a call may get a sleep that has another duration and another deadline. */
-  #mayGuess(call: SleepCall, sleep: StoredSleep, now: number, isAmbiguous: boolean): boolean {
-    // Safe even if wrong: a wrong call would not ask for the followers, so the run would be held.
-    if (this.#isNeeded(sleep)) return true;
-    if (this.#isPast(call, sleep, now) || this.#isLeftOut(sleep, now) || this.#hasSleepAhead(call)) return false;
-    if (call.deadline === null && isElapsed(sleep.entry, now)) return false;
-    // The function is past the steps that followed the sleep, so a deploy may have removed it.
-    if (sleep.entry.next !== undefined && call.reached > sleep.entry.order! && !this.#mayHaveWon(sleep)) return false;
-    // A guess must last as long as the call asks for, but an ended sleep cannot be extended.
-    const { guessedFrom } = this.#matchOf(call, sleep, now, isAmbiguous);
-    return sleep.entry.order === undefined || guessedFrom === null || guessedFrom + call.ms <= now;
-  }
-
-  /** A parallel call has ended later. If it has lost a race, it leads to the same steps. */
-  #mayHaveWon({ entry: sleep }: StoredSleep): boolean {
-    // After a crash, a step counts from its repetition, and only `next` shows that it began before.
-    const earlier = this.#entries.filter(([, { order = Infinity }]) => order < sleep.order!);
-    const begun = new Set(earlier.flatMap(([, { next = [] }]) => next));
-    return this.#entries.some(
-      ([name, { order = 0, at = Infinity }]) => order > sleep.order! && (at < sleep.end! || begun.has(name)),
-    );
-  }
-
-  /** Builds the match, and decides whether it is a guess: see `SleepMatch.guessedFrom`. */
-  #matchOf(call: SleepCall, sleep: StoredSleep, now: number, isAmbiguous: boolean): SleepMatch {
-    const match = { call, storedAs: sleep.name };
-    const isOver = isElapsed(sleep.entry, now);
-    const isFar = !isSimilar(call, sleep) && !(isOver && call.ms === 0);
-    const isDoubtful = call.deadline === null || ((isFar || isAmbiguous) && !this.#isNeeded(sleep));
-    if (!isDoubtful || isSame(call, sleep)) return { ...match, guessedFrom: null };
-    // The function may have left the stored sleep out, and the call may be the sleep after it.
-    return { ...match, guessedFrom: (isFar && isOver) || sharesDeadline(call, sleep) ? call.from : sleep.from };
-  }
-
   /** The function has not asked for something that followed the sleep, and so waits for its end. */
-  #isNeeded({ followers }: StoredSleep): boolean {
+  isNeeded({ followers }: StoredSleep): boolean {
     return followers.some(this.#isUnasked);
   }
 
-  #mayBeLeftOut(sleep: StoredSleep, now: number): boolean {
-    return isElapsed(sleep.entry, now) && !this.#isNeeded(sleep);
+  mayBeLeftOut(sleep: StoredSleep, now: number): boolean {
+    return isElapsed(sleep.entry, now) && !this.isNeeded(sleep);
   }
 
   /** The sleep has elapsed, and the function has asked for all its followers without it. */
-  #isLeftOut(sleep: StoredSleep, now: number): boolean {
-    return sleep.followers.length > 0 && this.#mayBeLeftOut(sleep, now);
+  isLeftOut(sleep: StoredSleep, now: number): boolean {
+    return sleep.followers.length > 0 && this.mayBeLeftOut(sleep, now);
   }
 
   /**
    * Whether the call comes after a sleep that the function may have left out. It is then a later
    * sleep, which would end at once if it got the elapsed one.
    */
-  #isPast(call: SleepCall, sleep: StoredSleep, now: number): boolean {
-    return call.reached > sleep.beganAfter && this.#mayBeLeftOut(sleep, now);
+  isPast(call: SleepCall, sleep: StoredSleep, now: number): boolean {
+    return call.reached > sleep.beganAfter && this.mayBeLeftOut(sleep, now);
   }
 
   /**
    * Whether a sleep with the call's duration or deadline lies further ahead. The call is then
    * probably early, because a promise of its branch was faster than before.
    */
-  #hasSleepAhead(call: SleepCall): boolean {
-    return this.#index.find(call, (sleep) => this.#ahead.has(sleep)) !== undefined;
+  hasSleepAhead(call: SleepCall): boolean {
+    return this.#index.find(call, (sleep) => this.ahead.has(sleep)) !== undefined;
   }
 }
 
-function first<T>(set: ReadonlySet<T>): T | undefined {
+export function first<T>(set: ReadonlySet<T>): T | undefined {
   return set.values().next().value;
 }
 
-/** Gives each sleep the first call that fits, and deletes that from `calls`. */
-function inOrder(
-  sleeps: readonly StoredSleep[],
-  calls: Set<SleepCall>,
-  fits: (call: SleepCall, sleep: StoredSleep) => boolean,
-): (readonly [SleepCall, StoredSleep])[] {
-  return sleeps.flatMap((sleep) => {
-    for (const call of calls) if (fits(call, sleep) && calls.delete(call)) return [[call, sleep] as const];
-    return [];
-  });
-}
-
-function groupBy<T, Key>(items: readonly T[], keyOf: (item: T) => Key): Map<Key, T[]> {
+export function groupBy<T, Key>(items: readonly T[], keyOf: (item: T) => Key): Map<Key, T[]> {
   const groups = new Map<Key, T[]>();
   for (const item of items) {
     const group = groups.get(keyOf(item)) ?? [];

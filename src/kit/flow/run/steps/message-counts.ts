@@ -12,7 +12,7 @@
  */
 import type { JournalEntry } from '../../records.ts';
 import type { Journal } from '../journal/journal.ts';
-import type { Replay } from '../replay/replay.ts';
+import type { Positions } from '../replay/positions.ts';
 
 export class MessageCounts {
   readonly #journal: Journal;
@@ -22,7 +22,7 @@ export class MessageCounts {
   /** Number of messages for which the invariant holds. */
   #floor: number;
 
-  constructor(journal: Journal, { removedMessages }: Replay) {
+  constructor(journal: Journal, { removedMessages }: Pick<Positions, 'removedMessages'>) {
     this.#journal = journal;
     this.#removed = removedMessages;
     this.#received = removedMessages.size;
