@@ -3,7 +3,7 @@
  * a minute for each name. Otherwise a mistake in a step would show only after its last attempt.
  */
 import type { KitContext } from '../../types.ts';
-import type { FailedAttempt } from '../run/attempts/attempt-loop.ts';
+import type { FailedAttempt } from '../run/attempts/attempt-types.ts';
 
 interface AttemptedStep {
   readonly flow: string;

@@ -7,8 +7,8 @@ import { mergeWrites } from '../../calls/step-scope.ts';
 import type { StepScope, StepWrite } from '../../calls/step-scope.ts';
 import type { KitEnvironment } from '../../types.ts';
 import type { RunWrite } from '../records.ts';
-import type { AttemptResult, OpenBackOff } from '../run/attempts/attempt-loop.ts';
-import type { OwnedRun, RunAttemptOptions } from '../run/run-types.ts';
+import type { AttemptOptions, AttemptResult, OpenBackOff } from '../run/attempts/attempt-types.ts';
+import type { OwnedRun } from '../run/run-types.ts';
 import type { ReceivedRequest } from './repair-inbox.ts';
 
 /**
@@ -52,8 +52,8 @@ export type Activity = 'working' | 'waiting' | 'pausing';
 
 export class AttemptControl implements StepScope {
   readonly name: string;
-  readonly purpose: RunAttemptOptions['purpose'];
-  readonly fields: RunAttemptOptions['fields'];
+  readonly purpose: AttemptOptions['purpose'];
+  readonly fields: AttemptOptions['fields'];
   readonly isTransaction: boolean;
   readonly mayBeRestored: boolean;
   readonly lostHashes: readonly number[] | undefined;
@@ -95,7 +95,7 @@ export class AttemptControl implements StepScope {
   #resolve: ((result: AttemptResult | null) => void) | null = null;
   #cancelTimer: (() => void) | null = null;
 
-  constructor(environment: KitEnvironment, name: string, options: RunAttemptOptions, run: ControlledRun) {
+  constructor(environment: KitEnvironment, name: string, options: AttemptOptions, run: ControlledRun) {
     const { purpose, fields, isInner = false } = options;
     this.#run = run;
     this.#isInner = isInner;

@@ -15,12 +15,12 @@ import { doneKey, insertDone, isDone, UNDATED } from '../../tx/done.ts';
 import type { Transaction } from '../../tx/types.ts';
 import type { RunRepair } from '../record/run-description.ts';
 import { bytesOf, MAX_RUN_BYTES } from '../records.ts';
-import type { StepOutcome } from '../run/attempts/attempt-loop.ts';
+import type { AttemptOptions, StepOutcome } from '../run/attempts/attempt-types.ts';
 import type { Journal } from '../run/journal/journal.ts';
 import type { LostWrites } from '../run/journal/lost-writes.ts';
 import { REPLAY_MS } from '../run/replay/replay.ts';
 import type { RunMachine } from '../run/run-machine.ts';
-import type { OwnedRun, RunAttemptOptions, RunOwner } from '../run/run-types.ts';
+import type { OwnedRun, RunOwner } from '../run/run-types.ts';
 import { undoneSteps } from '../run/end/undo.ts';
 import { hasLaterSteps, heldStep, reopenStep } from '../run/steps/uncaught-doubts.ts';
 import { dropMessage, heldWait } from '../run/waits/invalid-messages.ts';
@@ -201,7 +201,7 @@ export class RunRepairs {
   }
 
   /** Called before the first attempt of a step or undo. `release` follows. */
-  control(name: string, options: RunAttemptOptions): AttemptControl {
+  control(name: string, options: AttemptOptions): AttemptControl {
     const control = new AttemptControl(this.#owner.context.environment, name, options, this.#run);
     this.#controls.set(name, control);
     if (name === this.#begunUndo) this.#begunUndo = null;

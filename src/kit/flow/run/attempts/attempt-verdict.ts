@@ -1,5 +1,5 @@
 /**
- * Decides what follows an attempt of a step or undo. Pure: attempt-loop.ts gathers the facts, and acts.
+ * Decides what follows an attempt of a step or undo. Pure: attempt-loop.ts has the facts, and acts.
  *
  * A wrong verdict costs money. If a charge that has timed out counts as settled, its refund can
  * overtake it. If the flow gets the error of such a charge, it may charge another card. So an
@@ -17,7 +17,7 @@ interface StepFacts {
   readonly hasSent: boolean;
 }
 
-interface ErrorFacts extends StepFacts {
+export interface ErrorFacts extends StepFacts {
   /** No attempt can take effect in a way that `openRequests` does not show. */
   readonly isCertain: boolean;
   /** The error has a status that only a request without an effect gets, for example 402. */
@@ -68,6 +68,25 @@ export interface AttemptVerdict {
   readonly isSettled: boolean;
   /** The function has used its idempotency key, and no refusal rules out an effect. */
   readonly mayHaveEffect: boolean;
+}
+
+export interface ThrownFacts extends Pick<FailureFacts, 'isDeclined' | 'isWatched'> {
+  readonly isNonRetryable: boolean;
+  /** A breaker, a limit or an outage of the database has kept the function from its work. */
+  readonly isUnavailable: boolean;
+  /** The same for a breaker or the database only, which the function may meet after a payment. */
+  readonly isOutage: boolean;
+  /** The function is an undo, which no error ends. */
+  readonly untilSuccess: boolean;
+  /** The step must not be repeated, and has used no key that would make a repetition safe. */
+  readonly countsOutages: boolean;
+}
+
+/** Decides how a thrown error counts. A call that could not do its work is no attempt. */
+export function kindOfError(facts: ThrownFacts): Readonly<Record<'isRefused' | 'isAttempt' | 'mayHavePaid', boolean>> {
+  const isRefused = (facts.isNonRetryable || (facts.isWatched && facts.isDeclined)) && !facts.untilSuccess;
+  const mayHavePaid = facts.countsOutages && facts.isOutage;
+  return { isRefused, isAttempt: mayHavePaid || !facts.isUnavailable, mayHavePaid };
 }
 
 export function verdictOn(facts: AttemptFacts): AttemptVerdict {

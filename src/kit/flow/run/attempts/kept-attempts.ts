@@ -4,7 +4,7 @@
  * the journal has no outcome, it uses the kept one: a repetition would block the event loop again.
  */
 import type { KitEnvironment } from '../../../types.ts';
-import type { StepOutcome } from './attempt-loop.ts';
+import type { StepOutcome } from './attempt-types.ts';
 
 export interface KeptAttempt {
   /** Null if further attempts have to follow. */

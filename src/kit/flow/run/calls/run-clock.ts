@@ -47,8 +47,14 @@ export class RunClock {
     if (this.#inner?.has(name) !== true) this.#given.push(name);
   }
 
+  /** The clock of a producer may be ahead, and a record of the first release has no time. */
+  acceptedAt(wallMs: number): number {
+    const { acceptedAt, at } = this.#journal.record;
+    return Math.min(acceptedAt ?? at ?? Infinity, this.#start(wallMs));
+  }
+
   /** Returns the time before the first result. `wallMs`: the present time of the cluster. */
-  start(wallMs: number): number {
+  #start(wallMs: number): number {
     const { entries, record } = this.#journal;
     const clockAt = record.clockAt ?? Math.min(wallMs, ...[...entries.values()].flatMap(({ at }) => at ?? []));
     if (record.clockAt === undefined) this.#journal.startClock(clockAt);
@@ -57,7 +63,7 @@ export class RunClock {
 
   read(wallMs: number): number {
     const { entries } = this.#journal;
-    const clockAt = this.start(wallMs);
+    const clockAt = this.#start(wallMs);
     this.#order.awaitQuiet();
     // A new result gets its entry after it is due.
     this.#given = this.#given.filter((name) => {

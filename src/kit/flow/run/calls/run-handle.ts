@@ -11,11 +11,15 @@ import { checkPart } from '../../../keys.ts';
 import { checkOptions } from '../../../options.ts';
 import type { OptionNames } from '../../../options.ts';
 import type { Transaction } from '../../../tx/types.ts';
-import type { AttemptLimits } from '../attempts/attempt-loop.ts';
+import type { AttemptLimits } from '../attempts/attempt-types.ts';
 import { RunInvariantError } from '../run-invariants.ts';
-import type { CalledRun, DeclaredStep, WaitCall, WaitRequest } from '../run-types.ts';
+import type { DeclaredStep, WaitCall, WaitRequest } from '../run-types.ts';
 import { transactionStep } from '../steps/transaction-step.ts';
 import type { TransactionScope } from '../steps/transaction-step.ts';
+import type { RunSteps } from '../steps/run-steps.ts';
+import type { WaitCalls } from '../waits/wait-calls.ts';
+import type { ChildCalls } from './child-calls.ts';
+import type { RunCalls } from './run-calls.ts';
 import { CallPromise } from './call-promise.ts';
 import { limitOf } from '../waits/wait-limit.ts';
 import { checkChildren } from '../../children/child-call.ts';
@@ -56,27 +60,44 @@ const CHILDREN_OPTIONS: OptionNames<ChildOptions> = { ...CHILD_OPTIONS, was: tru
 const SLEEP_OPTIONS: OptionNames<SleepOptions> = { name: true, was: true, added: true };
 const WAIT_OPTIONS: OptionNames<WaitForOptions> = { ...SLEEP_OPTIONS, timeout: true, schema: true };
 
+/** The parts of a run that answer its function. */
+export interface CalledParts {
+  readonly run: {
+    readonly service: string;
+    readonly id: string;
+    /** Present time of the cluster. Unlike `run.now()`, it differs in each replay. */
+    now(): number;
+    /** Returns the signal of the shard, and notes that the function has read it. */
+    useSignal(): AbortSignal;
+    /** Makes the run stuck, because the kit's own code has failed. */
+    haltFor(error: unknown): Promise<void>;
+  };
+  readonly calls: Pick<RunCalls, 'clock' | 'continueWith'>;
+  readonly steps: Pick<RunSteps, 'perform'>;
+  readonly waits: WaitCalls;
+  readonly children: ChildCalls;
+}
+
 export class RunHandle implements Run {
   readonly id: string;
-  readonly #live: CalledRun;
+  readonly #parts: CalledParts;
   /** Null without a database. */
   readonly #transaction: TransactionScope | null;
   /** Steps and waits. */
   readonly #promises: CallPromise<unknown>[] = [];
 
-  constructor(live: CalledRun, transaction: TransactionScope | null) {
-    this.id = live.id;
-    this.#live = live;
+  constructor(parts: CalledParts, transaction: TransactionScope | null) {
+    this.id = parts.run.id;
+    this.#parts = parts;
     this.#transaction = transaction;
   }
 
   get signal(): AbortSignal {
-    this.#live.isSignalUsed = true;
-    return this.#live.signal;
+    return this.#parts.run.useSignal();
   }
 
   get acceptedAt(): number {
-    return this.#live.acceptedAt;
+    return this.#parts.calls.clock.acceptedAt(this.#parts.run.now());
   }
 
   /** Steps and waits whose outcome the flow does not use so far. */
@@ -107,7 +128,7 @@ export class RunHandle implements Run {
         attempts,
         limits: limitsOf(name, options),
       };
-      return this.#live.perform(name, 'step', step, isAwaited);
+      return this.#parts.steps.perform(name, 'step', step, isAwaited);
     });
   }
 
@@ -126,7 +147,7 @@ export class RunHandle implements Run {
         ...transactionStep(transaction, work, options as TxStepOptions),
         attempts: DEFAULT_ATTEMPTS,
       };
-      return this.#live.perform(name, 'tx', step, isAwaited);
+      return this.#parts.steps.perform(name, 'tx', step, isAwaited);
     });
   }
 
@@ -138,7 +159,7 @@ export class RunHandle implements Run {
   ): Promise<T> {
     return this.#observed((isAwaited) => {
       checkOptions('run.child', options, CHILD_OPTIONS);
-      const name = `child/${nameOfFlow(flow, this.#live.service)}/${checkPart('id', id)}`;
+      const name = `child/${nameOfFlow(flow, this.#parts.run.service)}/${checkPart('id', id)}`;
       const children = [{ id, input: asJson('input', input) }];
       return this.#startChildren({ name, flow: flow.name, children, isSingle: true }, options, isAwaited);
     });
@@ -153,7 +174,7 @@ export class RunHandle implements Run {
     return this.#observed((isAwaited) => {
       checkOptions('run.children', options, CHILDREN_OPTIONS);
       checkPart('name of the children', name);
-      const call = { name, flow: nameOfFlow(flow, this.#live.service), children: checkChildren(name, list) };
+      const call = { name, flow: nameOfFlow(flow, this.#parts.run.service), children: checkChildren(name, list) };
       return this.#startChildren({ ...call, isSingle: false }, options, isAwaited);
     });
   }
@@ -169,7 +190,7 @@ export class RunHandle implements Run {
     if (currentContext().idempotencyKey !== undefined) {
       throw invalid('run', `cannot start ${name} inside of a step or undo: call it in the function of the flow`);
     }
-    return this.#live.child({ ...call, ...changesOf(name, options), undo }, isAwaited);
+    return this.#parts.children.child({ ...call, ...changesOf(name, options), undo }, isAwaited);
   }
 
   waitFor(message: string, options: WaitForOptions = {}): Promise<{ readonly data: never } | null> {
@@ -180,7 +201,7 @@ export class RunHandle implements Run {
         throw invalid('schema', `schema of the message ${message} must be a Standard Schema, such as z.object({ … })`);
       }
       checkPart('message', message);
-      const limit = timeout === undefined ? null : limitOf('timeout', timeout, this.#live.presentTime);
+      const limit = timeout === undefined ? null : limitOf('timeout', timeout, this.#parts.run.now());
       return {
         ...identityOf('wait', options),
         type: 'message',
@@ -201,7 +222,7 @@ export class RunHandle implements Run {
       if (identity.added !== undefined && identity.name === undefined) {
         throw invalid('name', 'a sleep with the option added needs the option name');
       }
-      const { duration: given, from } = limitOf('duration', until, this.#live.presentTime);
+      const { duration: given, from } = limitOf('duration', until, this.#parts.run.now());
       const duration = notNegative(given);
       return {
         ...identity,
@@ -222,8 +243,8 @@ export class RunHandle implements Run {
     let onUse: (() => void) | null = null;
     const promise: CallPromise<T> = this.#observed<T>(() => {
       const call: WaitCall = { request: validate(), name: '' };
-      onUse = () => this.#live.used(call.name, promise);
-      return this.#live.wait(call);
+      onUse = () => this.#parts.waits.used(call.name, promise);
+      return this.#parts.waits.wait(call);
     });
     promise.onUse = onUse;
     return promise;
@@ -250,7 +271,7 @@ export class RunHandle implements Run {
         (result) => settle(() => resolve(result as T)),
         (error: Error) => {
           // The promise stays pending: a rejection would look like a failed step, and start undos.
-          if (error instanceof RunInvariantError) return void this.#live.haltFor(error);
+          if (error instanceof RunInvariantError) return void this.#parts.run.haltFor(error);
           // The step has the timeout as its own failure.
           if (error !== step?.timeoutSignal?.reason) promise.fails(error);
           settle(() => reject(error));
@@ -262,11 +283,13 @@ export class RunHandle implements Run {
   }
 
   now(): number {
-    return this.#live.now();
+    const now = this.#parts.run.now();
+    // A replay does not repeat a step, so a step may read the present time.
+    return currentContext().idempotencyKey === undefined ? this.#parts.calls.clock.read(now) : now;
   }
 
   continueAsNew(state: unknown): never {
-    this.#live.continueWith(asJson('state', state));
+    this.#parts.calls.continueWith(asJson('state', state));
     // Ends the function. If the function catches the error, the run continues as new all the same.
     throw new Error('the run continues as new');
   }

@@ -10,14 +10,14 @@
  * - `done`: the undo has succeeded, or an operator has settled it.
  */
 import { KvorumError } from '../../../../errors.ts';
-import type { FailedAttempt, StepOutcome } from '../attempts/attempt-loop.ts';
+import type { FailedAttempt, StepFailure, StepOutcome } from '../attempts/attempt-types.ts';
 import type { JournalEntry, StoredValue } from '../../records.ts';
 import { storedMessage } from '../../stored-error.ts';
 import type { StepAttempt, UndoAttempt } from '../../types.ts';
 import { valueOf } from '../calls/call-results.ts';
 import type { Journal } from '../journal/journal.ts';
-import type { DeclaredStep, FailedRun, StepFailure } from '../run-types.ts';
-import { StepDoubt } from '../steps/step-guard.ts';
+import type { DeclaredStep, FailedRun } from '../run-types.ts';
+import { StepGuard } from '../steps/step-guard.ts';
 
 type Entries = ReadonlyMap<string, JournalEntry>;
 
@@ -49,14 +49,6 @@ export function adoptUndos(journal: Journal, steps: ReadonlyMap<string, Declared
     if (entry.type === 'tx' && entry.error !== undefined && entry.error.fields?.['outcome'] !== 'unknown') continue;
     journal.set(name, { ...entry, undo: hasSucceeded || entry.type === 'tx' ? 'open' : 'unknown' });
   }
-}
-
-/** Returns the field `undo` for the entry of a step that has ended. */
-export function undoField(type: 'step' | 'tx', step: DeclaredStep, outcome: StepOutcome): Pick<JournalEntry, 'undo'> {
-  if (step.undo === undefined || ('error' in outcome && step.isRolledBack?.() === true)) return {};
-  // The database knows the outcome of a transaction. A repetition brings a result that was not
-  // stored.
-  return { undo: type === 'tx' || (outcome.isSettled && outcome.unstored === undefined) ? 'open' : 'unknown' };
 }
 
 /** Steps whose undo has not succeeded, the last one first. */
@@ -106,7 +98,7 @@ export async function undoSteps(run: FailedRun): Promise<boolean> {
     let progress = undoBackOff && { backOff: undoBackOff };
     const undoAt = first.undoAt ?? run.now();
     const isStrict = run.isStrict || journal.record.isStrict === true;
-    const doubt = isStrict && first.undo === 'unknown' ? new StepDoubt(run, name, step) : undefined;
+    const doubt = isStrict && first.undo === 'unknown' ? new StepGuard('outcome', run, name, step) : undefined;
     const storeFailure = ({ attempts, error, progress: { backOff } }: StepFailure): void => {
       const { undoBackOff: _, ...before } = journal.entries.get(name)!;
       const failed = { undoAt, undoAttempts: earlier + attempts, undoError: error };
@@ -119,7 +111,7 @@ export async function undoSteps(run: FailedRun): Promise<boolean> {
       // An earlier attempt may still take effect. After the undo, nothing would reverse it.
       const onFailure = stuckAfter(run, `the outcome of ${title} is unknown`);
       const options = { ...common, untilSettled: true, fields: entry, onFailure, storeFailure, progress };
-      const outcome = await run.attempt(name, work, { ...options, doubt, purpose: 'repetition' });
+      const outcome = await run.attempt(name, work, { ...options, guard: doubt, purpose: 'repetition' });
       if (outcome === null) return false;
       progress = undefined;
       if (!isSettledByHand()) {

@@ -25,7 +25,7 @@ import type { StepWrite } from '../../../calls/step-scope.ts';
 import { lossReason } from '../../records.ts';
 import type { JournalEntry, LostWrite, RunWrite } from '../../records.ts';
 import { storedMessage } from '../../stored-error.ts';
-import type { StepOutcome } from '../attempts/attempt-loop.ts';
+import type { StepOutcome } from '../attempts/attempt-types.ts';
 import type { Replay } from '../replay/replay.ts';
 import type { LossFacts } from '../run-machine.ts';
 import type { DeclaredStep, FailedRun } from '../run-types.ts';

@@ -1,6 +1,7 @@
 /**
- * StepDoubt keeps a strict run stuck while the outcome of a step is unknown. That concerns steps
- * with an undo, irreversible steps, and those that uncaught-doubts.ts has opened again.
+ * StepGuard keeps a strict run stuck while the outcome of a step is unknown. That concerns steps
+ * with an undo, irreversible steps, and those that uncaught-doubts.ts has opened again. `riskOf` of
+ * step-rules.ts chooses the guard of a step.
  *
  * Suppose that a bank books a charge, and answers 504 until the attempts are used up. A flow that
  * got this error could charge elsewhere, and nothing would refund the first charge. So the step is
@@ -18,10 +19,7 @@
  * its key to a second transaction, since each further attempt would repeat its other effects.
  */
 import { KvorumError } from '../../../../errors.ts';
-import { isDeclined } from '../../../calls/non-retryable-error.ts';
-import { ABANDONED_EFFECT, KEYLESS_EFFECT, UNDECLARED_EFFECT } from '../../doubts.ts';
 import { KEYLESS, withAdvice, type KeyUse } from '../../records.ts';
-import type { OutcomeDoubt, StepOutcome } from '../attempts/attempt-loop.ts';
 import type { Journal } from '../journal/journal.ts';
 import type { DeclaredStep, FailedRun } from '../run-types.ts';
 
@@ -39,6 +37,12 @@ const REUSED =
   'It has given its key to a second transaction, which has had no effect. Deploy code that gives each further ' +
   'transaction a key of its own, but keep the key of the first. A retry repeats the first transaction once its ' +
   `record has expired, by default after 24 hours, and a provider may have forgotten the key too. ${ASK}`;
+
+/**
+ * - `outcome`: the flow gets the error of the step only once that is settled.
+ * - `key`: the flow gets any error, but the step is not repeated once its key is too old.
+ */
+export type GuardKind = 'outcome' | 'key';
 
 type DoubtedRun = Pick<
   FailedRun,
@@ -62,27 +66,9 @@ export function isStuckInDoubt({ record }: Journal): boolean {
   return record.stuck?.startsWith(UNKNOWN) === true;
 }
 
-/**
- * Returns the advice for the warning about a step that has ended with an unknown outcome, or '' for
- * the usual advice. Null if no warning is due.
- */
-export function sequelOf(
-  { isIrreversible }: DeclaredStep,
-  outcome: StepOutcome,
-  facts: Readonly<Record<'hasEffect' | 'hasUndo' | 'isStrict' | 'isDoubted' | 'isAbandoned', boolean>>,
-): string | null {
-  if (!('error' in outcome)) return null;
-  const { hasEffect, hasUndo, isStrict, isDoubted, isAbandoned } = facts;
-  if (hasEffect && !isAbandoned) {
-    if (outcome.unstored === undefined && (outcome.isSettled || isDeclined(outcome.error))) return null;
-    return hasUndo && !isStrict && outcome.mayHaveEffect !== true ? KEYLESS_EFFECT : '';
-  }
-  if (!isDoubted && (isIrreversible !== true || outcome.isSettled)) return null;
-  return isAbandoned ? ABANDONED_EFFECT : UNDECLARED_EFFECT;
-}
-
-export class StepDoubt implements OutcomeDoubt {
-  isOpen: boolean;
+export class StepGuard {
+  readonly kind: GuardKind;
+  #isOpen: boolean;
   readonly #run: DoubtedRun;
   readonly #name: string;
   readonly #asksForRepetitions: boolean;
@@ -94,8 +80,10 @@ export class StepDoubt implements OutcomeDoubt {
   readonly #outer: string | undefined;
 
   /** `outer`: the step whose running attempt has called this step. */
-  constructor(run: DoubtedRun, name: string, { attempts, isIrreversible, limits }: DeclaredStep, outer?: string) {
+  constructor(kind: GuardKind, run: DoubtedRun, name: string, step: DeclaredStep, outer?: string) {
+    const { attempts, isIrreversible, limits } = step;
     const entry = run.journal.entries.get(name);
+    this.kind = kind;
     this.#run = run;
     this.#name = name;
     this.#outer = outer;
@@ -107,9 +95,29 @@ export class StepDoubt implements OutcomeDoubt {
     const { hasUsedKey, keylessAttempts } = entry ?? {};
     this.#keyUse = hasUsedKey ? { hasUsedKey } : { ...(keylessAttempts !== undefined && { keylessAttempts }) };
     this.#createdAt = run.now();
-    this.isOpen = entry?.isInDoubt === true || entry?.undo === 'unknown';
+    this.#isOpen = entry?.isInDoubt === true || entry?.undo === 'unknown';
   }
 
+  /** This guard if it watches the outcome. */
+  get doubt(): StepGuard | undefined {
+    return this.kind === 'outcome' ? this : undefined;
+  }
+
+  /** The attempts are used up, and the outcome is unknown. */
+  get isOpen(): boolean {
+    return this.#isOpen;
+  }
+
+  open(): void {
+    this.#isOpen = true;
+  }
+
+  /** A second transaction with the key of the step throws, and the guard then stops the step. */
+  get refusesReusedKey(): boolean {
+    return this.#run.isExact;
+  }
+
+  /** Fields for the entry of the step, from which the next owner continues. */
   get keyUse(): KeyUse {
     return this.#hasReusedKey ? { ...this.#keyUse, hasReusedKey: true } : this.#keyUse;
   }
@@ -118,7 +126,7 @@ export class StepDoubt implements OutcomeDoubt {
     this.#hasReusedKey = hasReusedKey;
   }
 
-  /** False until an attempt has ended. */
+  /** Attempts have ended, and none has used the idempotency key. */
   get isKeyless(): boolean {
     return this.#keyUse.keylessAttempts !== undefined;
   }
@@ -133,6 +141,7 @@ export class StepDoubt implements OutcomeDoubt {
     this.#keyUse = hasUsedKey ? { hasUsedKey } : { keylessAttempts: keylessAttempts + 1 };
   }
 
+  /** Whether a `retryFor` that also limits the age of the key ends within a pause. */
   endsWithin(pauseMs: number): boolean {
     const limitMs = this.#retryForMs ?? 0;
     if (limitMs < KEY_MS) return false;
@@ -140,6 +149,7 @@ export class StepDoubt implements OutcomeDoubt {
     return this.#run.now() + pauseMs + TIMER_DELAY_MS >= endsAt;
   }
 
+  /** Only an operator may cause a further attempt. */
   get isExpired(): boolean {
     if (this.#hasReusedKey) return true;
     const { journal } = this.#run;
@@ -153,6 +163,7 @@ export class StepDoubt implements OutcomeDoubt {
     return hasChild !== true && !all.some(({ inStep, order }) => inStep === this.#name && order === undefined);
   }
 
+  /** The reason of the run has asked the operator about this step, and not about another. */
   get isNamed(): boolean {
     return [this.#run.earlierReason, this.#run.journal.record.stuck].includes(this.#reason);
   }
@@ -170,7 +181,7 @@ export class StepDoubt implements OutcomeDoubt {
     const { journal } = run;
     const { stuck = '' } = journal.record;
     const reason = this.#reason;
-    this.isOpen = true;
+    this.open();
     // The outer step has had its retry, and now waits for this step.
     const namesOuter =
       this.#outer !== undefined && stuck.startsWith(`${UNKNOWN} ${decodeURIComponent(this.#outer)} has `);

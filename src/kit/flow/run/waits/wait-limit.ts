@@ -8,7 +8,6 @@
  */
 import type { Duration } from '../../../../client/index.ts';
 import { invalidOption } from '../../../../errors.ts';
-import type { JournalEntry } from '../../records.ts';
 import type { DeclaredFlow, WaitRequest } from '../run-types.ts';
 
 /** The zone is required, since the owners of a run may be in different zones. */
@@ -57,17 +56,6 @@ export function warnOfAmbiguity(flow: DeclaredFlow, request: WaitRequest, readin
     `${Math.round((now - reading) / 1000)} s behind the present. The number counts from ` +
     `${startOfWait(request, reading) === null ? 'the present' : 'run.now()'}. To be exact, pass a Date, or a text such as '30m'`;
   process.emitWarning(message, { type: 'KvorumWarning', code: 'KVORUM_AMBIGUOUS_WAIT' });
-}
-
-/** Returns an open sleep with the time of a call that may be another sleep, if that ends later. */
-export function prolonged(
-  stored: JournalEntry | undefined,
-  { duration, timeoutMs }: WaitRequest,
-  guessedFrom: number | null,
-): JournalEntry | undefined {
-  if (guessedFrom === null) return stored;
-  const due = Math.ceil(guessedFrom + timeoutMs!);
-  return due > stored!.due! ? { ...stored!, duration: duration!, at: Math.floor(guessedFrom), due } : stored;
 }
 
 function isNumber({ from, duration, isTimeoutNumber }: WaitRequest): boolean {

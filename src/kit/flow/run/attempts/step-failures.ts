@@ -1,0 +1,127 @@
+/**
+ * StepFailures decides when the journal gets the failed attempts of one step or undo.
+ *
+ * Most failures pass within seconds, and a commit for each would be wasted. So a failure is stored
+ * only if somebody needs it: an operator who wants to see why the run waits, or the next owner, who
+ * continues the time of `retryFor`, a back-off, or the count of a guard.
+ */
+import type { StoredBackOff } from '../../records.ts';
+import type { AttemptControl } from '../../repair/attempt-control.ts';
+import { storedError } from '../../stored-error.ts';
+import type { FailedRun, OwnedRun, RunOwner } from '../run-types.ts';
+import type { AttemptOptions, FailedAttempt } from './attempt-types.ts';
+import type { ObservedStep } from './failing-steps.ts';
+
+type FailingOwner = Pick<RunOwner, 'context' | 'failingSteps' | 'history'>;
+type FailingRun = Pick<OwnedRun, 'flow' | 'id' | 'hasLeft'> & Pick<FailedRun, 'save'>;
+
+export class StepFailures {
+  /** Failed attempts before the run was evicted, and the rest of their pause. 0 and 0 for none. */
+  readonly earlierPause: { readonly attempts: number; readonly leftMs: number };
+  /** Failed attempts that this instance remembers from an earlier load: see kept-attempts.ts. */
+  readonly keptCount: number;
+  readonly #owner: FailingOwner;
+  readonly #run: FailingRun;
+  readonly #control: AttemptControl;
+  readonly #options: AttemptOptions;
+  readonly #observed: ObservedStep;
+  /** The stored time of `retryFor` includes the earlier pause, so the clock starts after it. */
+  readonly #beganAt: number;
+  #last: FailedAttempt | null = null;
+  #storedWrite: number | undefined;
+  #isDoubtStored: boolean;
+
+  constructor(owner: FailingOwner, run: FailingRun, control: AttemptControl, options: AttemptOptions, kept: number) {
+    const { environment } = owner.context;
+    const { backOff } = options.progress ?? {};
+    this.#owner = owner;
+    this.#run = run;
+    this.#control = control;
+    this.#options = options;
+    this.keptCount = kept;
+    this.earlierPause = { attempts: backOff?.attempts ?? 0, leftMs: leftOf(backOff, environment.wallNow()) };
+    this.#beganAt = environment.now() + this.earlierPause.leftMs;
+    this.#observed = owner.failingSteps.observe(run.flow.name, () => this.#save());
+    this.#isDoubtStored = options.guard?.doubt?.isOpen === true;
+  }
+
+  get count(): number {
+    return this.keptCount + (this.#last?.attempts ?? 0);
+  }
+
+  /** Time for which the step has been tried, also by earlier owners. */
+  get triedMs(): number {
+    return (this.#options.progress?.triedMs ?? 0) + this.#owner.context.environment.now() - this.#beganAt;
+  }
+
+  add(failure: FailedAttempt): void {
+    const { name, key, purpose, write } = this.#control;
+    const { guard, onFailure } = this.#options;
+    const { flow, id } = this.#run;
+    this.#last = failure;
+    this.#observed.failed(failure);
+    this.#owner.failingSteps.reports.failed({ flow: flow.name, id, name, purpose, key: key! }, failure, this.count);
+    onFailure?.(failure);
+    // Part of the commit that makes the run stuck.
+    if (guard?.keyUse.hasReusedKey === true && !this.#run.hasLeft) this.#store();
+    if (failure.isLast) return;
+    // A restore can only be noticed if the journal has the write.
+    if (write?.revision !== this.#storedWrite && this.#owner.history !== null) {
+      this.#storedWrite = write?.revision;
+      this.#save();
+    }
+    if (!this.#control.isEnded && !this.#run.hasLeft) this.#storeDoubt(failure);
+  }
+
+  #storeDoubt({ isAttempt }: FailedAttempt): void {
+    const doubt = this.#options.guard?.doubt;
+    if (doubt?.isKeyless === true && isAttempt) {
+      // The next owner continues the count.
+      this.#store();
+      void this.#run.save();
+    }
+    if (this.#options.purpose !== 'step' || doubt?.isOpen !== true) return;
+    if (!this.#isDoubtStored) this.#store();
+    this.#isDoubtStored = true;
+    doubt.show();
+  }
+
+  /** The run is evicted during a pause. */
+  storeBackOff(attempts: number, leftMs: number): void {
+    const due = Math.floor(this.#owner.context.environment.wallNow() + leftMs);
+    this.#store({ attempts, due, ms: Math.ceil(leftMs) });
+  }
+
+  /** No further attempt follows. If the step has no outcome, the next owner continues its time. */
+  end(hasOutcome: boolean): void {
+    this.#observed.end();
+    const hasTimeLimit = this.#options.limits?.retryForMs !== undefined;
+    if (!hasOutcome && hasTimeLimit && this.#last !== null && !this.#run.hasLeft) this.#store();
+  }
+
+  #save(): void {
+    if (this.#run.hasLeft || this.#control.isHanging) return;
+    this.#store();
+    void this.#run.save();
+  }
+
+  #store(pause?: StoredBackOff): void {
+    const { guard, limits, storeFailure } = this.#options;
+    const { attempts, error } = this.#last!;
+    const { name, message } = storedError(error);
+    const progress = {
+      ...(limits?.retryForMs !== undefined && { triedMs: Math.floor(this.triedMs + (pause?.ms ?? 0)) }),
+      ...(pause && { backOff: pause }),
+      ...(guard?.doubt?.isOpen === true && { isInDoubt: true as const }),
+      ...guard?.keyUse,
+    };
+    storeFailure?.({ attempts, error: { name, message }, progress });
+  }
+}
+
+/** Returns the rest of a stored pause. If more is left than before, the clock was set back. */
+function leftOf(backOff: StoredBackOff | undefined, now: number): number {
+  if (backOff === undefined) return 0;
+  const leftMs = backOff.due - now;
+  return leftMs > 0 && leftMs <= backOff.ms ? leftMs : 0;
+}

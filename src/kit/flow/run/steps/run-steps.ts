@@ -1,0 +1,342 @@
+/**
+ * RunSteps answers the calls of `run.step` and `run.tx`, and knows which steps are open.
+ *
+ * The function cannot tell a replay from a first execution, so each call must find out what it is.
+ * `run.step('charge', …)` has three possible answers:
+ *
+ * 1. The journal has a result of `charge`. The function gets it in its stored order
+ *    (result-order.ts), and nothing is executed.
+ * 2. The step is new, and Replay permits it. The journal first stores that the step begins, and all
+ *    results before it. Then the attempts run (attempt-loop.ts), and their outcome becomes an entry.
+ * 3. The step must not begin here, and its promise never settles: see run-calls.ts.
+ *
+ * `perform` has all the `await`s of a step. Stored races depend on their number (ADR 0042), so its
+ * helpers are synchronous.
+ */
+import type { JournalEntry } from '../../records.ts';
+import { storedError } from '../../stored-error.ts';
+import type { StepOutcome } from '../attempts/attempt-types.ts';
+import { forever, otherType } from '../calls/call-results.ts';
+import type { CallingRun, RunCalls } from '../calls/run-calls.ts';
+import type { Journal } from '../journal/journal.ts';
+import type { IdentifiedCall } from '../replay/replay.ts';
+import type { DeclaredStep, RunOwner } from '../run-types.ts';
+import type { RunWaits } from '../waits/run-waits.ts';
+import { MessageCounts } from './message-counts.ts';
+import { OpenStep, type NewStep } from './open-step.ts';
+import { isStuckInDoubt, type StepGuard } from './step-guard.ts';
+import { keyFields, type KeyFields } from './step-key.ts';
+import { endOf } from './step-rules.ts';
+import { DoubtedErrors } from './uncaught-doubts.ts';
+
+type StepOwner = Pick<RunOwner, 'context' | 'shard' | 'stopping' | 'distrust'>;
+type StepWaits = Pick<RunWaits, 'races' | 'hasDueTimer' | 'dropOf'>;
+
+export class RunSteps {
+  /** Steps that the function has called. */
+  readonly declared = new Map<string, DeclaredStep>();
+  readonly doubtedErrors = new DoubtedErrors();
+  readonly #owner: StepOwner;
+  readonly #run: CallingRun;
+  readonly #journal: Journal;
+  readonly #calls: RunCalls;
+  readonly #waits: StepWaits;
+  /** Steps whose result is not in the journal yet, with the fields of their entries. */
+  readonly #open = new Map<string, JournalEntry>();
+  /** Steps that wait for the replay or for a cancel, and that an earlier owner may have begun. */
+  readonly #uncertain = new Map<string, JournalEntry>();
+  /** Of the steps without an outcome. */
+  readonly #guards = new Set<StepGuard>();
+  #isInterrupted = false;
+  /** Set by `start`. */
+  #messages!: MessageCounts;
+
+  constructor(owner: StepOwner, run: CallingRun, calls: RunCalls, waits: StepWaits) {
+    this.#owner = owner;
+    this.#run = run;
+    this.#journal = run.journal;
+    this.#calls = calls;
+    this.#waits = waits;
+  }
+
+  /** Called just before the function of the flow. */
+  start(): void {
+    this.#messages = new MessageCounts(this.#journal, this.#run.replay.positions);
+  }
+
+  async perform(
+    given: string,
+    type: 'step' | 'tx',
+    declared: DeclaredStep,
+    isAwaited: () => boolean,
+  ): Promise<unknown> {
+    const [run, calls] = [this.#run, this.#calls];
+    const { isInAttempt } = calls;
+
+    // Identify the step. A branch may go on after the function has ended, but nothing would undo
+    // its steps.
+    if (run.machine.hasOutcome && !isInAttempt) return forever();
+    const call = run.replay.identifyStep(given, declared);
+    const { name } = call;
+    if (!calls.claim(name, given)) return forever();
+    const stored = this.#journal.entries.get(name);
+    const misuse = this.#declare(name, type, declared, stored);
+    if (misuse !== null) return run.halt(misuse).then(forever);
+
+    // Answer it from the journal.
+    if (run.lostWrites?.isDue(name) === true && !(await run.lostWrites.repeat(name, declared))) return forever();
+    if (stored?.order !== undefined) {
+      await run.whenDue(name);
+      this.#waits.races.ended(name);
+      return this.#answer(call, stored);
+    }
+
+    // Get the permission.
+    const step = this.#prepare({ call, type, declared, stored }, isInAttempt);
+    if (step === null) return forever();
+    const permission = step.isInner ? 'begin' : (calls.permit(call) ?? (await calls.defer(call)));
+    if (permission === 'skip') return calls.skip(name, step.fields);
+    if (!this.#mayOpen(step, isInAttempt)) return forever();
+
+    // Choose its guard, and store all earlier results. The step may use them, so they must survive a
+    // crash: a repetition of an earlier step could return something else.
+    const open = this.#begin(step);
+    const isRepetition = this.#isRepetition(name);
+    const isReady = await run.saveActive();
+
+    // Attempt it.
+    open.start();
+    const options = open.optionsOf(isRepetition, (key, error) => this.#waits.dropOf(key, error));
+    const outcome = isReady ? await run.attempt(name, declared.work, options) : null;
+    if (outcome === null || run.hasLeft) return this.#interrupt(open);
+    const { warning, isInDoubt, isBug } = endOf(open.risk, outcome, {
+      isInner: step.isInner,
+      isGone: calls.isCancelled,
+    });
+    if (warning !== null) run.reportUnknown(name, warning);
+    if (isBug) return this.#holdOpen(open, outcome);
+
+    // Record it, when its result is due.
+    const end = run.now();
+    if (step.fields.isOptional) run.order.insert(name, !step.isInner && isAwaited());
+    await run.whenDue(name);
+    this.#waits.races.ended(name);
+    calls.gotNewResult(step.fields);
+    return this.#record(step, open, outcome, open.entryOf(outcome, end, isInDoubt));
+  }
+
+  /** Returns the reason for a halt if the journal has the name as another type of call. */
+  #declare(name: string, type: 'step' | 'tx', step: DeclaredStep, stored: JournalEntry | undefined): string | null {
+    if ((stored?.order !== undefined || stored?.type === 'child') && stored.type !== type) {
+      // A cancelled run begins nothing, and its other undos need the result.
+      const isCancelled = this.#run.repairs.isCancelDue || this.#journal.record.isCancelled === true;
+      return isCancelled ? null : otherType(name, type, stored.type);
+    }
+    this.declared.set(name, step);
+    if (type === 'tx' && stored?.undo === 'unknown') {
+      // A cancel has taken the transaction for a step, because the journal had only its name.
+      const { hasShortKeys: _, ...entry } = stored;
+      this.#journal.set(name, { ...entry, type: 'tx', undo: 'open' });
+    }
+    return null;
+  }
+
+  #answer(call: IdentifiedCall, entry: JournalEntry, cause?: unknown): unknown {
+    return entry.isWithheld === true ? this.#calls.withhold(call) : this.doubtedErrors.answer(call.name, entry, cause);
+  }
+
+  /** Returns null if the step need not even ask for its permission. */
+  #prepare(
+    { call, type, declared, stored }: Omit<NewStep, 'fields' | 'isInner'>,
+    isInAttempt: boolean,
+  ): NewStep | null {
+    const { machine, replay, repairs } = this.#run;
+    const { name, added } = call;
+    this.#calls.endFailedStep();
+    if (machine.hasReturned && !isInAttempt && !replay.hasBegun(name)) return null;
+    const isInner = this.#calls.isInStep;
+    // These fields decide the idempotency key, so compute them now. When the step begins, another
+    // branch may have taken a message, which would change the key.
+    const fields = { ...this.keyFieldsOf(name, type, stored), isOptional: isInner || added !== undefined };
+    if (!this.#calls.hasFailed && this.#mustStop) return this.#postpone(name, fields, isInner);
+    // An owner of 0.3.0 stores no entry for an added step that it begins, but leaves a due timer.
+    const mayBeLost = added === 'run' && this.#run.isTakenOver && this.#waits.hasDueTimer && repairs.isCancelDue;
+    if (!isInner && (replay.hasBegun(name) || mayBeLost)) this.#uncertain.set(name, fields);
+    return { call, type, declared, stored, fields, isInner };
+  }
+
+  get #mustStop(): boolean {
+    return this.#owner.stopping.aborted || this.#run.hasLeft;
+  }
+
+  /** The owner stops, and leaves a step to the next owner. */
+  #postpone(name: string, fields: JournalEntry, isInner: boolean): null {
+    this.#isInterrupted = true;
+    // The open step may lead to the end of the function. Its replay must not end without this step.
+    if (this.hasOpen && !this.#run.hasLeft && !this.#journal.entries.has(name))
+      this.#journal.set(name, { ...fields, ...(!isInner && this.#followsOf(name)) });
+    return null;
+  }
+
+  /** The run may have changed while the step has waited for its permission. */
+  #mayOpen({ call, fields, isInner }: NewStep, isInAttempt: boolean): boolean {
+    const { machine, repairs, lostWrites, isTakenOver } = this.#run;
+    if (this.#mustStop || this.#calls.hasFailed || (machine.hasOutcome && !isInAttempt)) return false;
+    const isBlocked = (repairs.isCancelDue && !isInner) || (lostWrites !== undefined && !isInAttempt);
+    if (isBlocked && isTakenOver) this.#uncertain.set(call.name, fields);
+    return !isBlocked;
+  }
+
+  /** Notes in the journal that the step begins. The next commit stores that. */
+  #begin(step: NewStep): OpenStep {
+    const { call, fields, isInner } = step;
+    const { name } = call;
+    this.#calls.storePassed();
+    const follows = isInner ? null : this.#followsOf(name);
+    const entry = { ...fields, at: this.#run.now(), ...follows };
+    this.#open.set(name, entry);
+    this.#messages.keep(name, entry);
+    if (!this.#run.replay.hasBegun(name)) this.#journal.begins(name, entry);
+    if (!isInner) this.#calls.openAdded.opened(call);
+    // Without an entry, a result names the step in `next`.
+    const placed = this.#journal.entries.has(name) ? { ...step, fields: { ...fields, ...follows } } : step;
+    this.#run.stepBegins();
+    const open = new OpenStep(this.#owner, this.#run, placed);
+    if (open.guard !== undefined) this.#guards.add(open.guard);
+    if (open.guard?.doubt?.isOpen === true) open.guard.show();
+    return open;
+  }
+
+  /** A step keeps the place at which an earlier owner has begun it. */
+  #followsOf(name: string): Pick<JournalEntry, 'follows'> | null {
+    const follows = this.#run.replay.hasBegun(name)
+      ? this.#journal.entries.get(name)?.follows
+      : this.#journal.lastOrder;
+    return follows === undefined ? null : { follows };
+  }
+
+  /**
+   * An earlier owner stored all results before it began a step. But an added step can get a new
+   * result while a slower branch has not yet reached a step that the earlier owner began.
+   */
+  #isRepetition(name: string): boolean {
+    return (this.#run.isTakenOver && !this.#run.isUnbegun) || this.#run.replay.hasBegun(name);
+  }
+
+  #interrupt(open: OpenStep): Promise<never> {
+    this.#isInterrupted = true;
+    if (!this.#run.hasLeft) open.storeName();
+    this.#close(open.name);
+    return forever();
+  }
+
+  /** The step has a bug, and stays open in the journal until a deploy corrects that. */
+  #holdOpen({ name, guard }: OpenStep, outcome: StepOutcome): Promise<never> {
+    const fields = this.#open.get(name)!;
+    this.#uncertain.set(name, fields);
+    if (guard?.doubt?.isKeyless)
+      this.#journal.set(name, { ...fields, ...this.#journal.entries.get(name), ...guard.keyUse });
+    this.#owner.distrust(this.#journal.key);
+    this.#close(name);
+    this.#run.foundBug(storedError((outcome as { readonly error: unknown }).error).message);
+    return forever();
+  }
+
+  #record({ call, isInner }: NewStep, open: OpenStep, outcome: StepOutcome, fields: JournalEntry): unknown {
+    const { entry, cause } = open.record(fields, outcome, this.#calls.isCancelled && !isInner);
+    if (open.guard !== undefined) this.#endGuard(open.guard);
+    outcome.onRecorded?.();
+    this.#close(call.name);
+    return this.#answer(call, entry, cause);
+  }
+
+  /** The step has an outcome. The run stays stuck if another step is in doubt. */
+  #endGuard(guard: StepGuard): void {
+    this.#guards.delete(guard);
+    if (!guard.isOpen || !isStuckInDoubt(this.#journal)) return;
+    this.#journal.resume();
+    for (const other of this.#guards) if (other.isOpen && !this.#calls.hasFailed) other.show();
+  }
+
+  #close(name: string): void {
+    this.#open.delete(name);
+    this.#run.check();
+  }
+
+  // The open steps
+
+  get hasOpen(): boolean {
+    return this.#open.size > 0;
+  }
+
+  get openNames(): readonly string[] {
+    return [...this.#open.keys()];
+  }
+
+  /** A step was left without an outcome, so the next owner of the shard has to execute it. */
+  get isInterrupted(): boolean {
+    return this.#isInterrupted;
+  }
+
+  /** An open step is not being attempted: it waits for the commit before it, or for its result. */
+  get isStoring(): boolean {
+    return this.#run.replay.isFree && this.openNames.some((name) => !this.#run.repairs.controls.has(name));
+  }
+
+  /** Steps that may have begun, here or at an earlier owner, with the fields of their entries. */
+  get #possiblyBegun(): ReadonlyMap<string, JournalEntry> {
+    const { entries } = this.#journal;
+    const unasked = this.#run.replay.positions.unaskedSteps.map(
+      (name) => [name, { isOptional: false, ...this.keyFieldsOf(name, 'step', entries.get(name)) }] as const,
+    );
+    return new Map<string, JournalEntry>([...unasked, ...this.#uncertain, ...this.#open]);
+  }
+
+  /**
+   * Gives each step that may have begun an entry with an undo, so that the next owner undoes it,
+   * too. A step that the code does not have may need an undo: the run is stuck with it.
+   */
+  cancel(error: Error): void {
+    this.#calls.cancel(error);
+    for (const [name, fields] of this.#possiblyBegun) {
+      const stored = this.#journal.entries.get(name);
+      if (stored?.order !== undefined || stored?.type === 'child') continue;
+      const entry = { at: this.#run.now(), ...fields, ...stored };
+      const step = this.declared.get(name);
+      // The database knows the outcome of a transaction.
+      const undo = step !== undefined && step.undo === undefined ? null : entry.type === 'tx' ? 'open' : 'unknown';
+      const isUndoAssumed = step === undefined && stored?.undo === undefined;
+      this.#journal.set(name, {
+        ...entry,
+        started: this.#journal.nextStarted(),
+        ...(undo !== null && { undo }),
+        ...(isUndoAssumed && { isUndoAssumed }),
+      });
+    }
+  }
+
+  /** Notes that an open step waits for another run. Returns false if the step has ended. */
+  trace(name: string): boolean {
+    const fields = this.#open.get(name);
+    const stored = this.#journal.entries.get(name);
+    if (fields === undefined) return false;
+    if (stored?.hasChild !== true) this.#journal.set(name, { ...(stored ?? fields), hasChild: true });
+    return true;
+  }
+
+  // The messages in idempotency keys
+
+  keyFieldsOf(name: string, type: 'step' | 'tx', stored: JournalEntry | undefined): KeyFields {
+    return keyFields(this.#owner.context.service, this.#run, name, { type, messages: this.#messages.of(stored) });
+  }
+
+  /** The next entry of the journal takes a message. */
+  beforeMessage(): void {
+    this.#messages.beforeMessage(this.#possiblyBegun);
+  }
+
+  /** The function has got the stored message of this wait. */
+  replayedMessage(wait: string): void {
+    this.#messages.replayed(wait);
+  }
+}
