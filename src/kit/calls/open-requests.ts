@@ -2,8 +2,8 @@
  * OpenRequests tracks the requests of a step that may still take effect after the step has failed.
  *
  * A request that has timed out may be executed later, and so after the undo of its step. It stays
- * "open" until a repetition gets an answer, or a refusal shows that it has no effect. attempt-loop.ts
- * repeats a step with open requests before its undo begins.
+ * "open" until a repetition gets an answer, or a refusal shows that it has no effect.
+ * attempt-loop.ts repeats a step with open requests before its undo begins.
  *
  * `HttpClient` reports its calls here, even those inside of another `runInContext`.
  */

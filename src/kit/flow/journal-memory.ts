@@ -46,7 +46,7 @@ export class JournalMemory {
    * if it aborts before.
    */
   async load<T>(read: () => Promise<T>, { stop, left, bytesOf }: LoadOptions<T>): Promise<T> {
-    await this.#turn(stop);
+    await this.#waitForRoom(stop);
     try {
       const loaded = await read();
       const bytes = bytesOf(loaded);
@@ -61,7 +61,7 @@ export class JournalMemory {
     }
   }
 
-  async #turn(stop: AbortSignal): Promise<void> {
+  async #waitForRoom(stop: AbortSignal): Promise<void> {
     stop.throwIfAborted();
     const admitted = this.#last.then(() => this.#admit());
     this.#last = admitted;

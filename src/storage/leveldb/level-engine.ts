@@ -122,8 +122,8 @@ async function hasRoomToFlush(directory: string): Promise<boolean> {
   return bavail * bsize >= FLUSH_ROOM_BYTES + tableBytes && (files === 0 || ffree >= FLUSH_ROOM_FILES);
 }
 
-/** Turns runs batches and flushes one after the other. If none is running, it begins at once. */
-class Turns {
+/** SerialQueue runs batches and flushes one after the other. If it is idle, at once. */
+class SerialQueue {
   #last: Promise<unknown> = Promise.resolve();
   #count = 0;
 
@@ -147,7 +147,7 @@ class LevelEngine implements Engine {
   readonly #guard: ShortageGuard;
   /** Empty native batches. Two exist at most, since one is staged while one is written. */
   readonly #spare: NativeBatch[] = [];
-  readonly #turns = new Turns();
+  readonly #queue = new SerialQueue();
   readonly #descriptors = { free: MAX_OPEN_TABLES };
 
   constructor(directory: string, database: Database, guard: ShortageGuard) {
@@ -184,7 +184,7 @@ class LevelEngine implements Engine {
   }
 
   batch(): EngineBatch {
-    return new LevelBatch(this.#database, this.#spare, this.#guard, this.#turns);
+    return new LevelBatch(this.#database, this.#spare, this.#guard, this.#queue);
   }
 
   iterate(range: EngineRange): EngineIterator {
@@ -229,16 +229,16 @@ class LevelEngine implements Engine {
    */
   #iterate(snapshot: Snapshot, range: EngineRange): EngineIterator {
     const iterator = new LevelIterator(this.#database, snapshot, range);
-    if (range.isLong !== true || !this.#turns.isIdle) return iterator;
+    if (range.isLong !== true || !this.#queue.isIdle) return iterator;
     const tables = new TableIterator(range, iterator, this.#descriptors);
     const open = async (): Promise<void> => {
       if ((await tables.isWorthOpening(this.#directory)) && (await this.#flush())) await tables.open(this.#directory);
     };
-    return tables.after(this.#turns.run(open));
+    return tables.after(this.#queue.run(open));
   }
 
   flush(isNeeded?: boolean): Promise<boolean> {
-    return this.#turns.run(() => this.#flush(isNeeded));
+    return this.#queue.run(() => this.#flush(isNeeded));
   }
 
   /**
@@ -299,14 +299,14 @@ class LevelBatch implements EngineBatch {
   readonly #database: Database;
   readonly #spare: NativeBatch[];
   readonly #guard: ShortageGuard;
-  readonly #turns: Turns;
+  readonly #queue: SerialQueue;
   readonly #batch: NativeBatch;
   #bytes = 0;
 
-  constructor(database: Database, spare: NativeBatch[], guard: ShortageGuard, turns: Turns) {
+  constructor(database: Database, spare: NativeBatch[], guard: ShortageGuard, queue: SerialQueue) {
     this.#database = database;
     this.#spare = spare;
-    this.#turns = turns;
+    this.#queue = queue;
     this.#guard = guard;
     this.#batch = spare.pop() ?? (database.batch() as unknown as NativeBatch);
   }
@@ -328,7 +328,7 @@ class LevelBatch implements EngineBatch {
    * last one can be torn, and invalid data before it is damage.
    */
   write(_sync: boolean, callback: (error: Error | null) => void): void {
-    this.#turns
+    this.#queue
       .run(() => this.#write())
       .then(
         () => callback(null),

@@ -1,7 +1,7 @@
 /** Enumerates all facts about an attempt of a step, and checks the properties of the verdict. */
 import { describe, expect, test } from 'vitest';
 
-import { verdictOn } from '../../../src/kit/flow/run/attempts/attempt-verdict.ts';
+import { kindOfError, verdictOn } from '../../../src/kit/flow/run/attempts/attempt-verdict.ts';
 import type {
   AttemptFacts,
   AttemptVerdict,
@@ -23,6 +23,25 @@ function valuesOf<T extends AttemptFacts>(all: readonly T[]) {
       String(a).localeCompare(String(b)),
     );
 }
+
+test.each([
+  ['an error of the function', {}, { isRefused: false, isAttempt: true }],
+  ['a NonRetryableError', { isNonRetryable: true }, { isRefused: true, isAttempt: true }],
+  ['a NonRetryableError of an undo', { isNonRetryable: true, untilSuccess: true }, { isRefused: false }],
+  ['status 402 without a guard', { isDeclined: true }, { isRefused: false }],
+  ['status 402 under a guard', { isDeclined: true, isWatched: true }, { isRefused: true }],
+  ['a rate limit', { isUnavailable: true, countsOutages: true }, { isAttempt: false, mayHavePaid: false }],
+  ['an outage', { isUnavailable: true, isOutage: true }, { isAttempt: false, mayHavePaid: false }],
+  [
+    'an outage in a step that must not be repeated',
+    { isUnavailable: true, isOutage: true, countsOutages: true },
+    { isAttempt: true, mayHavePaid: true },
+  ],
+])('the kind of %s', (_, facts, kind) => {
+  const error = { isNonRetryable: false, isDeclined: false, isUnavailable: false, isOutage: false };
+  const step = { untilSuccess: false, isWatched: false, countsOutages: false };
+  expect(kindOfError({ ...error, ...step, ...facts })).toMatchObject(kind);
+});
 
 describe('a success', () => {
   const values = valuesOf(enumerate<SuccessFacts>({ ...STEP, end: ['success'], untilSettled: BOTH, isLast: BOTH }));

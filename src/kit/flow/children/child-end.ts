@@ -12,9 +12,8 @@ import type { OwnedRun, RunOwner } from '../run/run-types.ts';
 import { contextOf, deliverOutcome } from './child-requests.ts';
 
 export interface EndingChild extends OwnedRun {
-  readonly hasLeft: boolean;
-  /** The parent cannot be reached. Its cell may be away for long, so the child frees its slot. */
-  isParentAway: boolean;
+  /** The cell of a parent may be away for long, so the child frees its slot meanwhile. */
+  triedParent(isReached: boolean): void;
 }
 
 /** Resolves with false if the run has left the memory before. Its due timer brings it back. */
@@ -30,7 +29,7 @@ export async function tellParent(
   while (!run.hasLeft) {
     try {
       await run.inCell(contextOf(context, parent.id), deliver());
-      run.isParentAway = false;
+      run.triedParent(true);
       owner.busy(run);
       return !run.hasLeft;
     } catch (error) {
@@ -39,7 +38,7 @@ export async function tellParent(
       if (KvorumError.is(error, 'ERR_QUOTA') && contextOf(context, parent.id) === context)
         await owner.withRoom(deliver);
     }
-    run.isParentAway = true;
+    run.triedParent(false);
     if (stopping.aborted) run.leave();
     else if (!run.hasLeft) owner.idle(run);
     await pause(context.environment, backoff.next(), stopping);

@@ -4,43 +4,46 @@
  */
 import { inArea } from '../types.ts';
 
-const REPLAY = 'src/kit/flow/run/replay/replay.ts';
-const CALLS = 'src/kit/flow/run/calls/run-calls.ts';
 const ORDER = 'src/kit/flow/run/replay/result-order.ts';
-const FORGET_POSITIONS = 'for (const names of [this.#unasked, this.#owed]) names.clear();';
 
 export const flows = inArea('flows', [
   {
     name: 'throw-ends-replay',
-    file: REPLAY,
+    file: 'src/kit/flow/run/replay/replay.ts',
     about: 'A throw before the end of the journal holds the run.',
-    find: 'this.#outcome = outcome;',
-    replace: `this.#outcome = outcome; if (outcome.error !== undefined) ${FORGET_POSITIONS}`,
+    find: 'this.outcome = outcome;',
+    replace:
+      'this.outcome = outcome; if (outcome.error !== undefined) for (const names of [unasked, this.positions.owed]) names.clear();',
   },
   {
     name: 'return-ends-replay',
-    file: REPLAY,
+    file: 'src/kit/flow/run/replay/replay.ts',
     about: 'A return before the end of the journal holds the run.',
-    find: 'this.#outcome = outcome;',
-    replace: `this.#outcome = outcome; if (outcome.error === undefined) ${FORGET_POSITIONS}`,
+    find: 'this.outcome = outcome;',
+    replace:
+      'this.outcome = outcome; if (outcome.error === undefined) for (const names of [unasked, this.positions.owed]) names.clear();',
   },
   {
     name: 'open-wait-is-no-position',
-    file: REPLAY,
+    file: 'src/kit/flow/run/replay/positions.ts',
     about: 'A run in a later wait is past an added step, and skips it.',
     find: '(hasEffect || after !== undefined)',
     replace: '(hasEffect || order !== undefined)',
     also: [
-      { file: REPLAY, find: 'if (ahead.length > 0 && (', replace: 'if (false && (' },
-      { file: REPLAY, find: 'if (this.#olderWaits.size > 0 && (', replace: 'if (false && (' },
+      { file: 'src/kit/flow/run/replay/replay.ts', find: 'if (ahead.length > 0 && (', replace: 'if (false && (' },
+      {
+        file: 'src/kit/flow/run/replay/replay.ts',
+        find: 'if (positions.olderWaits.size > 0 && (',
+        replace: 'if (false && (',
+      },
     ],
   },
   {
     name: 'new-wait-begins-in-replay',
-    file: CALLS,
+    file: 'src/kit/flow/run/waits/wait-calls.ts',
     about: 'A wait that the journal lacks begins only when the replay is complete.',
-    find: 'const permission = isInner\n',
-    replace: 'const permission = isInner || request.message !== null\n',
+    find: 'const permission = isInner ?',
+    replace: 'const permission = isInner || request.message !== null ?',
   },
   {
     name: 'sleeps-are-counted',
@@ -58,7 +61,7 @@ export const flows = inArea('flows', [
   },
   {
     name: 'date-counts-from-present',
-    file: CALLS,
+    file: 'src/kit/flow/run/waits/wait-calls.ts',
     about: '`sleep(date - run.now())` ends at the date, also after a hold.',
     find: '{ stored, from }',
     replace: '{ stored, from: null }',
@@ -72,24 +75,24 @@ export const flows = inArea('flows', [
   },
   {
     name: 'wait-in-step-is-position',
-    file: CALLS,
+    file: 'src/kit/flow/run/waits/wait-calls.ts',
     about: 'A replay does not expect the waits that a finished step has called.',
-    find: 'const isOptional = isInner || identified.added !== undefined;',
-    replace: 'const isOptional = identified.added !== undefined;',
+    find: 'const isOptional = isInner || ',
+    replace: 'const isOptional = ',
   },
   {
     name: 'elapsed-sleep-is-not-passed',
-    file: REPLAY,
+    file: 'src/kit/flow/run/replay/positions.ts',
     about: '`if (ms > 0) await run.sleep(ms)` works in a replay after that time.',
-    find: 'return this.#unasked.has(name) && entry !== undefined && isElapsed(entry, now);',
+    find: 'return this.unasked.has(name) && entry !== undefined && isElapsed(entry, now);',
     replace: 'return false;',
   },
   {
     name: 'elapsed-sleep-skips-added-step',
-    file: REPLAY,
+    file: 'src/kit/flow/run/guesses/guessing-replay.ts',
     about: 'An elapsed sleep before an added step does not make the run skip that step.',
-    find: 'this.isMisled = this.assumedAhead.size > 0 && this.#hasGoneOn;',
-    replace: 'this.isMisled = false;',
+    find: 'assumedAhead.size > 0 && this.#hasGoneOn ?',
+    replace: 'false ?',
   },
   {
     name: 'undo-lacks-late-result',
@@ -115,10 +118,10 @@ export const flows = inArea('flows', [
   },
   {
     name: 'cancel-stops-at-added-step',
-    file: CALLS,
+    file: 'src/kit/flow/run/steps/run-steps.ts',
     about: 'The replay of a cancelled run passes an added step, to reach the undos behind it.',
-    find: "if (permission === 'skip') return this.#skip(name, fields);",
-    replace: "if (permission === 'skip') return this.#isAborting ? forever() : this.#skip(name, fields);",
+    find: 'return calls.skip(name, step.fields);',
+    replace: 'return calls.hasFailed || run.repairs.isCancelDue ? forever() : calls.skip(name, step.fields);',
   },
   {
     name: 'lost-transaction-is-undone',
@@ -182,7 +185,7 @@ export const flows = inArea('flows', [
   },
   {
     name: 'child-is-no-position',
-    file: REPLAY,
+    file: 'src/kit/flow/run/replay/positions.ts',
     about: 'A replay that does not ask for a child of the journal starts no other child.',
     find: "type === 'child' || ",
     replace: '',
@@ -210,45 +213,53 @@ export const flows = inArea('flows', [
   },
   {
     name: 'follows-is-not-stored',
-    file: CALLS,
+    file: 'src/kit/flow/run/steps/run-steps.ts',
     about: 'The entry of a step says after which result the step began.',
     find: 'return follows === undefined ? null : { follows };',
     replace: 'return null;',
-    also: [{ file: CALLS, find: 'follows: this.#journal.lastOrder,', replace: '' }],
+    also: [{ file: 'src/kit/flow/run/calls/child-calls.ts', find: ', follows: run.journal.lastOrder', replace: '' }],
   },
   {
     name: 'open-added-wait-is-skipped',
-    file: REPLAY,
+    file: 'src/kit/flow/run/guesses/guessing-replay.ts',
     about: 'An open wait with `added` stays open, unless code without it has continued the run.',
-    find: '!(this.#entries.get(name)?.isAwaited ?? !isGuess)',
+    find: '!(this.entries.get(name)?.isAwaited ?? !isForced)',
     replace: 'true',
+    also: [
+      {
+        file: 'src/kit/flow/run/replay/exact-replay.ts',
+        find: 'this.entries.get(name)?.isAwaited === false',
+        replace: 'true',
+      },
+    ],
   },
   {
     name: 'guess-precedes-added-call',
-    file: REPLAY,
+    file: 'src/kit/flow/run/guesses/guessing-replay.ts',
     about: 'A blocked replay settles its added calls before any result leaves its order.',
-    find: 'if (isBlocked && hasOpenStep) {',
-    replace: 'if (!this.isExact && this.#guess(now, false)) return true; if (isBlocked && hasOpenStep) {',
+    find: 'if (!this.isBlocked) return this.#leaveOrder(now);',
+    replace: 'if (this.#leaveOrder(now)) return true; if (!this.isBlocked) return false;',
   },
   {
     name: 'exact-replay-guesses',
-    file: REPLAY,
+    file: 'src/kit/flow/run/replay/exact-replay.ts',
     about: 'An exact run is held if its replay cannot keep the order of the journal.',
-    find: 'if (!this.isExact && this.#guess(now, isBlocked',
-    replace: 'if (this.#guess(now, isBlocked',
+    find: 'return this.isBlocked && this.#standStill(hasOpenWait);',
+    replace:
+      'this.order.allowChange(); return this.giveResult(now) || (this.isBlocked && this.#standStill(hasOpenWait));',
   },
   {
     name: 'unproven-skip-counts',
-    file: REPLAY,
+    file: 'src/kit/flow/run/replay/exact-replay.ts',
     about: 'An exact replay skips an added call only if a call of the journal follows at once.',
-    find: 'this.#unproven = call.isDecided || this.isAborting ? this.#unproven : call.name;',
-    replace: 'this.#unproven = null;',
+    find: 'this.#unproven = name === undefined ? null :',
+    replace: 'this.#unproven = true ? null :',
   },
   {
     name: 'open-added-call-ends-early',
-    file: REPLAY,
+    file: 'src/kit/flow/run/replay/replay.ts',
     about: 'An added call that was open at the end of the journal gets its result after all stored results.',
-    find: 'return this.#entries.get(name)?.waitsForReplay === true;',
+    find: 'return this.entries.get(name)?.waitsForReplay === true;',
     replace: 'return false;',
   },
 ]);

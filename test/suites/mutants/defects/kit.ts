@@ -19,10 +19,10 @@ export const kit = inArea('kit', [
   },
   {
     name: 'refusal-hides-earlier-work',
-    file: 'src/kit/flow/run/attempts/attempt-loop.ts',
+    file: 'src/kit/flow/run/attempts/attempt-evidence.ts',
     about: 'A refusal by a rate limit leaves a step certain only if the step has done nothing else.',
-    find: 'hasWaited && (requests.hasSent || requests.hasWorked)',
-    replace: 'hasWaited && false',
+    find: '(this.requests.hasSent || this.requests.hasWorked)',
+    replace: 'false',
   },
   {
     name: 'permit-is-no-work',
@@ -117,17 +117,16 @@ export const kit = inArea('kit', [
   },
   {
     name: 'changed-code-is-not-held',
-    file: 'src/kit/flow/run/calls/run-calls.ts',
+    file: 'src/kit/flow/run/steps/run-steps.ts',
     about: 'A replay begins no new step before the code has asked for all steps of the journal.',
-    find: 'this.#replay.permit(call, this.#isAborting, this.#run.now()) ?? (await this.#defer(call));',
-    replace:
-      "this.#replay.permit(call, this.#isAborting, this.#run.now()) ?? (added === undefined ? 'begin' : await this.#defer(call));",
+    find: '(await calls.defer(call))',
+    replace: "(call.added === undefined ? 'begin' : await calls.defer(call))",
   },
   {
     name: 'replay-is-always-complete',
     file: 'src/kit/flow/run/replay/replay.ts',
     about: 'A run neither waits nor ends before the code has asked for all steps of the journal.',
-    find: 'return this.#unasked.size === 0 && this.#owed.size === 0 && isSettled;',
+    find: 'return this.positions.unasked.size === 0 && this.positions.owed.size === 0 && this.#conflict === null;',
     replace: 'return true;',
   },
   {
@@ -139,16 +138,16 @@ export const kit = inArea('kit', [
   },
   {
     name: 'begun-step-is-not-named',
-    file: 'src/kit/flow/run/calls/run-calls.ts',
+    file: 'src/kit/flow/run/steps/run-steps.ts',
     about: 'The journal names a step before it begins, so that other code does not repeat it.',
-    find: 'if (!this.#replay.hasBegun(name)) this.#journal.begins(name, open);',
+    find: 'if (!this.#run.replay.hasBegun(name)) this.#journal.begins(name, entry);',
     replace: '',
   },
   {
     name: 'aborted-step-counts',
     file: 'src/kit/flow/run/attempts/run-attempts.ts',
     about: 'A step that the loss of its shard has cut short is repeated.',
-    find: 'result?.isAborted === false && ',
+    find: 'result.isAborted || ',
     replace: '',
   },
   {
@@ -167,9 +166,9 @@ export const kit = inArea('kit', [
   },
   {
     name: 'cancel-forgets-untraced-step',
-    file: 'src/kit/flow/run/calls/run-calls.ts',
+    file: 'src/kit/flow/run/steps/run-steps.ts',
     about: 'A cancel undoes the step that a lost owner may have begun without a trace.',
-    find: 'if (this.#run.isTakenOver) this.#uncertain.set(name, fields);',
+    find: 'if (isBlocked && isTakenOver) this.#uncertain.set(call.name, fields);',
     replace: '',
   },
   {

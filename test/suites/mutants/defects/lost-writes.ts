@@ -3,7 +3,6 @@ import { inArea } from '../types.ts';
 
 const FIND = 'src/kit/flow/copies/find-lost-writes.ts';
 const HOLD = 'src/kit/flow/run/journal/lost-writes.ts';
-const CALLS = 'src/kit/flow/run/calls/run-calls.ts';
 const END = 'src/kit/flow/run/end/run-end.ts';
 const REPAIRS = 'src/kit/flow/repair/run-repairs.ts';
 const SCOPE = 'src/kit/calls/step-scope.ts';
@@ -105,7 +104,7 @@ export const lostWrites = inArea('kit', [
     name: 'lost-write-of-a-kept-outcome',
     file: 'src/kit/flow/run/attempts/run-attempts.ts',
     about: 'An outcome that is kept over a blocked event loop keeps its write.',
-    find: 'if (earlier.outcome.write !== undefined)',
+    find: 'if (write !== undefined)',
     replace: 'if (false)',
   },
   {
@@ -194,17 +193,17 @@ export const lostWrites = inArea('kit', [
   },
   {
     name: 'lost-write-lets-a-step-begin',
-    file: CALLS,
+    file: 'src/kit/flow/run/steps/run-steps.ts',
     about: 'A held run begins no step.',
     find: ' || (lostWrites !== undefined && !isInAttempt)',
     replace: '',
   },
   {
     name: 'lost-write-lets-a-child-begin',
-    file: CALLS,
+    file: 'src/kit/flow/run/calls/child-calls.ts',
     about: 'A held run begins no child.',
-    find: 'repairs.isCancelDue || lostWrites !== undefined',
-    replace: 'repairs.isCancelDue',
+    find: ' || run.lostWrites !== undefined',
+    replace: '',
   },
   {
     name: 'lost-write-is-undone-by-a-cancel',

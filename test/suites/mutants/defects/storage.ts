@@ -152,14 +152,14 @@ export const storage = inArea('storage', [
     name: 'tables-read-with-batch-in-flight',
     file: 'src/storage/leveldb/level-engine.ts',
     about: 'A snapshot is read from the tables only if no batch is in flight, which they would have too.',
-    find: 'range.isLong !== true || !this.#turns.isIdle',
+    find: 'range.isLong !== true || !this.#queue.isIdle',
     replace: 'range.isLong !== true',
   },
   {
     name: 'batch-overtakes-flush',
     file: 'src/storage/leveldb/level-engine.ts',
     about: 'A batch waits until the tables of an earlier snapshot are flushed and open.',
-    find: 'this.#turns\n      .run(() => this.#write())',
+    find: 'this.#queue\n      .run(() => this.#write())',
     replace: 'this.#write()',
   },
   {

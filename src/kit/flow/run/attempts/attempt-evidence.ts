@@ -1,10 +1,10 @@
 /**
  * AttemptEvidence gathers what the kit can see of the effects of a step, over all its attempts.
  *
- * OpenRequests shows the requests of `httpClient`. Of other clients the kit sees nothing, so it goes
- * by signs. If the function throws an error that no such request has thrown, something else has
- * failed, and may have had an effect. If the function reads its idempotency key, it has probably
- * given that to another client. Without such a sign, the step is "certain".
+ * OpenRequests shows the requests of `httpClient`. Of other clients the kit sees nothing, so it
+ * goes by signs. If the function throws an error that no such request has thrown, something else
+ * has failed, and may have had an effect. If the function reads its idempotency key, it has
+ * probably given that to another client. Without such a sign, the step is "certain".
  */
 import { isDeclined } from '../../../calls/non-retryable-error.ts';
 import { OpenRequests } from '../../../calls/open-requests.ts';

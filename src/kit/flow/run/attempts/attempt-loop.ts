@@ -7,8 +7,8 @@
  * finds nothing to reverse, and the customer stays charged.
  *
  * So each outcome also says whether it is "settled": no attempt of the step can take effect later.
- * attempt-evidence.ts gathers the facts for that, and attempt-verdict.ts decides. Before the undo of
- * an unsettled step, undo.ts repeats the step with the same idempotency key until it is settled
+ * attempt-evidence.ts gathers the facts for that, and attempt-verdict.ts decides. Before the undo
+ * of an unsettled step, undo.ts repeats the step with the same idempotency key until it is settled
  * (`untilSettled`). A strict service does so before the flow gets the error (step-guard.ts).
  */
 import { Backoff } from '../../../../base/backoff.ts';
@@ -186,7 +186,7 @@ export class AttemptLoop {
     return control.pause(ms, owner.stopping);
   }
 
-  /** Whether an earlier attempt may have had an effect, whose key the provider may have forgotten. */
+  /** Whether the provider may have forgotten the key of an attempt that may have had an effect. */
   #isLateRepetition(): boolean {
     const { control, owner, run } = this.#parts;
     const { fields, purpose, limits, guard } = this.#options;

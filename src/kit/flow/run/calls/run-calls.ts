@@ -131,8 +131,8 @@ export class RunCalls {
   }
 
   /**
-   * Whether the function of a step may be the caller. A step loses its key in `runInContext`, and in
-   * callbacks of a queue or a pool.
+   * Whether the function of a step may be the caller. A step loses its key in `runInContext`, and
+   * in callbacks of a queue or a pool.
    */
   get isInStep(): boolean {
     const context = currentContext();

@@ -232,7 +232,7 @@ export class GuessingReplay extends Replay {
     if (added === undefined) return false;
     if (this.waitsForReplay(call)) return this.#isAborting && isForced;
     if (isDecided) return true;
-    // A skipped call may win a race and hide the undos behind it, so a cancel first leaves the order.
+    // A skipped call may win a race and hide the undos behind it, so a cancel skips it last.
     if (this.#isAborting) return isForced || this.order.blockers.length === 0;
     if (added === 'run' || !(isForced || this.#trial.mayTry(name))) return false;
     // An open wait stays open, unless code without it has continued the run. Older versions do not

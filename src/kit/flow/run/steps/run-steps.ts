@@ -7,7 +7,8 @@
  * 1. The journal has a result of `charge`. The function gets it in its stored order
  *    (result-order.ts), and nothing is executed.
  * 2. The step is new, and Replay permits it. The journal first stores that the step begins, and all
- *    results before it. Then the attempts run (attempt-loop.ts), and their outcome becomes an entry.
+ *    results before it. Then the attempts run (attempt-loop.ts), and their outcome becomes an
+ *    entry.
  * 3. The step must not begin here, and its promise never settles: see run-calls.ts.
  *
  * `perform` has all the `await`s of a step. Stored races depend on their number (ADR 0042), so its
@@ -98,8 +99,8 @@ export class RunSteps {
     if (permission === 'skip') return calls.skip(name, step.fields);
     if (!this.#mayOpen(step, isInAttempt)) return forever();
 
-    // Choose its guard, and store all earlier results. The step may use them, so they must survive a
-    // crash: a repetition of an earlier step could return something else.
+    // Choose its guard, and store all earlier results. The step may use them, so they must survive
+    // a crash: a repetition of an earlier step could return something else.
     const open = this.#begin(step);
     const isRepetition = this.#isRepetition(name);
     const isReady = await run.saveActive();

@@ -21,7 +21,6 @@
 import { KvorumError } from '../../../../errors.ts';
 import { KEYLESS, withAdvice, type KeyUse } from '../../records.ts';
 import type { Journal } from '../journal/journal.ts';
-import type { DeclaredStep, FailedRun } from '../run-types.ts';
 
 /** Time for which a provider is trusted to know an idempotency key. Many keep it for a day. */
 const KEY_MS = 23 * 3_600_000;
@@ -44,10 +43,22 @@ const REUSED =
  */
 export type GuardKind = 'outcome' | 'key';
 
-type DoubtedRun = Pick<
-  FailedRun,
-  'earlierReason' | 'isExact' | 'journal' | 'now' | 'report' | 'reportUnknown' | 'save'
->;
+/** See `FailedRun`. */
+interface GuardedRun {
+  readonly earlierReason: string | undefined;
+  readonly isExact: boolean;
+  readonly journal: Journal;
+  now(): number;
+  report(error: unknown): void;
+  reportUnknown(step: string): void;
+  save(): Promise<boolean>;
+}
+
+interface GuardedStep {
+  readonly attempts: number;
+  readonly isIrreversible?: boolean;
+  readonly limits?: Readonly<Record<'maxPauseMs' | 'retryForMs', number | undefined>> | undefined;
+}
 
 /** With a long `retryFor`, a step declares that its provider keeps the key for that long. */
 export function keyLifetimeMs(retryForMs = 0): number {
@@ -69,7 +80,7 @@ export function isStuckInDoubt({ record }: Journal): boolean {
 export class StepGuard {
   readonly kind: GuardKind;
   #isOpen: boolean;
-  readonly #run: DoubtedRun;
+  readonly #run: GuardedRun;
   readonly #name: string;
   readonly #asksForRepetitions: boolean;
   readonly #attempts: number;
@@ -80,7 +91,7 @@ export class StepGuard {
   readonly #outer: string | undefined;
 
   /** `outer`: the step whose running attempt has called this step. */
-  constructor(kind: GuardKind, run: DoubtedRun, name: string, step: DeclaredStep, outer?: string) {
+  constructor(kind: GuardKind, run: GuardedRun, name: string, step: GuardedStep, outer?: string) {
     const { attempts, isIrreversible, limits } = step;
     const entry = run.journal.entries.get(name);
     this.kind = kind;

@@ -5,8 +5,8 @@
  * Suppose that the response to a payment is lost. If the step has an undo and the run is strict, it
  * gets the guard `outcome`, and is repeated with its key until the bank answers. Without a guard,
  * the step ends with an unsettled error. The flow gets that error, the user gets a warning, and the
- * entry says `undo: 'unknown'`, so that the step is repeated before its undo. A step without an undo
- * gets `isInDoubt` instead, for which a strict run is held unless the flow catches the error.
+ * entry says `undo: 'unknown'`, so that the step is repeated before its undo. A step without an
+ * undo gets `isInDoubt` instead, for which a strict run is held unless the flow catches the error.
  */
 import { isDeclined } from '../../../calls/non-retryable-error.ts';
 import { ABANDONED_EFFECT, KEYLESS_EFFECT, UNDECLARED_EFFECT } from '../../doubts.ts';

@@ -42,7 +42,7 @@ export class WaitCalls {
     waits.races.begin(call.name, request.message);
     const isOptional = isInner || identified.added !== undefined;
 
-    // The loop goes on only if a sleep turns out to be a sleep of the journal, which may have ended.
+    // The loop goes on only if a sleep gets a sleep of the journal, which may have ended.
     while (run.journal.entries.get(call.name)?.order === undefined) {
       calls.endFailedStep();
       const permission = isInner ? 'begin' : (calls.permit(identified) ?? (await calls.defer(identified)));
@@ -95,8 +95,9 @@ export class WaitCalls {
   /** Returns whether a wait that the journal lacks may begin. `reading`: see RunClock. */
   #admit(request: WaitRequest, isInner: boolean, reading: number | null, now: number): boolean {
     const { run, calls } = this.#parts;
-    // A replay may leave out a sleep whose time is computed, and give its deadline to the next sleep.
-    // Only names tell them apart. The function gets no error, since a `catch` would skip the sleep.
+    // A replay may leave out a sleep whose time is computed, and give its deadline to the next
+    // sleep. Only names tell them apart. The function gets no error, since a `catch` would skip the
+    // sleep.
     if (typeof request.duration === 'number' && (request.name ?? request.was) === undefined && !isInner) {
       run.reportDoubt('unnamed_sleep', 'a sleep');
       if (run.isStrict && run.journal.record.isStrict === true) {
