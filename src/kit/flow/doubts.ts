@@ -1,6 +1,6 @@
 /**
  * A doubt is a point at which the kit knows that a run may repeat or lose an effect. Each service
- * reports it, and a strict service also stops there (ADR 0070).
+ * reports it, and a strict service also stops at most of them (ADR 0070).
  *
  * The report is a warning and a metric. A program may page or exit in `onError`.
  */

@@ -21,7 +21,7 @@ import type { LostWrites } from '../run/journal/lost-writes.ts';
 import { REPLAY_MS } from '../run/replay/replay.ts';
 import type { RunMachine } from '../run/run-machine.ts';
 import type { OwnedRun, RunOwner } from '../run/run-types.ts';
-import { undoneSteps } from '../run/end/undo.ts';
+import { stepsToUndo } from '../run/end/undo.ts';
 import { hasLaterSteps, heldStep, reopenStep } from '../run/steps/uncaught-doubts.ts';
 import { dropMessage, heldWait } from '../run/waits/invalid-messages.ts';
 import { AttemptControl } from './attempt-control.ts';
@@ -120,7 +120,7 @@ export class RunRepairs {
   begin(isRetry: boolean): void {
     this.moved();
     const { record, entries } = this.#run.journal;
-    const [next] = record.failure === undefined ? [] : undoneSteps(entries);
+    const [next] = record.failure === undefined ? [] : stepsToUndo(entries);
     if (next?.[1].type === 'tx') this.#begunUndo = next[0];
     const { lostWrites } = this.#run;
     const retries = this.#requests.waiting.filter((request) =>

@@ -23,7 +23,9 @@
 
 /**
  * - `replaying`: the function gets the results of the journal.
- * - `held`: the code does not fit the journal, or has a bug.
+ * - `held`: the code does not fit the journal, has a bug, or has not caught the error of a step
+ *   that may have taken effect. The run is replayed from time to time. A "stuck" run is no phase:
+ *   it waits in a step or undo, or has left the memory.
  * - `running`: the function begins new steps and waits.
  * - `draining`: the function has ended or the run has failed, and open steps may end.
  * - `ending`: the outcome of the function is being stored. A cancel comes too late.
@@ -118,8 +120,8 @@ export type RunEffect =
 export class RunMachine {
   #phase: RunPhase = 'replaying';
   #hasReturned = false;
-  /** Reason for a hold if the function has thrown an error such as a TypeError: see `isBug`. */
-  #bug: string | null = null;
+  /** Set if the error of the function must not fail the run: see `isBug` and uncaught-doubts.ts. */
+  #holdReason: string | null = null;
 
   get phase(): RunPhase {
     return this.#phase;
@@ -159,10 +161,10 @@ export class RunMachine {
     if (this.#phase === 'held') this.#phase = 'replaying';
   }
 
-  /** The function has returned or thrown. `bug`: reason to hold the run instead of failing it. */
-  returned(bug: string | null): void {
+  /** The function has returned or thrown. With a reason, the run is held instead of failing. */
+  returned(holdReason: string | null): void {
     this.#hasReturned = true;
-    this.#bug ??= bug;
+    this.#holdReason ??= holdReason;
   }
 
   /** `conclude` has stored the failure of the run. */
@@ -179,14 +181,14 @@ export class RunMachine {
     if (this.isDecided) return null;
     if (facts.lostWrites !== undefined) return this.#awaitRepair(facts.lostWrites, facts);
     if (facts.failure !== null && facts.hasOpenChildren) return this.#closeChildren(facts);
-    const hasEnded = facts.failure !== null || (this.#hasReturned && this.#bug === null);
+    const hasEnded = facts.failure !== null || (this.#hasReturned && this.#holdReason === null);
     if (hasEnded && facts.replay.isComplete) return this.#drain(facts);
     if (facts.isStopping) return facts.hasOpenStep ? null : { type: 'handOver' };
     if (facts.replay.isMisled) return facts.hasOpenStep ? null : { type: 'replayAgain' };
     if (facts.failure !== null) return this.#replayFailed(facts);
     if (facts.isCancelDue) return null;
     if (!facts.replay.isComplete) return this.#replay(facts);
-    if (this.#bug !== null) return facts.hasOpenStep ? { type: 'advanceInner' } : this.#hold(this.#bug);
+    if (this.#holdReason !== null) return facts.hasOpenStep ? { type: 'advanceInner' } : this.#hold(this.#holdReason);
     this.#phase = 'running';
     return facts.replay.takesNewResults ? { type: 'advance' } : null;
   }

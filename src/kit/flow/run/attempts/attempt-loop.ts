@@ -76,7 +76,7 @@ export class AttemptLoop {
   readonly #work: DeclaredStep['work'];
   readonly #options: AttemptOptions;
   /** The guard, if a failure may end the attempts only once it is settled. */
-  readonly #doubt: StepGuard | undefined;
+  readonly #outcomeGuard: StepGuard | undefined;
   readonly #evidence: AttemptEvidence;
   readonly #backoff: Backoff;
   readonly #wait: Backoff;
@@ -94,7 +94,7 @@ export class AttemptLoop {
     this.#parts = parts;
     this.#work = work;
     this.#options = options;
-    this.#doubt = options.guard?.doubt;
+    this.#outcomeGuard = options.guard?.ofOutcome;
     this.#evidence = new AttemptEvidence(options);
     this.#backoff = new Backoff(environment, { baseMs: BACKOFF.baseMs, maxMs: maxPauseMs });
     this.#wait = new Backoff(environment, { baseMs: WAIT.baseMs, maxMs: Math.min(WAIT.maxMs, maxPauseMs) });
@@ -157,7 +157,7 @@ export class AttemptLoop {
   #obstacle(): 'left' | 'operator' | 'overrun' | 'slot' | null {
     const { control, key, owner } = this.#parts;
     const { guard, untilSettled } = this.#options;
-    const mayHaveEffect = guard !== undefined && (guard.isOpen || this.#evidence.mayHaveEffect);
+    const mayHaveEffect = guard !== undefined && (guard.isInDoubt || this.#evidence.mayHaveEffect);
     if (mayHaveEffect && guard.isExpired && !(control.isRetried && guard.isNamed))
       return control.hasLeft ? 'left' : 'operator';
     // A function that has timed out could take effect after this repetition, and after the undo.
@@ -167,7 +167,7 @@ export class AttemptLoop {
 
   #waitForOperator(): Promise<void> {
     this.#parts.control.isRetried = false;
-    this.#options.guard!.show();
+    this.#options.guard!.markStuck();
     return this.#pause(OPERATOR_MS);
   }
 
@@ -248,7 +248,7 @@ export class AttemptLoop {
   // After an attempt
 
   #afterSuccess(result: unknown): AttemptResult | number {
-    this.#doubt?.countAttempt(this.#evidence.isKeyUsed);
+    this.#outcomeGuard?.countAttempt(this.#evidence.isKeyUsed);
     const isLast = ++this.#successes >= MAX_SUCCESSES;
     const verdict = verdictOn(this.#evidence.ofSuccess(this.#options.untilSettled === true, isLast));
     return verdict.next === 'end' ? this.#resultOf('result', result, verdict) : this.#backoff.next();
@@ -269,7 +269,8 @@ export class AttemptLoop {
     const { failures, owner } = this.#parts;
     const { guard, limits, untilSuccess = false } = this.#options;
     const { retryForMs = Infinity } = limits ?? {};
-    const [doubt, evidence] = [this.#doubt, this.#evidence];
+    const [doubt, evidence] = [this.#outcomeGuard, this.#evidence];
+    // `isRefusal`: a breaker or limit on this side has not sent the call. That is no final refusal.
     const isDatabaseAway = owner.context.database?.isUnavailable(error) === true;
     const { isRefused, isAttempt, mayHavePaid } = kindOfError({
       isNonRetryable: NonRetryableError.is(error),
@@ -300,7 +301,7 @@ export class AttemptLoop {
   #isSpent(attempts: number): boolean {
     const allowed = Math.max(1, this.#options.attempts - this.#parts.failures.keptCount);
     // The attempts of a step without a key include those of earlier owners.
-    return attempts >= allowed || (this.#doubt?.isKeyless === true && this.#doubt.isExpired);
+    return attempts >= allowed || (this.#outcomeGuard?.isKeyless === true && this.#outcomeGuard.isExpired);
   }
 
   #endsBefore(pauseMs: number): boolean {
@@ -324,10 +325,10 @@ export class AttemptLoop {
       isLast,
       isRefused,
       hasOverrun: owner.overruns.has(key),
-      isWatched: this.#doubt !== undefined,
+      isWatched: this.#outcomeGuard !== undefined,
       repair: control.isEnded ? (CancelledError.is(error) ? 'cut short' : 'ended') : 'none',
     });
-    if (verdict.next === 'doubt') this.#doubt!.open();
+    if (verdict.next === 'doubt') this.#outcomeGuard!.beginDoubt();
     onFailure({ ...failure, isLast: verdict.next === 'end' });
     return verdict.next === 'end' ? this.#resultOf('error', error, verdict) : failure.pauseMs;
   }

@@ -110,7 +110,7 @@ export class RunAttempts {
     const key = stepKey(owner.context.service, run, name, options.fields, purpose === 'undo');
     const id = `${run.journal.createRevision} ${purpose} ${key}`;
     const { outcome: kept = null, failures: keptCount = 0 } = owner.kept.get(id) ?? {};
-    if (kept !== null && (options.guard?.doubt === undefined || kept.isSettled || 'value' in kept)) {
+    if (kept !== null && (options.guard?.ofOutcome === undefined || kept.isSettled || 'value' in kept)) {
       this.#useKept(control, kept);
       return control.settle === null ? kept : await run.repairs.settled(control, kept, key);
     }

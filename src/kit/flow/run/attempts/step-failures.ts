@@ -42,7 +42,7 @@ export class StepFailures {
     this.earlierPause = { attempts: backOff?.attempts ?? 0, leftMs: leftOf(backOff, environment.wallNow()) };
     this.#beganAt = environment.now() + this.earlierPause.leftMs;
     this.#observed = owner.failingSteps.observe(run.flow.name, () => this.#save());
-    this.#isDoubtStored = options.guard?.doubt?.isOpen === true;
+    this.#isDoubtStored = options.guard?.ofOutcome?.isInDoubt === true;
   }
 
   get count(): number {
@@ -74,16 +74,16 @@ export class StepFailures {
   }
 
   #storeDoubt({ isAttempt }: FailedAttempt): void {
-    const doubt = this.#options.guard?.doubt;
+    const doubt = this.#options.guard?.ofOutcome;
     if (doubt?.isKeyless === true && isAttempt) {
       // The next owner continues the count.
       this.#store();
       void this.#run.save();
     }
-    if (this.#options.purpose !== 'step' || doubt?.isOpen !== true) return;
+    if (this.#options.purpose !== 'step' || doubt?.isInDoubt !== true) return;
     if (!this.#isDoubtStored) this.#store();
     this.#isDoubtStored = true;
-    doubt.show();
+    doubt.markStuck();
   }
 
   /** The run is evicted during a pause. */
@@ -112,7 +112,7 @@ export class StepFailures {
     const progress = {
       ...(limits?.retryForMs !== undefined && { triedMs: Math.floor(this.triedMs + (pause?.ms ?? 0)) }),
       ...(pause && { backOff: pause }),
-      ...(guard?.doubt?.isOpen === true && { isInDoubt: true as const }),
+      ...(guard?.ofOutcome?.isInDoubt === true && { isInDoubt: true as const }),
       ...guard?.keyUse,
     };
     storeFailure?.({ attempts, error: { name, message }, progress });

@@ -52,7 +52,7 @@ export interface CallingRun extends OwnedRun, Omit<FailedRun, 'steps'> {
   /** Holds the run as if its function had thrown for a bug. */
   foundBug(problem: string): void;
   /** The run is stuck. */
-  halt(reason: string): Promise<void>;
+  stick(reason: string): Promise<void>;
 }
 
 export class RunCalls {

@@ -52,7 +52,7 @@ export function adoptUndos(journal: Journal, steps: ReadonlyMap<string, Declared
 }
 
 /** Steps whose undo has not succeeded, the last one first. */
-export function undoneSteps(entries: Entries): readonly (readonly [name: string, entry: JournalEntry])[] {
+export function stepsToUndo(entries: Entries): readonly (readonly [name: string, entry: JournalEntry])[] {
   return [...entries]
     .filter(([, { undo }]) => undo !== undefined && undo !== 'done')
     .toSorted(([, a], [, b]) => (b.started ?? 0) - (a.started ?? 0));
@@ -60,12 +60,12 @@ export function undoneSteps(entries: Entries): readonly (readonly [name: string,
 
 /** Whether the run is stuck with an undo that fails, and continues the back-off of that undo. */
 export function isStuckInBackOff(entries: Entries): boolean {
-  return (undoneSteps(entries)[0]?.[1].undoBackOff?.attempts ?? 0) >= STUCK_AFTER;
+  return (stepsToUndo(entries)[0]?.[1].undoBackOff?.attempts ?? 0) >= STUCK_AFTER;
 }
 
 /** Returns the reason why a failed run cannot be undone with these steps. Null if it can. */
 export function missingUndo(entries: Entries, steps: ReadonlyMap<string, DeclaredStep>): string | null {
-  const [name] = undoneSteps(entries).find(([each]) => steps.get(each)?.undo === undefined) ?? [];
+  const [name] = stepsToUndo(entries).find(([each]) => steps.get(each)?.undo === undefined) ?? [];
   if (name === undefined) return null;
   return `${NO_UNDO} ${decodeURIComponent(name)} any more`;
 }
@@ -77,7 +77,7 @@ export function missingUndo(entries: Entries, steps: ReadonlyMap<string, Declare
 export async function undoSteps(run: FailedRun): Promise<boolean> {
   const { journal } = run;
   if (!(await cancelChildren(run))) return false;
-  const steps = undoneSteps(journal.entries);
+  const steps = stepsToUndo(journal.entries);
   for (const [i, [name]] of steps.entries()) {
     const isSettledByHand = (): boolean => journal.entries.get(name)!.undo === 'done';
     if (isSettledByHand()) continue;

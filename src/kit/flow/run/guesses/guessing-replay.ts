@@ -146,7 +146,7 @@ export class GuessingReplay extends Replay {
     if (!hasOpenWait && this.#skipAdded(now, false)) return true;
     if (this.#takeBack(true)) return false;
     if (this.#leaveOrder(now) || (!hasOpenWait && this.#leaveOut(now)) || this.#resumeAdded(now)) return true;
-    return !this.isMisled && !hasOpenWait && this.stop(this.explain());
+    return !this.isMisled && !hasOpenWait && this.setMismatch(this.explain());
   }
 
   /** Returns whether a trial has failed, so that the replay has to start again. */

@@ -230,7 +230,7 @@ export class Journal {
     return haltOf(this.#record);
   }
 
-  /** The run waits for code that fits it. Returns false if it was held for this reason already. */
+  /** The run waits for other code, or an operator. False if it was held for this reason already. */
   hold(reason: string): boolean {
     if (this.#record.stuck === HELD + reason) return false;
     this.#change({ stuck: HELD + reason });

@@ -78,11 +78,11 @@ export class ExactReplay extends Replay {
     // An open wait keeps new added calls from being settled. It may be a listener that never ends.
     const isUnsettled = ({ name, added }: DeferredCall): boolean => added !== undefined && !this.hasBegun(name);
     const unsettled = [...this.deferred.values()].find(isUnsettled);
-    if (unsettled !== undefined) return this.stop(unprovenReason(unsettled.name));
+    if (unsettled !== undefined) return this.setMismatch(unprovenReason(unsettled.name));
     const [early] = this.order.waiting;
     // Beside an open wait, the function is in order unless it waits for a result that is not due.
     if (hasOpenWait && early === undefined) return false;
-    return this.stop(this.explain(this.order.blockers, early));
+    return this.setMismatch(this.explain(this.order.blockers, early));
   }
 
   /** The function stands still at added calls. Lets it go on, and returns true, if that is safe. */

@@ -96,10 +96,11 @@ export class OpenStep {
   entryOf(outcome: StepOutcome, end: number, isInDoubt: boolean): JournalEntry {
     const { call, declared, fields, isInner } = this.#step;
     const { journal, replay } = this.#run;
-    const doubt = this.guard?.doubt;
+    const doubt = this.guard?.ofOutcome;
     const undo = undoFields(this.risk, outcome, {
       isRolledBack: declared.isRolledBack?.() === true,
-      isAnswered: doubt?.isOpen === true && 'value' in outcome && outcome.onRecorded !== undefined && doubt.isExpired,
+      isAnswered:
+        doubt?.isInDoubt === true && 'value' in outcome && outcome.onRecorded !== undefined && doubt.isExpired,
       keyUse: doubt?.keyUse,
       isInDoubt,
       hasChild: journal.entries.get(this.name)?.hasChild === true,

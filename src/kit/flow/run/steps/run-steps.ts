@@ -11,6 +11,8 @@
  *    entry.
  * 3. The step must not begin here, and its promise never settles: see run-calls.ts.
  *
+ * step-rules.ts follows a payment whose response is lost.
+ *
  * `perform` has all the `await`s of a step. Stored races depend on their number (ADR 0042), so its
  * helpers are synchronous.
  */
@@ -82,7 +84,7 @@ export class RunSteps {
     if (!calls.claim(name, given)) return forever();
     const stored = this.#journal.entries.get(name);
     const misuse = this.#declare(name, type, declared, stored);
-    if (misuse !== null) return run.halt(misuse).then(forever);
+    if (misuse !== null) return run.stick(misuse).then(forever);
 
     // Answer it from the journal.
     if (run.lostWrites?.isDue(name) === true && !(await run.lostWrites.repeat(name, declared))) return forever();
@@ -204,7 +206,7 @@ export class RunSteps {
     this.#run.stepBegins();
     const open = new OpenStep(this.#owner, this.#run, placed);
     if (open.guard !== undefined) this.#guards.add(open.guard);
-    if (open.guard?.doubt?.isOpen === true) open.guard.show();
+    if (open.guard?.ofOutcome?.isInDoubt === true) open.guard.markStuck();
     return open;
   }
 
@@ -235,7 +237,7 @@ export class RunSteps {
   #holdOpen({ name, guard }: OpenStep, outcome: StepOutcome): Promise<never> {
     const fields = this.#open.get(name)!;
     this.#uncertain.set(name, fields);
-    if (guard?.doubt?.isKeyless)
+    if (guard?.ofOutcome?.isKeyless)
       this.#journal.set(name, { ...fields, ...this.#journal.entries.get(name), ...guard.keyUse });
     this.#owner.distrust(this.#journal.key);
     this.#close(name);
@@ -254,9 +256,9 @@ export class RunSteps {
   /** The step has an outcome. The run stays stuck if another step is in doubt. */
   #endGuard(guard: StepGuard): void {
     this.#guards.delete(guard);
-    if (!guard.isOpen || !isStuckInDoubt(this.#journal)) return;
+    if (!guard.isInDoubt || !isStuckInDoubt(this.#journal)) return;
     this.#journal.resume();
-    for (const other of this.#guards) if (other.isOpen && !this.#calls.hasFailed) other.show();
+    for (const other of this.#guards) if (other.isInDoubt && !this.#calls.hasFailed) other.markStuck();
   }
 
   #close(name: string): void {

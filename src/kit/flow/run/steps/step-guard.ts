@@ -79,7 +79,7 @@ export function isStuckInDoubt({ record }: Journal): boolean {
 
 export class StepGuard {
   readonly kind: GuardKind;
-  #isOpen: boolean;
+  #isInDoubt: boolean;
   readonly #run: GuardedRun;
   readonly #name: string;
   readonly #asksForRepetitions: boolean;
@@ -106,21 +106,21 @@ export class StepGuard {
     const { hasUsedKey, keylessAttempts } = entry ?? {};
     this.#keyUse = hasUsedKey ? { hasUsedKey } : { ...(keylessAttempts !== undefined && { keylessAttempts }) };
     this.#createdAt = run.now();
-    this.#isOpen = entry?.isInDoubt === true || entry?.undo === 'unknown';
+    this.#isInDoubt = entry?.isInDoubt === true || entry?.undo === 'unknown';
   }
 
   /** This guard if it watches the outcome. */
-  get doubt(): StepGuard | undefined {
+  get ofOutcome(): StepGuard | undefined {
     return this.kind === 'outcome' ? this : undefined;
   }
 
   /** The attempts are used up, and the outcome is unknown. */
-  get isOpen(): boolean {
-    return this.#isOpen;
+  get isInDoubt(): boolean {
+    return this.#isInDoubt;
   }
 
-  open(): void {
-    this.#isOpen = true;
+  beginDoubt(): void {
+    this.#isInDoubt = true;
   }
 
   /** A second transaction with the key of the step throws, and the guard then stops the step. */
@@ -187,12 +187,12 @@ export class StepGuard {
   }
 
   /** Stores and reports that the run is stuck. */
-  show(): void {
+  markStuck(): void {
     const run = this.#run;
     const { journal } = run;
     const { stuck = '' } = journal.record;
     const reason = this.#reason;
-    this.open();
+    this.beginDoubt();
     // The outer step has had its retry, and now waits for this step.
     const namesOuter =
       this.#outer !== undefined && stuck.startsWith(`${UNKNOWN} ${decodeURIComponent(this.#outer)} has `);

@@ -7,6 +7,8 @@
  * the step ends with an unsettled error. The flow gets that error, the user gets a warning, and the
  * entry says `undo: 'unknown'`, so that the step is repeated before its undo. A step without an
  * undo gets `isInDoubt` instead, for which a strict run is held unless the flow catches the error.
+ * In an exact run, such a step has the guard `key`, which changes none of this, but stops the
+ * attempts once the provider may have forgotten the key.
  */
 import { isDeclined } from '../../../calls/non-retryable-error.ts';
 import { ABANDONED_EFFECT, KEYLESS_EFFECT, UNDECLARED_EFFECT } from '../../doubts.ts';
