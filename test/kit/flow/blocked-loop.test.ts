@@ -89,3 +89,16 @@ test.each(['signal', 'run.signal', 'call'])('a step that the loss cuts short (%s
   );
   expect(await cluster.run(outcomeOf(started.app, '1'))).toBe('charged');
 });
+
+test.each(['signal', 'run.signal'])('a step that reads its %s, blocks the loop and returns runs once', async (how) => {
+  const started = await start((run, compute) =>
+    run.step('pdf', async (attempt) => {
+      const source = how === 'signal' ? attempt : run;
+      source.signal.throwIfAborted();
+      await compute();
+      return source.signal.aborted ? 'aborted' : 'done';
+    }),
+  );
+  expect(await cluster.run(outcomeOf(started.app, '1'))).toBe('done');
+  expect(started.computed).toBe(1);
+});

@@ -81,6 +81,11 @@ export class AttemptLoop {
   readonly #backoff: Backoff;
   readonly #wait: Backoff;
   readonly #beganAt: number;
+  /**
+   * Read once, because each read of `shard.signal` checks the lease. After a step that has blocked
+   * the event loop, that would abort the signal, and the step would seem to have been cut short.
+   */
+  readonly #signal: AbortSignal;
   /** Numbers since the run was loaded. */
   #attempts = 0;
   #refusals = 0;
@@ -99,6 +104,7 @@ export class AttemptLoop {
     this.#backoff = new Backoff(environment, { baseMs: BACKOFF.baseMs, maxMs: maxPauseMs });
     this.#wait = new Backoff(environment, { baseMs: WAIT.baseMs, maxMs: Math.min(WAIT.maxMs, maxPauseMs) });
     this.#beganAt = environment.wallNow();
+    this.#signal = parts.owner.shard.signal;
   }
 
   /** Resolves with null if the owner has to stop before the outcome. */
@@ -220,7 +226,7 @@ export class AttemptLoop {
 
   #callInTime(trace: Trace): Promise<unknown> {
     const { control, key, owner } = this.#parts;
-    const { signal } = owner.shard;
+    const signal = this.#signal;
     const ms = this.#options.limits?.timeoutMs;
     if (ms === undefined) return this.#callWork(signal, control, trace);
     const onTimeout = (error: Error, overrun: Promise<unknown>): void => {
@@ -339,9 +345,9 @@ export class AttemptLoop {
   }
 
   #resultOf(end: 'result' | 'error', value: unknown, { isSettled, mayHaveEffect }: AttemptVerdict): AttemptResult {
-    const { owner, run } = this.#parts;
+    const { run } = this.#parts;
     const { reads, requests } = this.#evidence;
-    const isAborted = owner.shard.signal.aborted && (reads.isSignalRead || run.isSignalUsed || requests.hasUnanswered);
+    const isAborted = this.#signal.aborted && (reads.isSignalRead || run.isSignalUsed || requests.hasUnanswered);
     return end === 'result'
       ? { result: value, isSettled, isAborted, mayHaveEffect }
       : { error: value, isSettled, isAborted, mayHaveEffect };
