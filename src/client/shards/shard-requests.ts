@@ -3,8 +3,7 @@ import type { ShardSpaceOptions } from '../../api/shards.ts';
 import type { Attempt, Stream } from '../transport/api.ts';
 import { queryOf, segment } from '../transport/http-call.ts';
 import { openStream, type HttpLink } from '../transport/http-link.ts';
-import { array, boolean, jsonOf, malformed, number, object, string } from '../transport/wire-json.ts';
-import type { Json } from '../transport/wire-json.ts';
+import { array, boolean, jsonOf, malformed, number, object, string, type Json } from '../transport/wire-json.ts';
 import type {
   ShardsLeaveRequest,
   ShardMap,
@@ -46,13 +45,13 @@ export class ShardRequests {
   }
 
   async shardsList(attempt: Attempt): Promise<readonly ShardSpaceInfo[]> {
-    return array(await this.#link.call({ method: 'GET', path: '/v1/shards' }, attempt), 'spaces').map((space) =>
+    return array(await this.#link.get('/v1/shards', attempt), 'spaces').map((space) =>
       spaceInfo(object(space, 'a space')),
     );
   }
 
   async shardsGet(space: string, attempt: Attempt): Promise<ShardMap> {
-    return shardMap(await this.#link.call({ method: 'GET', path: spacePath(space) }, attempt));
+    return shardMap(await this.#link.get(spacePath(space), attempt));
   }
 
   shardsWatch(
@@ -63,13 +62,13 @@ export class ShardRequests {
   }
 
   async shardsJoin({ space, ...request }: ShardsJoinRequest, attempt: Attempt): Promise<ShardsJoinAnswer> {
-    return joinAnswer(await this.#post(`${spacePath(space)}/instances`, joinJson(request), attempt));
+    return joinAnswer(await this.#link.post(`${spacePath(space)}/instances`, joinJson(request), attempt));
   }
 
   async shardsSync(request: ShardsSyncRequest, attempt: Attempt): Promise<ShardSyncAnswer> {
     const { space, name, ...sync } = request;
     const path = `${spacePath(space)}/instances/${segment(name)}/sync`;
-    return syncAnswer(await this.#post(path, sync, attempt));
+    return syncAnswer(await this.#link.post(path, sync, attempt));
   }
 
   async shardsLeave(
@@ -82,11 +81,7 @@ export class ShardRequests {
   }
 
   async shardsMove({ space, shard, to }: ShardsMoveRequest, attempt: Attempt): Promise<void> {
-    await this.#post(`${spacePath(space)}/move`, { shard, to }, attempt);
-  }
-
-  #post(path: string, json: Json, attempt: Attempt): Promise<Json> {
-    return this.#link.call({ method: 'POST', path, json }, attempt);
+    await this.#link.post(`${spacePath(space)}/move`, { shard, to }, attempt);
   }
 }
 

@@ -45,38 +45,24 @@ import {
   string,
   stringOrNull,
 } from './wire-json.ts';
-import type { Json } from './wire-json.ts';
 
 const ENTRY_TYPE = 'application/vnd.kvorum.entry+json';
 
+type Methods = Record<string, (...args: unknown[]) => unknown>;
+type MethodsOf<T> = Pick<T, keyof T>;
+
+// The constructor adds these methods.
+// oxlint-disable-next-line typescript/no-unsafe-declaration-merging
+export interface FetchTransport extends MethodsOf<OccasionalRequests & ShardRequests> {}
+
 export class FetchTransport implements ClientTransport {
   readonly #link: HttpLink;
-  #requests: OccasionalRequests | undefined;
-  readonly txn = this.#occasional('txn');
-  readonly deleteRange = this.#occasional('deleteRange');
-  readonly compact = this.#occasional('compact');
-  readonly watch = this.#occasional('watch');
-  readonly leaseGet = this.#occasional('leaseGet');
-  readonly leaseList = this.#occasional('leaseList');
-  readonly lockList = this.#occasional('lockList');
-  readonly electionObserve = this.#occasional('electionObserve');
-  readonly members = this.#occasional('members');
-  readonly upgrade = this.#occasional('upgrade');
-  readonly membersWatch = this.#occasional('membersWatch');
-  readonly shardsCreate = this.#shards('shardsCreate');
-  readonly shardsConfigure = this.#shards('shardsConfigure');
-  readonly shardsDelete = this.#shards('shardsDelete');
-  readonly shardsList = this.#shards('shardsList');
-  readonly shardsGet = this.#shards('shardsGet');
-  readonly shardsWatch = this.#shards('shardsWatch');
-  readonly shardsJoin = this.#shards('shardsJoin');
-  readonly shardsSync = this.#shards('shardsSync');
-  readonly shardsLeave = this.#shards('shardsLeave');
-  readonly shardsMove = this.#shards('shardsMove');
 
   /** `base`: see `baseUrlOf`. */
   constructor(base: string, options: HttpLinkOptions) {
     this.#link = new HttpLink(base, options);
+    addMethods(this, new OccasionalRequests(this.#link));
+    addMethods(this, new ShardRequests(this.#link));
   }
 
   get endpoint(): string {
@@ -107,7 +93,7 @@ export class FetchTransport implements ClientTransport {
 
   async get({ key, revision, consistency, isAuthor }: GetRequest, attempt: Attempt): Promise<GetAnswer> {
     if (isAuthor) {
-      const answer = await this.#link.call({ method: 'GET', path: keyPath(key, { versions: true }) }, attempt);
+      const answer = await this.#link.get(keyPath(key, { versions: true }), attempt);
       return { entry: null, author: stringOrNull(object(array(answer, 'versions')[0], 'a version'), 'modifiedBy') };
     }
     const request: HttpRequest = {
@@ -135,7 +121,7 @@ export class FetchTransport implements ClientTransport {
     const { prefix, start, end, ...options } = request;
     const isCut = Boolean(start?.length) || Boolean(end?.length);
     const span = prefix === undefined ? boundsJson(start, end) : spanJson(isCut ? commonRange(request) : { prefix });
-    const answer = await this.#get(`/v1/kv${queryOf({ ...span, ...options })}`, attempt);
+    const answer = await this.#link.get(`/v1/kv${queryOf({ ...span, ...options })}`, attempt);
     return {
       revision: number(answer, 'revision'),
       entries: array(answer, 'entries').map(listed),
@@ -145,7 +131,7 @@ export class FetchTransport implements ClientTransport {
   }
 
   async cluster(attempt: Attempt): Promise<ClusterInfo> {
-    const answer = await this.#get('/v1/cluster', attempt);
+    const answer = await this.#link.get('/v1/cluster', attempt);
     array(answer, 'members');
     string(answer, 'clusterId');
     return answer as unknown as ClusterInfo;
@@ -153,27 +139,17 @@ export class FetchTransport implements ClientTransport {
 
   /** `fetch` owns the connections. */
   async close(): Promise<void> {}
-
-  /** Returns a call of shard spaces. */
-  #shards<N extends keyof ShardRequests>(name: N): ShardRequests[N] {
-    return (async (...args: readonly unknown[]) => {
-      return (new ShardRequests(this.#link)[name] as (...given: readonly unknown[]) => unknown)(...args);
-    }) as ShardRequests[N];
-  }
-
-  #occasional<N extends keyof OccasionalRequests>(name: N): OccasionalRequests[N] {
-    return (async (...args: readonly unknown[]) => {
-      this.#requests ??= new OccasionalRequests(this.#link);
-      return (this.#requests[name] as (...given: readonly unknown[]) => unknown)(...args);
-    }) as OccasionalRequests[N];
-  }
-
-  #get(path: string, attempt: Attempt): Promise<Json> {
-    return this.#link.call({ method: 'GET', path }, attempt);
-  }
 }
 
 // --- requests -----------------------------------------------------------------
+
+/** Gives a transport the methods of `requests`. An invalid argument becomes a rejection. */
+function addMethods(transport: object, requests: object): void {
+  const [to, from] = [transport, requests] as [Methods, Methods];
+  for (const name of Object.getOwnPropertyNames(Object.getPrototypeOf(from))) {
+    if (name !== 'constructor') to[name] = async (...args) => from[name]!(...args);
+  }
+}
 
 /**
  * Path of a key that no URL parser or proxy changes. A key that one could change (`.` and `..`, a

@@ -176,6 +176,14 @@ export class HttpLink<A extends HttpAnswer = HttpAnswer> {
     return object(json, 'the answer');
   }
 
+  get(path: string, attempt: Attempt): Promise<Json> {
+    return this.call({ method: 'GET', path }, attempt);
+  }
+
+  post(path: string, json: Json, attempt: Attempt): Promise<Json> {
+    return this.call({ method: 'POST', path, json }, attempt);
+  }
+
   /** Reads a body, and reports its progress to the attempt. */
   async #textOf(response: A, attempt: Attempt): Promise<string> {
     const isSmall = Number(response.headers.get('content-length') ?? Infinity) <= SMALL_BODY_BYTES;

@@ -46,7 +46,7 @@ export class OccasionalRequests {
   }
 
   async txn(request: TxnRequest, attempt: Attempt): Promise<TxnAnswer> {
-    const answer = await this.#link.call({ method: 'POST', path: '/v1/txn', json: txnJson(request) }, attempt);
+    const answer = await this.#link.post('/v1/txn', txnJson(request), attempt);
     return {
       revision: number(answer, 'revision'),
       succeeded: boolean(answer, 'succeeded'),
@@ -68,7 +68,7 @@ export class OccasionalRequests {
   }
 
   async compact(revision: number, attempt: Attempt): Promise<{ readonly compactedRevision: number }> {
-    const answer = await this.#link.call({ method: 'POST', path: '/v1/compact', json: { revision } }, attempt);
+    const answer = await this.#link.post('/v1/compact', { revision }, attempt);
     return { compactedRevision: number(answer, 'compactedRevision') };
   }
 
@@ -92,11 +92,11 @@ export class OccasionalRequests {
   }
 
   async leaseGet(id: string, attempt: Attempt): Promise<LeaseInfo> {
-    return leaseInfo(await this.#get(leasePath(id), attempt));
+    return leaseInfo(await this.#link.get(leasePath(id), attempt));
   }
 
   async leaseList(after: string | null, attempt: Attempt): Promise<readonly LeaseInfo[]> {
-    const answer = await this.#get(`/v1/leases${queryOf({ after })}`, attempt);
+    const answer = await this.#link.get(`/v1/leases${queryOf({ after })}`, attempt);
     return array(answer, 'leases').map((lease) => leaseInfo(object(lease, 'a lease')));
   }
 
@@ -106,7 +106,7 @@ export class OccasionalRequests {
   ): Promise<readonly LockInfo[]> {
     checkType('prefix', prefix, 'string');
     const query = queryOf({ prefix: prefix || undefined, after });
-    const answer = await this.#get(`/v1/locks${query}`, attempt);
+    const answer = await this.#link.get(`/v1/locks${query}`, attempt);
     return array(answer, 'locks').map((lock) => lockInfo(object(lock, 'a lock')));
   }
 
@@ -120,20 +120,16 @@ export class OccasionalRequests {
   }
 
   async members(attempt: Attempt): Promise<readonly MemberInfo[]> {
-    return memberList(await this.#get('/v1/cluster/members', attempt));
+    return memberList(await this.#link.get('/v1/cluster/members', attempt));
   }
 
   async upgrade(attempt: Attempt): Promise<UpgradeAnswer> {
-    const answer = await this.#link.call({ method: 'POST', path: '/v1/cluster/upgrade', json: {} }, attempt);
+    const answer = await this.#link.post('/v1/cluster/upgrade', {}, attempt);
     return { featureLevel: number(answer, 'featureLevel'), changed: boolean(answer, 'changed') };
   }
 
   membersWatch({ idleMs }: { readonly idleMs: number }, attempt: Attempt): Promise<Stream<readonly MemberInfo[]>> {
     return openStream(this.#link, '/v1/cluster/watch', idleMs, attempt, ({ data }) => memberList(jsonOf(data)));
-  }
-
-  #get(path: string, attempt: Attempt): Promise<Json> {
-    return this.#link.call({ method: 'GET', path }, attempt);
   }
 }
 
