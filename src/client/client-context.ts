@@ -2,6 +2,7 @@
  * State that the parts of a client share: its caller, its host, and the handles to close with it.
  */
 import { MAX_HELD_MS } from '../api/call-timing.ts';
+import { Backoff } from '../base/backoff.ts';
 import { leaseNow, within } from '../base/environment.ts';
 import type { CallKind } from '../base/retry.ts';
 import type { Attempt, ClientTransport } from './transport/api.ts';
@@ -51,7 +52,7 @@ export class ClientContext {
     this.announce = announce;
   }
 
-  /** Context of the same client without a scope. */
+  /** Context of the same client without a scope. It keeps the handles of all scopes. */
   get root(): ClientContext {
     return this;
   }
@@ -70,18 +71,23 @@ export class ClientContext {
     return leaseNow(this.caller.environment);
   }
 
+  /** Returns a new series of delays between retries, with the options of the client. */
+  newBackoff(): Backoff {
+    return new Backoff(this.caller.environment, this.caller.options.backoff);
+  }
+
   track(handle: Closable): void {
-    this.#handles.add(handle);
+    this.root.#handles.add(handle);
   }
 
   /** Like `track`, but `close` closes the worker first, while calls are still accepted. */
   trackWorker(worker: Closable): void {
-    this.#workers.add(worker);
+    this.root.#workers.add(worker);
   }
 
   untrack(handle: Closable): void {
-    this.#handles.delete(handle);
-    this.#workers.delete(handle);
+    this.root.#handles.delete(handle);
+    this.root.#workers.delete(handle);
   }
 
   /**
@@ -105,7 +111,7 @@ export class ClientContext {
 
   /** True once `close` was called. */
   get isClosing(): boolean {
-    return this.#isClosing;
+    return this.root.#isClosing;
   }
 
   /**
@@ -133,7 +139,7 @@ export class ClientContext {
 
   /** Drains shards and locks, rejects pending calls, closes all handles and ends the sessions. */
   close(): Promise<void> {
-    return (this.#closing ??= this.#close());
+    return (this.root.#closing ??= this.root.#close());
   }
 
   async #close(): Promise<void> {

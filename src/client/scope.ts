@@ -33,26 +33,6 @@ export class ScopedContext extends ClientContext {
   override get root(): ClientContext {
     return this.#root;
   }
-
-  override get isClosing(): boolean {
-    return this.#root.isClosing;
-  }
-
-  override track(...handle: Parameters<ClientContext['track']>): void {
-    this.#root.track(...handle);
-  }
-
-  override trackWorker(...worker: Parameters<ClientContext['trackWorker']>): void {
-    this.#root.trackWorker(...worker);
-  }
-
-  override untrack(...handle: Parameters<ClientContext['untrack']>): void {
-    this.#root.untrack(...handle);
-  }
-
-  override close(): Promise<void> {
-    return this.#root.close();
-  }
 }
 
 function checkPrefix(prefix: unknown, outer: string): string {

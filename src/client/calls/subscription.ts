@@ -1,5 +1,4 @@
 /** Streams that continue at another node when one fails. */
-import { Backoff } from '../../base/backoff.ts';
 import { durationMs } from '../../base/duration-option.ts';
 import type { Duration } from '../../base/duration-option.ts';
 import { isTransient } from '../../base/retry.ts';
@@ -47,7 +46,7 @@ export async function* follow<M, T>(
   follower: Follower<M, T>,
 ): AsyncGenerator<T, undefined> {
   const { caller } = context;
-  const backoff = new Backoff(caller.environment, caller.options.backoff);
+  const backoff = context.newBackoff();
   let began = false;
   const over = (): boolean => ended.aborted || caller.closing !== null;
   while (!over()) {

@@ -2,7 +2,6 @@
  * Pickers: choose an instance for each request, from the registered instances and from the results
  * of earlier requests.
  */
-import { Backoff } from '../../base/backoff.ts';
 import { durationMs } from '../../base/duration-option.ts';
 import type { Duration } from '../../base/duration-option.ts';
 import { isTransient } from '../../base/retry.ts';
@@ -250,7 +249,7 @@ export class Picker implements AsyncDisposable {
    */
   async *#follow(ended: AbortSignal): AsyncGenerator<InstanceCache, undefined> {
     const { caller } = this.#context;
-    const backoff = new Backoff(caller.environment, caller.options.backoff);
+    const backoff = this.#context.newBackoff();
     let last: KvorumError | null = null;
     for (;;) {
       try {

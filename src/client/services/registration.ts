@@ -3,7 +3,6 @@
  * restored if the lease is lost.
  */
 import { DEFAULT_TTL_MS } from '../../api/limits.ts';
-import { Backoff } from '../../base/backoff.ts';
 import { durationMs } from '../../base/duration-option.ts';
 import type { Duration } from '../../base/duration-option.ts';
 import { sleep, within } from '../../base/environment.ts';
@@ -317,7 +316,7 @@ export class RegistrationHandle implements Registration {
    */
   async #write(): Promise<void> {
     const { caller } = this.#context;
-    const backoff = new Backoff(caller.environment, caller.options.backoff);
+    const backoff = this.#context.newBackoff();
     try {
       while (this.#ended === null) {
         const wanted = this.#wanted;

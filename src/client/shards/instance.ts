@@ -1,7 +1,6 @@
 /** An instance of a service in a shard space, from `join` to `close`. */
 import { DEFAULT_INSTANCE_TTL_MS, MAX_INSTANCE_BYTES } from '../../api/limits.ts';
 import { TRIAL_VERSION } from '../../api/shard-failures.ts';
-import { Backoff } from '../../base/backoff.ts';
 import { pause, sleep, within } from '../../base/environment.ts';
 import { shardOfKey } from '../../base/key-hash.ts';
 import { isTransient } from '../../base/retry.ts';
@@ -525,7 +524,7 @@ export class InstanceHandle implements ShardInstance {
   /** Never rejects. */
   async #keepJoining(request: ShardsJoinRequest): Promise<void> {
     const { caller } = this.#context;
-    const backoff = new Backoff(caller.environment, caller.options.backoff);
+    const backoff = this.#context.newBackoff();
     while (!this.signal.aborted) {
       try {
         // One write without a time limit: a second one could leave a lease behind that no instance

@@ -2,7 +2,6 @@
  * Keeps one shard map up to date. Instances, routed calls and watches of a client share one stream
  * for each space. It opens on first use and closes after a time without users.
  */
-import { Backoff } from '../../base/backoff.ts';
 import { reasonOf } from '../../base/environment.ts';
 import { isTransient } from '../../base/retry.ts';
 import { KvorumError } from '../../errors.ts';
@@ -186,7 +185,7 @@ export class MapFeed implements Closable {
   async #run(): Promise<void> {
     const { caller } = this.#context;
     const { signal } = this.#ended;
-    const backoff = new Backoff(caller.environment, caller.options.backoff);
+    const backoff = this.#context.newBackoff();
     while (!signal.aborted) {
       try {
         const updates = follow<ShardUpdate, never>(this.#context, signal, {
