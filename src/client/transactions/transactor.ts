@@ -12,19 +12,32 @@
  * after each of its calls began.
  *
  * Additions do not conflict with each other, so they do not wait for each other. Additions that are
- * ready together share a commit, and their functions need not run again. But a stream of them would
- * starve a job that reads and resets their number. So once that job has lost, they give way to it.
+ * ready together share a commit, and their functions need not run again.
+ *
+ * `LoserProtection` decides when writers wait for a call that keeps losing against them.
  */
 import { MAX_TXN_OPERATIONS } from '../../api/limits.ts';
-import { reasonOf, sleep, type ClientEnvironment } from '../../base/environment.ts';
+import { sleep, type ClientEnvironment } from '../../base/environment.ts';
 import { isTransient, withOutcome } from '../../base/retry.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Calls } from '../calls/caller.ts';
-import { Attempt, type Outcome, type TransactionRequest } from './attempt.ts';
-import { Claims, type Footprint } from './claims.ts';
+import { dropIfAborted, putBack } from '../calls/sharing-call.ts';
+import { Attempt } from './attempt.ts';
+import {
+  changedName,
+  CONFLICTS_IN_A_ROW,
+  isSlow,
+  SLOW_MS,
+  type Call,
+  type Group,
+  type TransactionCall,
+} from './call-group.ts';
+import { Claims } from './claims.ts';
 import { Commit, type Conflict } from './commit.ts';
 import { FunctionClock } from './function-clock.ts';
+import { LoserProtection } from './loser-protection.ts';
 import { NumberSupport } from './number-support.ts';
+import { RecentNames } from './recent-names.ts';
 import { Snapshot } from './snapshot.ts';
 import { isPut } from './writes.ts';
 
@@ -33,79 +46,13 @@ const MAX_WAITING = 10_000;
 const MAX_CALLS = 100_000;
 /** Limit on the calls of a group, whose functions run without a break for other work. */
 const MAX_GROUP = 256;
-/**
- * A function that takes longer, without its reads, is slow. It gets a group of its own, so that it
- * delays only the calls that conflict with it. A group also begins no function after this time.
- */
-const SLOW_MS = 50;
-/** Conflicts after which a group backs off. Until then it retries with the keys of the response. */
-const CONFLICTS_IN_A_ROW = 3;
 /** Longest back-off, as a multiple of the duration of the last commit, and in all. */
 const BACKOFF_COMMITS = 4;
 const MAX_BACKOFF_MS = 500;
 /** Time after a conflict for which a key counts as contended. */
 const CONTENDED_MS = 2000;
-const MAX_CONTENDED = 1000;
-/** Longest wait for a call that has lost, which may go on losing against other clients. */
-const MAX_WAIT_FOR_LOSER_MS = 1000;
-/** Conflicts after which additions no longer wait for a call, because other clients cause them. */
-const MAX_CHANGER_CONFLICTS = 3 * CONFLICTS_IN_A_ROW;
-/** Time after a failed protection in which it is not repeated for a name: the default timeout. */
-const FUTILE_MS = 10_000;
-/** A losing call starves once it has only half of its time left, or only this many attempts. */
-const STARVING_ATTEMPTS = 8;
-/** The last protection of a call covers this many attempts, and at least this share of its time. */
-const LAST_ATTEMPTS = 4;
-const LAST_SHARE = 0.1;
 /** Share of its commits after which a busy key without known contention is left to others. */
 const YIELD_SHARE = 1 / 32;
-
-export interface TransactionCall extends TransactionRequest {
-  readonly timeoutMs: number;
-  readonly signal: AbortSignal | undefined;
-}
-
-interface Call extends TransactionCall {
-  readonly deadline: number;
-  /** Last attempt that has ended. It predicts the keys of the next one. */
-  last: Attempt | null;
-  /** Attempt that is under way, or else the last one. */
-  current: Attempt | null;
-  footprint: Footprint;
-  /** The last attempt is part of a commit that has no outcome yet. */
-  isTaken: boolean;
-  isAnswered: boolean;
-  conflicts: number;
-  /** Number of its conflicts when the call was found to be starving. */
-  starvedAt: number;
-  /** Time of the last attempt that has lost, with its requests. */
-  attemptMs: number;
-  readonly result: Promise<unknown>;
-  /** The call has waited for a call that has lost. */
-  hasGivenWay: boolean;
-  /** Key or prefix for which the call has waited, or had a conflict. */
-  contended: string | undefined;
-  /** All keys and prefixes for which it has waited. */
-  readonly awaited: Set<string>;
-  /** Largest group of this call. Halving it finds the call for which a commit was refused. */
-  maxGroup: number;
-  answer(outcome: Outcome): void;
-}
-
-interface Group {
-  readonly isSlow: boolean;
-  /** Calls of the next commit. */
-  calls: Call[];
-  /** Keys and ranges of these calls. Null when no further call can join. */
-  names: Set<string> | null;
-  readonly waiting: Call[];
-  /** Call that has lost, and for which the writers of the client wait: see `#isProtected`. */
-  loser: Call | null;
-  /** Call that has lost, and for which additions wait, because it reads and writes their key. */
-  changer: Call | null;
-  /** Called when the group has ended. */
-  readonly onEnd: (() => void)[];
-}
 
 export class Transactor {
   readonly #caller: Calls;
@@ -113,12 +60,9 @@ export class Transactor {
   readonly #clock: FunctionClock;
   readonly #numbers: NumberSupport;
   readonly #claims = new Claims<Group>();
-  /** Keys and ranges of the last conflicts, the oldest first, with the end of their contention. */
-  readonly #contended = new Map<string, number>();
-  /** Likewise, those for which a call has lost although the writers of this client waited. */
-  readonly #futile = new Map<string, number>();
-  /** Likewise, those for which a call has timed out although a writer waited until then. */
-  readonly #hopeless = new Map<string, number>();
+  readonly #protection: LoserProtection;
+  /** Keys and ranges of the last conflicts. */
+  readonly #contended: RecentNames;
   /** Snapshot of the first attempts that begin now. */
   #snapshot: Snapshot | null = null;
   #count = 0;
@@ -128,6 +72,8 @@ export class Transactor {
     this.#environment = caller.environment;
     this.#clock = new FunctionClock(caller.environment);
     this.#numbers = new NumberSupport(caller);
+    this.#protection = new LoserProtection(caller.environment, this.#claims, (call) => this.#blockersOf(call));
+    this.#contended = new RecentNames(caller.environment, CONTENDED_MS);
   }
 
   run(request: TransactionCall): Promise<unknown> {
@@ -189,7 +135,7 @@ export class Transactor {
     if (call.isAnswered) return;
     if (attempt.isObsolete) return this.#dispatch([call]);
     if (attempt.writes.size === 0) return answerCommitted(call, null);
-    const wait = this.#giveWay(call);
+    const wait = this.#protection.giveWay(call);
     if (wait !== undefined) {
       await wait;
       if (call.isAnswered) return;
@@ -215,7 +161,7 @@ export class Transactor {
     let shared: Group | undefined;
     for (const call of calls) {
       if (call.isAnswered) continue;
-      const wait = this.#giveWay(call);
+      const wait = this.#protection.giveWay(call);
       if (wait !== undefined) {
         void wait.then(() => this.#dispatch([call]));
         continue;
@@ -230,111 +176,6 @@ export class Transactor {
       else if (isSlow(call)) this.#open(call);
       else shared = this.#open(call);
     }
-  }
-
-  /** Returns the wait of a writer for a call that has lost. A writer waits only once. */
-  #giveWay(call: Call): Promise<void> | undefined {
-    if (call.hasGivenWay || call.conflicts > 0) return undefined;
-    const loser = this.#loserBefore(call);
-    const wait = loser === undefined ? this.#waitForChanger(call) : this.#waitForLoser(call, loser);
-    call.hasGivenWay = wait !== undefined;
-    return wait;
-  }
-
-  /**
-   * Lets an addition wait for two attempts of a call that reads and writes its key. Additions that
-   * are under way spoil the first. The wait is short, so it also suits a call with a signal.
-   */
-  #waitForChanger(call: Call): Promise<void> | undefined {
-    const group = this.#claims
-      .changersOf(call.footprint)
-      .find((each) => !each.changer!.isAnswered && !this.#blockersOf(call).includes(each));
-    if (group === undefined) return undefined;
-    const { attemptMs, result } = group.changer!;
-    const waitMs = Math.min(this.#spareMs(call), Math.max(SLOW_MS, 2 * attemptMs));
-    return new Promise((resolve) => {
-      const cancel = this.#environment.after(waitMs, resolve);
-      const end = (): void => (cancel(), resolve());
-      group.onEnd.push(end);
-      // A group that has won may still back off.
-      result.then(end, end);
-    });
-  }
-
-  /** Returns a group that has lost, and for which a writer has to wait. */
-  #loserBefore(call: Call): Group | undefined {
-    // A signal may have a short deadline, which the call cannot see.
-    if (call.signal !== undefined) return undefined;
-    // A shorter wait only moves the write into a later attempt, which the loser may need.
-    const neededMs = (loser: Call): number =>
-      this.#isEnding(loser) ? loser.deadline - this.#environment.now() : loser.attemptMs;
-    return this.#claims
-      .losersOf(call.footprint)
-      .find(
-        (group) =>
-          !group.loser!.isAnswered &&
-          !this.#isNoted(this.#hopeless, group.loser!) &&
-          neededMs(group.loser!) <= this.#spareMs(call) &&
-          !this.#blockersOf(call).includes(group),
-      );
-  }
-
-  /** A writer keeps its attempt, and leaves itself time for further attempts. */
-  #waitForLoser(call: Call, { loser, onEnd }: Group): Promise<void> {
-    return new Promise((resolve) => {
-      const cancel = this.#environment.after(this.#spareMs(call), resolve);
-      const end = (): void => (cancel(), resolve());
-      const onFailure = (error: unknown): void => {
-        if (KvorumError.is(error, 'ERR_TIMEOUT')) this.#noteLoser(this.#hopeless, loser!);
-        end();
-      };
-      if (this.#isEnding(loser!)) loser!.result.then(end, onFailure);
-      else onEnd.push(end);
-    });
-  }
-
-  /**
-   * Waits slow down writers and change their order, so a call is protected only when it starves,
-   * and again before its timeout (ADR 0087). If either protection fails, other clients cause the
-   * conflicts. Later calls for that name then go without it, because futile waits would add up.
-   */
-  #isProtected(call: Call): boolean {
-    const losses = call.conflicts - call.starvedAt;
-    return (
-      this.#isEnding(call) || (losses >= 0 && losses < CONFLICTS_IN_A_ROW - 1 && !this.#isNoted(this.#futile, call))
-    );
-  }
-
-  /** Whether another commit of this client is writing what the loser of a group has read. */
-  #isDisturbed(group: Group): boolean {
-    const claims = this.#claims;
-    return [...claims.groups.keys()].some(({ calls }) =>
-      calls.some((call) => call.isTaken && claims.losersOf(call.footprint).includes(group)),
-    );
-  }
-
-  #noteLoser(names: Map<string, number>, loser: Call): void {
-    const name = loser.contended ?? loser.footprint.prefixes[0];
-    if (name !== undefined) this.#note(names, name, FUTILE_MS);
-  }
-
-  #isNoted(names: ReadonlyMap<string, number>, call: Call): boolean {
-    const now = this.#environment.now();
-    return changedName(call, { has: (name) => now < (names.get(name) ?? now) }) !== undefined;
-  }
-
-  #isEnding(call: Call): boolean {
-    return this.#hasLessThan(call, LAST_ATTEMPTS, LAST_SHARE);
-  }
-
-  /** Whether a call has time for fewer attempts, or has less than this share of its time left. */
-  #hasLessThan({ attemptMs, deadline, timeoutMs }: Call, attempts: number, share: number): boolean {
-    return deadline - this.#environment.now() < Math.max(attempts * attemptMs, share * timeoutMs);
-  }
-
-  #spareMs({ deadline, last }: Call): number {
-    const spareMs = (deadline - this.#environment.now()) / 2 - last!.stopwatch.ms;
-    return Math.max(0, Math.min(MAX_WAIT_FOR_LOSER_MS, spareMs));
   }
 
   #blockersOf(call: Call): Group[] {
@@ -376,12 +217,7 @@ export class Transactor {
   #claim(group: Group, call: Call): void {
     this.#claims.claimWrites(group, call.footprint, this.#readsNumbers(call));
     if (isSlow(call)) this.#claims.claimSlowReads(group, call.footprint);
-    if (call.conflicts === 0) return;
-    if (call.conflicts < MAX_CHANGER_CONFLICTS && this.#claims.claimLostChanges(group, call.footprint))
-      group.changer = call;
-    if (!this.#isProtected(call)) return;
-    group.loser = call;
-    this.#claims.claimLostReads(group, call.footprint);
+    if (call.conflicts > 0) this.#protection.protect(group, call);
   }
 
   /** Commits a group, and dispatches the calls that are left. Never rejects. */
@@ -478,38 +314,31 @@ export class Transactor {
         if (commit.writes.size > 0 && this.#mustYield(group)) await this.#backOff(sentAt);
         return null;
       }
-      const { snapshot, changed } = conflict;
-      for (const name of changed) this.#note(this.#contended, name, CONTENDED_MS);
-      for (const call of calls) {
-        call.conflicts = conflicts;
-        call.attemptMs = call.last!.stopwatch.ms + 2 * (this.#environment.now() - sentAt);
-        call.contended = changedName(call, changed) ?? call.contended;
-        // The protection ends with the group, so it begins at the first conflict of a group.
-        if (conflicts % CONFLICTS_IN_A_ROW === 1 && conflicts > 1 && this.#hasLessThan(call, STARVING_ATTEMPTS, 1 / 2))
-          call.starvedAt = Math.min(call.starvedAt, conflicts);
-        this.#claim(group, call);
-        putBack(call);
-      }
-      const { loser } = group;
-      if (conflicts === loser?.starvedAt && isSlow(loser) && this.#isDisturbed(group)) {
-        // Commits that were sent before the protection would spoil the next of few long attempts.
+      this.#lose(group, conflict, conflicts, sentAt);
+      if (this.#protection.mustSettle(group, conflicts)) {
         await sleep(this.#environment, Math.min(MAX_BACKOFF_MS, 2 * (this.#environment.now() - sentAt)));
         return new Snapshot(this.#caller);
       }
-      if (conflicts + 1 - CONFLICTS_IN_A_ROW === loser?.starvedAt) this.#noteLoser(this.#futile, loser);
-      if (conflicts % CONFLICTS_IN_A_ROW !== 0 || splitOffLosers(group, conflict)) return snapshot;
+      this.#protection.noteIfFutile(group, conflicts);
+      if (conflicts % CONFLICTS_IN_A_ROW !== 0 || splitOffLosers(group, conflict)) return conflict.snapshot;
       await this.#backOff(sentAt);
     } catch (error) {
-      const isKnown = KvorumError.is(error);
-      const isRefusal = isKnown && error.outcome === 'none' && !isTransient(error);
-      for (const call of calls) {
-        if (isRefusal && calls.length > 1) {
-          call.maxGroup = calls.length >> 1;
-          putBack(call);
-        } else call.answer({ error: isKnown && !mayHaveEffect(call) ? withOutcome(error, 'none') : error });
-      }
+      failOrHalve(calls, error);
     }
     return null;
+  }
+
+  /** Puts back the calls of a commit that has had a conflict. */
+  #lose(group: Group, { changed }: Conflict, conflicts: number, sentAt: number): void {
+    for (const name of changed) this.#contended.add(name);
+    for (const call of group.calls) {
+      call.conflicts = conflicts;
+      call.attemptMs = call.last!.stopwatch.ms + 2 * (this.#environment.now() - sentAt);
+      call.contended = changedName(call, changed) ?? call.contended;
+      this.#protection.noteIfStarving(call);
+      this.#claim(group, call);
+      putBack(call);
+    }
   }
 
   /**
@@ -519,16 +348,9 @@ export class Transactor {
    */
   #mustYield(group: Group): boolean {
     const { calls, waiting } = group;
-    const now = this.#environment.now();
     if (!this.#claims.blocks(group, () => true)) return false;
-    if (this.#claims.blocks(group, (name) => now < (this.#contended.get(name) ?? now))) return true;
+    if (this.#claims.blocks(group, (name) => this.#contended.has(name))) return true;
     return calls.length + waiting.length > 1 && this.#environment.random() < YIELD_SHARE;
-  }
-
-  #note(names: Map<string, number>, name: string, forMs: number): void {
-    names.delete(name);
-    names.set(name, this.#environment.now() + forMs);
-    if (names.size > MAX_CONTENDED) names.delete(names.keys().next().value!);
   }
 
   #backOff(sentAt: number): Promise<void> {
@@ -568,14 +390,6 @@ function namesOf({ last }: Call): string[] {
   return [...last!.keys, ...last!.ranges.keys()];
 }
 
-function changedName({ footprint }: Call, changed: Pick<ReadonlySet<string>, 'has'>): string | undefined {
-  return [...footprint.reads, ...footprint.numbers, ...footprint.prefixes].find((name) => changed.has(name));
-}
-
-function isSlow({ last }: Call): boolean {
-  return last!.stopwatch.ms >= SLOW_MS;
-}
-
 function admits({ names, calls }: Group, call: Call): boolean {
   if (names === null || isSlow(call) || calls.length >= Math.min(call.maxGroup, calls[0]!.maxGroup)) return false;
   return names.size + namesOf(call).filter((name) => !names.has(name)).length <= MAX_TXN_OPERATIONS;
@@ -601,6 +415,18 @@ function splitOffLosers(group: Group, { snapshot, changed }: Conflict): boolean 
   return true;
 }
 
+/** Fails the calls of a commit. If it was refused, smaller groups find the call at fault. */
+function failOrHalve(calls: readonly Call[], error: unknown): void {
+  const isKnown = KvorumError.is(error);
+  const isRefusal = isKnown && error.outcome === 'none' && !isTransient(error);
+  for (const call of calls) {
+    if (isRefusal && calls.length > 1) {
+      call.maxGroup = calls.length >> 1;
+      putBack(call);
+    } else call.answer({ error: isKnown && !mayHaveEffect(call) ? withOutcome(error, 'none') : error });
+  }
+}
+
 /** A repetition has no writes, but the call that it repeats may be in the same commit. */
 function mayHaveEffect({ last, record }: Call): boolean {
   return last!.writes.size > 0 || record !== null;
@@ -611,16 +437,6 @@ function answerCommitted(call: Call, revision: number | null): void {
   const { outcome, commitTasks } = call.last!;
   call.answer(outcome);
   for (const task of commitTasks) void Promise.resolve().then(task);
-}
-
-function putBack(call: Call): void {
-  call.isTaken = false;
-  dropIfAborted(call);
-}
-
-/** A taken call waits for its outcome, so that the reason of a signal always means "no effect". */
-function dropIfAborted(call: Call): void {
-  if (call.signal?.aborted === true && !call.isTaken) call.answer({ error: reasonOf(call.signal) });
 }
 
 function tooLate(call: Call): KvorumError {

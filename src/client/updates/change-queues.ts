@@ -8,9 +8,10 @@
  * value on which the answer rests.
  */
 import { Backoff } from '../../base/backoff.ts';
-import { reasonOf, sleep, type ClientEnvironment } from '../../base/environment.ts';
+import { sleep, type ClientEnvironment } from '../../base/environment.ts';
 import { withOutcome } from '../../base/retry.ts';
 import { invalidOption, KvorumError } from '../../errors.ts';
+import { dropIfAborted, putBack, type SharingCall } from '../calls/sharing-call.ts';
 import { decoded, encoded, type Codec } from '../codec.ts';
 import { builtin } from '../transport/builtin.ts';
 import type { Changes, NextValue, StoredValue, ValuePlace, WriteResult } from './change.ts';
@@ -42,12 +43,10 @@ export interface ChangeRequest {
 
 type Answer = { readonly value: unknown } | { readonly error: unknown };
 
-interface Call extends ChangeRequest {
+interface Call extends ChangeRequest, SharingCall {
   /** The change as the user has given it. */
   readonly original: ChangeRequest['change'];
   readonly deadline: number;
-  /** The call is part of a commit that has no outcome yet. */
-  isTaken: boolean;
   /** Settles the call and takes it out of its queue. Only the first answer counts. */
   answer(answer: Answer): void;
 }
@@ -255,16 +254,6 @@ function checkResult(result: unknown): unknown {
   // The caller gets the error below in place of that of the promise.
   if (result instanceof Promise) result.catch(() => undefined);
   throw invalidOption('change', 'must be synchronous, since it may run again: await before or after the update');
-}
-
-function putBack(call: Call): void {
-  call.isTaken = false;
-  dropIfAborted(call);
-}
-
-/** A taken call waits for its outcome, so that the reason of a signal always means "no effect". */
-function dropIfAborted(call: Call): void {
-  if (call.signal?.aborted === true && !call.isTaken) call.answer({ error: reasonOf(call.signal) });
 }
 
 function tooLate({ key, timeoutMs, isTaken, change }: Call): KvorumError {

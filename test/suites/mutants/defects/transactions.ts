@@ -3,6 +3,7 @@ import { inArea } from '../types.ts';
 
 const ATTEMPT = 'src/client/transactions/attempt.ts';
 const COMMIT = 'src/client/transactions/commit.ts';
+const PROTECTION = 'src/client/transactions/loser-protection.ts';
 const SNAPSHOT = 'src/client/transactions/snapshot.ts';
 const TRANSACTOR = 'src/client/transactions/transactor.ts';
 
@@ -128,7 +129,7 @@ export const transactions = inArea('transactions', [
   },
   {
     name: 'transact-groups-a-slow-function',
-    file: TRANSACTOR,
+    file: 'src/client/transactions/call-group.ts',
     about: 'A slow function delays only the transactions that conflict with it.',
     find: 'last!.stopwatch.ms >= SLOW_MS',
     replace: 'false',
@@ -149,7 +150,7 @@ export const transactions = inArea('transactions', [
   },
   {
     name: 'transact-aborts-after-sending',
-    file: TRANSACTOR,
+    file: 'src/client/calls/sharing-call.ts',
     about: 'An aborted transaction has had no effect.',
     find: ' && !call.isTaken)',
     replace: ')',
@@ -436,7 +437,7 @@ export const transactions = inArea('transactions', [
   },
   {
     name: 'list-holds-writers-until-they-fail',
-    file: TRANSACTOR,
+    file: PROTECTION,
     about: 'A writer waits for a call that has lost for a limited time.',
     find: 'this.#environment.after(this.#spareMs(call), resolve)',
     replace: 'this.#environment.after(1e9, resolve)',
@@ -450,49 +451,49 @@ export const transactions = inArea('transactions', [
   },
   {
     name: 'loser-is-protected-only-once',
-    file: TRANSACTOR,
+    file: PROTECTION,
     about: 'A call that keeps losing is protected again before its timeout.',
     find: 'this.#isEnding(call) || ',
     replace: '',
   },
   {
     name: 'loser-is-protected-before-it-starves',
-    file: TRANSACTOR,
+    file: PROTECTION,
     about: 'No writer waits for a call that has more than half of its time left.',
     find: ' && conflicts > 1 && this.#hasLessThan(call, STARVING_ATTEMPTS, 1 / 2)',
     replace: '',
   },
   {
     name: 'loser-is-protected-without-need',
-    file: TRANSACTOR,
+    file: PROTECTION,
     about: 'After a protection has failed, later calls for that name do not delay the writers.',
-    find: 'this.#noteLoser(this.#futile, loser);',
+    find: 'noteLoser(this.#futile, loser);',
     replace: ';',
   },
   {
     name: 'queued-writers-overtake-a-loser',
     file: TRANSACTOR,
     about: 'Writers that were queued before a call lost wait for that call too.',
-    find: 'const wait = this.#giveWay(call);\n      if (wait !== undefined) {\n        void',
+    find: 'const wait = this.#protection.giveWay(call);\n      if (wait !== undefined) {\n        void',
     replace: 'const wait = undefined;\n      if (false) {\n        void',
   },
   {
     name: 'additions-starve-a-reset',
-    file: TRANSACTOR,
+    file: PROTECTION,
     about: 'An addition waits for a call that has lost, and reads and writes its key.',
     find: 'loser === undefined ? this.#waitForChanger(call)',
     replace: 'loser === undefined ? undefined',
   },
   {
     name: 'additions-wait-for-a-hopeless-reset',
-    file: TRANSACTOR,
+    file: PROTECTION,
     about: 'Additions stop waiting for a call that keeps losing against other clients.',
     find: 'call.conflicts < MAX_CHANGER_CONFLICTS && ',
     replace: '',
   },
   {
     name: 'addition-waits-for-a-hanging-reset',
-    file: TRANSACTOR,
+    file: PROTECTION,
     about: 'An addition waits only for about two attempts of the call that has lost.',
     find: 'Math.max(SLOW_MS, 2 * attemptMs)',
     replace: 'Infinity',

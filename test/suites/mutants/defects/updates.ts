@@ -60,7 +60,7 @@ export const updates = inArea('shards', [
   },
   {
     name: 'update-aborts-after-sending',
-    file: 'src/client/updates/change-queues.ts',
+    file: 'src/client/calls/sharing-call.ts',
     about: 'An aborted update has had no effect.',
     find: ' && !call.isTaken)',
     replace: ')',
