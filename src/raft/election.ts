@@ -98,7 +98,7 @@ export function tickElection(state: RaftState): void {
   state.ticksSinceLeader++;
   if (state.crashHintIn !== null && --state.crashHintIn > 0) return;
   const hinted = state.crashHintIn !== null;
-  if (!hinted && state.electionElapsed < state.electionTimeout && !isOwnTurn(state)) return;
+  if (!hinted && state.electionElapsed < state.electionTimeout && !isStaggerOver(state)) return;
   state.crashHintIn = null;
   if (state.role !== 'follower') state.failedElections++;
   const isPassing = state.standsBack && state.passedTimeouts++ < PASSED_TIMEOUTS;
@@ -108,11 +108,11 @@ export function tickElection(state: RaftState): void {
 }
 
 /**
- * The followers of a silent leader campaign in the order of the voters, a heartbeat interval apart.
- * So the gap is near one election time-out, where random time-outs alone take up to two. The first
- * follower waits one interval too, because the others may have got one more heartbeat.
+ * The followers of a silent leader stagger their campaigns by a heartbeat interval, in the order of
+ * the voters. So the gap is near one election time-out, where random time-outs alone take up to
+ * two. The first follower waits one interval too, as the others may have got one more heartbeat.
  */
-function isOwnTurn({ configuration, electionElapsed, id, leader, options }: RaftState): boolean {
+function isStaggerOver({ configuration, electionElapsed, id, leader, options }: RaftState): boolean {
   if (leader === null || electionElapsed <= options.electionTicks) return false;
   const position = configuration.voters.filter((voter) => voter !== leader).indexOf(id);
   return position >= 0 && electionElapsed >= options.electionTicks + (position + 1) * options.heartbeatTicks;

@@ -1,4 +1,4 @@
-/** Calls share a bounded number of connections, and wait for their turn. */
+/** Calls share a bounded number of connections, and wait for a seat. */
 import { describe, expect, test } from 'vitest';
 
 import { KvorumError } from '../../src/errors.ts';
@@ -34,7 +34,7 @@ async function rounds({ node, time }: Scene, count: number, periodMs: number): P
   return counts;
 }
 
-describe('the turns of an endpoint', () => {
+describe('the seats of an endpoint', () => {
   test('double with each round of answers up to a bound, and begin anew after a rest', async () => {
     const made = scene();
     made.node.always('get', delayed(made.time, 40));
@@ -65,7 +65,7 @@ describe('the turns of an endpoint', () => {
   });
 });
 
-describe('the turns of all endpoints together', () => {
+describe('the seats of all endpoints together', () => {
   test('stay bounded while a client goes from one slow node to the next', async () => {
     const made = scene(8);
     const random = new Random(1);
@@ -107,7 +107,7 @@ describe('the turns of all endpoints together', () => {
   });
 });
 
-describe('a call that waits for its turn', () => {
+describe('a call that waits for a seat', () => {
   async function behindSilence(): Promise<Scene> {
     const made = scene();
     made.node.always('put', gives(PUT));
@@ -207,7 +207,7 @@ test('short calls do not wait behind watches that open, or waits for locks', asy
   await time.until(client.get('a'), 1);
 });
 
-test('a client that asks for twice what its turns carry still gets what they carry', async () => {
+test('a client that asks for twice what its seats carry still gets what they carry', async () => {
   const { client, node, time } = scene(1, { timeout: '1s' });
   node.always('get', delayed(time, 200));
   let answers = 0;
@@ -223,7 +223,7 @@ test('a client that asks for twice what its turns carry still gets what they car
   expect(answers).toBeGreaterThanOrEqual(0.9 * 5 * 256);
 });
 
-test.each(times(8, (run) => TEST_SEED * 100 + run))('no failure or abort loses a turn: seed %i', async (seed) => {
+test.each(times(8, (run) => TEST_SEED * 100 + run))('no failure or abort loses a seat: seed %i', async (seed) => {
   const random = new Random(seed);
   const made = scene(random.between(1, 3));
   const { client, nodes, time } = made;

@@ -25,7 +25,7 @@ import type { Endpoints } from '../transport/endpoints.ts';
 import type { Endpoint } from '../transport/endpoints.ts';
 import { SessionPool } from './session-pool.ts';
 import type { SessionCalls, SequenceSlot } from './session-pool.ts';
-import { FIRST_TURNS, needsTurns, Turns } from './turns.ts';
+import { FIRST_SEATS, needsSeats, Seats } from './seats.ts';
 
 export interface CallerOptions {
   /** Time limit of a call, including all retries. */
@@ -61,7 +61,7 @@ export interface RunOptions extends RaceTiming {
   readonly internal?: boolean;
   /** A renewal or release. Nodes take these under any load, so it ignores their `Retry-After`. */
   readonly isPriority?: boolean;
-  /** A renewal waits for no turn: its lease could expire meanwhile. */
+  /** A renewal waits for no seat: its lease could expire meanwhile. */
   readonly isRenewal?: boolean;
   /** See `Attempt.prefersBatch`. */
   readonly prefersBatch?: boolean;
@@ -153,8 +153,8 @@ export class Caller {
   /** Set by entities, whose cache must not hide a write. */
   writeObserver: WriteObserver | undefined = undefined;
   readonly #hedging: Hedging;
-  /** Each class of calls has its own turns, so that it never waits behind another class. */
-  readonly #turns: Readonly<Record<'short' | 'stream' | 'release', Turns>>;
+  /** Each class of calls has its own seats, so that it never waits behind another class. */
+  readonly #seats: Readonly<Record<'short' | 'stream' | 'release', Seats>>;
   readonly #quick: SessionPool;
   readonly #waiting: SessionPool;
   /** In any order. A Set would keep ended attempts alive: see src/base/transient-map.ts. */
@@ -171,8 +171,8 @@ export class Caller {
     this.endpoints = endpoints;
     this.options = options;
     this.#hedging = new Hedging(environment);
-    const turns = (commonLimit?: number): Turns => new Turns(endpoints, this.#hedging, commonLimit);
-    this.#turns = { short: turns(), stream: turns(FIRST_TURNS), release: turns() };
+    const seats = (commonLimit?: number): Seats => new Seats(endpoints, this.#hedging, commonLimit);
+    this.#seats = { short: seats(), stream: seats(FIRST_SEATS), release: seats() };
     const pool = (maxSessions: number): SessionPool =>
       new SessionPool(environment, this.#sessionCalls(), {
         ttlMs: options.sessionTtlMs,
@@ -217,7 +217,7 @@ export class Caller {
     /** The deadline may cut the last attempt short, whose timeout then hides the real obstacle. */
     let obstacle: KvorumError | null = null;
     let failed: Endpoint | null = null;
-    /** Returns the turn that the call holds for its next attempt. */
+    /** Returns the seat that the call holds for its next attempt. */
     let leave: (() => void) | null = null;
     const giveUp = (error: KvorumError): KvorumError => {
       const count = attempts > 1 ? ` (attempt ${attempts} in ${Math.round(this.environment.now() - started)} ms)` : '';
@@ -231,18 +231,18 @@ export class Caller {
           slot = pool.take() ?? (await this.#waitForSlot(pool, deadline, options));
         }
         let endpoint = this.endpoints.pick(this.environment.now(), failed);
-        const turns = needsTurns(endpoint) ? this.#turnsOf(options) : null;
-        if (turns?.isFree(endpoint) === true) {
+        const seats = needsSeats(endpoint) ? this.#seatsOf(options) : null;
+        if (seats?.isFree(endpoint) === true) {
           const taken = endpoint;
-          turns.take(taken);
-          leave = () => turns.end(taken, null);
-        } else if (turns !== null) {
-          const waiter = turns.wait(failed, deadline);
+          seats.take(taken);
+          leave = () => seats.end(taken, null);
+        } else if (seats !== null) {
+          const waiter = seats.wait(failed, deadline);
           leave = waiter.leave;
           const leftMs = deadline - this.environment.now();
           const attempt = new PendingAttempt(leftMs, null, options.internal === true);
           const late = (): KvorumError => last ?? tooLate(timeoutMs + waitMs);
-          endpoint = await this.#within(attempt, leftMs, options.signal, late, () => waiter.turn);
+          endpoint = await this.#within(attempt, leftMs, options.signal, late, () => waiter.seat);
           throwIfAborted(options.signal);
           this.#throwIfClosed(options);
         }
@@ -267,7 +267,7 @@ export class Caller {
             send: (raced) => {
               attempts++;
               const to = raced.target;
-              if (leave === null) turns?.take(to);
+              if (leave === null) seats?.take(to);
               leave = null;
               const waitLeftMs = waitMs === 0 ? 0 : Math.max(0, started + waitMs - this.environment.now());
               // A slow cluster still works on the attempt, and a retry would only queue behind it.
@@ -290,7 +290,7 @@ export class Caller {
               if (kind === 'read') {
                 raced.cancel = () => {
                   attempt.abort(new Error('another node has answered'));
-                  turns?.end(to, null);
+                  seats?.end(to, null);
                 };
               }
               return this.#within(
@@ -305,7 +305,7 @@ export class Caller {
             choose: (tried) => this.#chooseOther(tried, deadline, options),
             ended: (at, error, sentAt) => {
               this.#attemptEnded(at, error, options, race.isOver);
-              turns?.end(at, error === null || (KvorumError.is(error) && isAnswer(error)) ? sentAt : null);
+              seats?.end(at, error === null || (KvorumError.is(error) && isAnswer(error)) ? sentAt : null);
             },
             overtaken: (slow, _, sentAt) => this.#overtaken(slow, kind, sentAt),
           },
@@ -369,10 +369,10 @@ export class Caller {
     }
   }
 
-  /** Returns null for a call that waits for no turn. A wait for a lock would keep it for long. */
-  #turnsOf({ waitMs = 0, isRenewal, isStream, isPriority }: RunOptions): Turns | null {
+  /** Returns null for a call that waits for no seat. A wait for a lock would keep it for long. */
+  #seatsOf({ waitMs = 0, isRenewal, isStream, isPriority }: RunOptions): Seats | null {
     if (waitMs > 0 || isRenewal === true) return null;
-    return this.#turns[isStream === true ? 'stream' : isPriority === true ? 'release' : 'short'];
+    return this.#seats[isStream === true ? 'stream' : isPriority === true ? 'release' : 'short'];
   }
 
   /** Returns an endpoint for the second attempt of a late call, or null. */
@@ -381,7 +381,7 @@ export class Caller {
     if (now >= deadline) return null;
     if (this.endpoints.size === 1) this.endpoints.lookUp(now);
     const isOpen = (each: Endpoint): boolean =>
-      each.restUntil <= now && this.#turnsOf(options)?.isWithinCommonLimit(each) !== false;
+      each.restUntil <= now && this.#seatsOf(options)?.isWithinCommonLimit(each) !== false;
     return this.endpoints.best(now, (each) => !tried.includes(each) && (options.isPriority === true || isOpen(each)));
   }
 

@@ -1,8 +1,8 @@
-/** Defects in the second attempts of late calls, and in the turns that bound connections. */
+/** Defects in the second attempts of late calls, and in the seats that bound connections. */
 import { inArea } from '../types.ts';
 
 const RACE = 'src/base/race.ts';
-const TURNS = 'src/client/calls/turns.ts';
+const SEATS = 'src/client/calls/seats.ts';
 const CALLER = 'src/client/calls/caller.ts';
 
 export const calls = inArea('replica', [
@@ -28,15 +28,15 @@ export const calls = inArea('replica', [
     replace: '',
   },
   {
-    name: 'turns-grow-without-bound',
-    file: TURNS,
+    name: 'seats-grow-without-bound',
+    file: SEATS,
     about: 'The connections to an endpoint have a fixed bound.',
-    find: 'Math.min(MAX_TURNS, window.limit + growth)',
+    find: 'Math.min(MAX_SEATS, window.limit + growth)',
     replace: 'window.limit + growth',
   },
   {
-    name: 'each-slow-node-gets-all-turns',
-    file: TURNS,
+    name: 'each-slow-node-gets-all-seats',
+    file: SEATS,
     about: 'The attempts at all endpoints have a common limit.',
     find: 'elsewhere += other.busy',
     replace: 'elsewhere += 0',
@@ -49,28 +49,28 @@ export const calls = inArea('replica', [
     replace: 'sentAt',
   },
   {
-    name: 'hung-node-holds-common-turns',
-    file: TURNS,
+    name: 'hung-node-holds-common-seats',
+    file: SEATS,
     about: 'The attempts at a node that hangs do not count against the others.',
     find: 'other.silentSince > window.askedAt',
     replace: 'other.busy > 0',
   },
   {
     name: 'oldest-call-always-first',
-    file: TURNS,
+    file: SEATS,
     about: 'An overloaded client sends calls that still have time for their answer.',
     find: 'now < queue[0]!.halfAt',
     replace: 'now < Infinity',
   },
   {
-    name: 'silent-endpoint-holds-all-turns',
-    file: TURNS,
+    name: 'silent-endpoint-holds-all-seats',
+    file: SEATS,
     about: 'Calls leave an endpoint that is full and silent.',
     find: 'now - silentSince < this.#hedging.lateMs',
     replace: 'silentSince <= now',
   },
   {
-    name: 'renewal-waits-for-a-turn',
+    name: 'renewal-waits-for-a-seat',
     file: CALLER,
     about: 'A renewal waits behind no other call.',
     find: 'waitMs > 0 || isRenewal === true',

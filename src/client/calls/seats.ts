@@ -1,23 +1,23 @@
 /**
- * Turns bounds the pending attempts of one class of calls, by endpoint. Over HTTP each attempt
- * has a connection, and a process with little CPU that dials hundreds at once finishes no handshake
- * in time. So connections grow with answers, not with demand, as in the slow start of TCP.
+ * Seats bounds the pending attempts of one class of calls: each needs a seat at its endpoint. Over
+ * HTTP an attempt has a connection, and a process with little CPU that dials hundreds at once ends
+ * no handshake in time. So seats grow with answers, not with demand, as in the slow start of TCP.
  *
- * If all nodes are slow, a client goes from one to the next, and would fill the turns of each. So
+ * If all nodes are slow, a client goes from one to the next, and would fill the seats of each. So
  * the attempts at all endpoints have a common limit too.
  *
- * A waiting call belongs to no endpoint: it goes where a new call would go when its turn comes.
+ * A waiting call belongs to no endpoint: it goes where a new call would go when it gets a seat.
  */
 import { KvorumError } from '../../errors.ts';
 import type { Hedging } from '../../base/race.ts';
 import type { Endpoint, Endpoints } from '../transport/endpoints.ts';
 
-/** Turns of an endpoint without connections. Dialling 16 takes a second on a tenth of a core. */
-export const FIRST_TURNS = 16;
-/** Most turns of an endpoint. At a round trip of 40 ms, they carry more calls than a core makes. */
-const MAX_TURNS = 256;
-/** Turns that all endpoints have together, unless one has earned more by its answers. */
-const COMMON_TURNS = 64;
+/** Seats of an endpoint without connections. Dialling 16 takes a second on a tenth of a core. */
+export const FIRST_SEATS = 16;
+/** Most seats of an endpoint. At a round trip of 40 ms, they carry more calls than a core makes. */
+const MAX_SEATS = 256;
+/** Seats that all endpoints have together, unless one has earned more by its answers. */
+const COMMON_SEATS = 64;
 /** Time after which an idle connection may be closed. */
 const IDLE_MS = 4000;
 const MAX_WAITING = 65_536;
@@ -26,7 +26,7 @@ interface Window {
   /** Number of pending attempts. */
   busy: number;
   limit: number;
-  /** Last time at which half of the turns were in use. */
+  /** Last time at which half of the seats were in use. */
   usedAt: number;
   answeredAt: number;
   /** Time at which the newest of the answered attempts was sent. */
@@ -37,9 +37,9 @@ interface Window {
 
 /** A call that waits in the queue. */
 export interface Waiter {
-  /** Resolves with the endpoint at which the call has taken a turn. */
-  readonly turn: Promise<Endpoint>;
-  /** Leaves the queue, or returns the unused turn. */
+  /** Resolves with the endpoint at which the call has taken a seat. */
+  readonly seat: Promise<Endpoint>;
+  /** Leaves the queue, or returns the unused seat. */
   readonly leave: () => void;
 }
 
@@ -53,11 +53,11 @@ interface QueuedCall {
 }
 
 /** False for `kvorum://`, whose calls share one connection, and for a node in this process. */
-export function needsTurns({ transport: { endpoint } }: Endpoint): boolean {
+export function needsSeats({ transport: { endpoint } }: Endpoint): boolean {
   return !endpoint.startsWith('kvorum:') && !endpoint.startsWith('embedded:');
 }
 
-export class Turns {
+export class Seats {
   readonly #endpoints: Endpoints;
   readonly #hedging: Hedging;
   readonly #commonLimit: number;
@@ -65,13 +65,13 @@ export class Turns {
   readonly #queue: QueuedCall[] = [];
   #cancelCheck: (() => void) | null = null;
 
-  constructor(endpoints: Endpoints, hedging: Hedging, commonLimit = COMMON_TURNS) {
+  constructor(endpoints: Endpoints, hedging: Hedging, commonLimit = COMMON_SEATS) {
     this.#endpoints = endpoints;
     this.#hedging = hedging;
     this.#commonLimit = commonLimit;
   }
 
-  /** True if a new call may take a turn at once. */
+  /** True if a new call may take a seat at once. */
   isFree(endpoint: Endpoint): boolean {
     return this.#queue.length === 0 && this.#hasRoom(endpoint);
   }
@@ -93,7 +93,7 @@ export class Turns {
     return elsewhere === 0 || window.busy + elsewhere + 1 <= Math.max(this.#commonLimit, window.limit);
   }
 
-  /** Takes a turn. A hedged request may exceed the limit of its endpoint. */
+  /** Takes a seat. A hedged request may exceed the limit of its endpoint. */
   take(endpoint: Endpoint): void {
     const window = this.#windowOf(endpoint);
     const now = this.#hedging.clock.now();
@@ -102,7 +102,7 @@ export class Turns {
   }
 
   /**
-   * Returns a turn. `askedAt` is the time at which the attempt was sent, or null if it has got no
+   * Returns a seat. `askedAt` is the time at which the attempt was sent, or null if it has got no
    * answer. Then it has probably cost its connection.
    */
   end(endpoint: Endpoint, askedAt: number | null): void {
@@ -111,10 +111,10 @@ export class Turns {
     if (askedAt !== null) {
       window.askedAt = Math.max(window.askedAt, askedAt);
       window.silentSince = window.answeredAt = this.#hedging.clock.now();
-      // Each round of answers doubles the turns. If it is late, it adds only as many as at first.
-      const growth = this.#hedging.isSlow(endpoint) ? FIRST_TURNS / window.limit : 1;
-      if (this.#queue.length > 0) window.limit = Math.min(MAX_TURNS, window.limit + growth);
-    } else window.limit = Math.max(FIRST_TURNS, window.limit - 1);
+      // Each round of answers doubles the seats. If it is late, it adds only as many as at first.
+      const growth = this.#hedging.isSlow(endpoint) ? FIRST_SEATS / window.limit : 1;
+      if (this.#queue.length > 0) window.limit = Math.min(MAX_SEATS, window.limit + growth);
+    } else window.limit = Math.max(FIRST_SEATS, window.limit - 1);
     this.#serve();
   }
 
@@ -126,7 +126,7 @@ export class Turns {
         `${MAX_WAITING} calls of this client are already waiting for a connection`,
       );
     }
-    const { promise: turn, resolve } = Promise.withResolvers<Endpoint>();
+    const { promise: seat, resolve } = Promise.withResolvers<Endpoint>();
     let granted: Endpoint | null = null;
     const grant = (endpoint: Endpoint): void => resolve((granted = endpoint));
     const queued = { failed, halfAt: (this.#hedging.clock.now() + deadline) / 2, grant, hasLeft: false };
@@ -137,7 +137,7 @@ export class Turns {
       if (granted === null) this.#serve();
       else this.end(granted, null);
     };
-    return { turn, leave };
+    return { seat, leave };
   }
 
   #serve(): void {
@@ -187,9 +187,9 @@ export class Turns {
   #hasRoom(endpoint: Endpoint): boolean {
     const window = this.#windowOf(endpoint);
     if (this.#hedging.clock.now() - window.usedAt > IDLE_MS) {
-      window.limit = Math.max(FIRST_TURNS, Math.min(window.limit, 2 * window.busy));
+      window.limit = Math.max(FIRST_SEATS, Math.min(window.limit, 2 * window.busy));
     }
-    return (window.busy + 1 <= window.limit && this.isWithinCommonLimit(endpoint)) || !needsTurns(endpoint);
+    return (window.busy + 1 <= window.limit && this.isWithinCommonLimit(endpoint)) || !needsSeats(endpoint);
   }
 
   #windowOf(endpoint: Endpoint): Window {
@@ -197,7 +197,7 @@ export class Turns {
     if (window === undefined) {
       window = {
         busy: 0,
-        limit: FIRST_TURNS,
+        limit: FIRST_SEATS,
         usedAt: -Infinity,
         answeredAt: -Infinity,
         askedAt: -Infinity,
