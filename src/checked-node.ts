@@ -10,20 +10,25 @@ import { throwWithOwnBytes, withOwnBytes } from './api/own-bytes.ts';
 import { withCheck, type OptionNames } from './client/calls/unknown-options.ts';
 import { OPTIONS } from './node/remote/arguments.ts';
 
-/** For each call: the position of its options, and their names. */
-type Calls = Readonly<Record<string, Parameters<typeof withCheck>[2]>>;
+interface CheckedCall {
+  /** Position of the options, and their names. */
+  readonly options: Parameters<typeof withCheck>[2];
+  readonly hasBytes?: true | undefined;
+}
 
-function optionsOf(specs: Readonly<Record<string, CallSpec>>): Calls {
-  const rows = Object.entries(specs).map(([method, { takes, options }]) => {
+type Calls = Readonly<Record<string, CheckedCall>>;
+
+function callsOf(specs: Readonly<Record<string, CallSpec>>): Calls {
+  const rows = Object.entries(specs).map(([method, { takes, options, hasBytes }]) => {
     const names = ['timeoutMs', 'signal', ...Object.keys(OPTIONS[options])];
-    return [method, [takes.length, Object.fromEntries(names.map((name) => [name, 1]))]];
+    return [method, { options: [takes.length, Object.fromEntries(names.map((name) => [name, 1]))], hasBytes }];
   });
   return Object.fromEntries(rows) as Calls;
 }
 
 const CLOSE: OptionNames<NonNullable<Parameters<KvorumNode['close']>[0]>> = { drainTimeoutMs: 1 };
-const DIRECT: Calls = { ...optionsOf(DIRECT_CALLS), close: [0, CLOSE] };
-const IN_GROUPS = Object.fromEntries(GROUPS.map((group) => [group, optionsOf(GROUP_CALLS[group])]));
+const DIRECT: Calls = { ...callsOf(DIRECT_CALLS), close: { options: [0, CLOSE] } };
+const IN_GROUPS = Object.fromEntries(GROUPS.map((group) => [group, callsOf(GROUP_CALLS[group])]));
 
 /** Levels from the request of a transaction to its bytes, as in `then[0].put.value`. */
 const TXN_DEPTH = 4;
@@ -58,72 +63,6 @@ function ownWatch(shared: Watch): Watch {
   return watch;
 }
 
-/** Whether each call takes or gives bytes, and not only text and numbers. */
-const HAS_BYTES: { readonly node: Record<keyof typeof DIRECT_CALLS, boolean> } & {
-  readonly [G in keyof typeof GROUP_CALLS as `node.${G}`]: Record<keyof (typeof GROUP_CALLS)[G], boolean>;
-} = {
-  node: {
-    put: true,
-    get: true,
-    delete: true,
-    deleteRange: true,
-    list: true,
-    txn: true,
-    compact: false,
-    watch: true,
-    transferLeadership: false,
-  },
-  'node.leases': { grant: false, renew: false, revoke: false, get: false, list: false },
-  'node.locks': {
-    acquire: false,
-    renew: false,
-    release: false,
-    get: false,
-    list: false,
-    break: false,
-    breakHolder: false,
-  },
-  'node.elections': { campaign: false, proclaim: false, resign: false, get: false, observe: false },
-  'node.barriers': { enter: false, get: false },
-  'node.counters': { add: false, get: false, delete: false },
-  'node.members': {
-    add: false,
-    promote: false,
-    demote: false,
-    replace: false,
-    remove: false,
-    createToken: false,
-    list: false,
-    watch: false,
-    upgrade: false,
-  },
-  'node.dht': { get: true, put: true, providers: true, lookup: true },
-  'node.shards': {
-    create: false,
-    configure: false,
-    delete: false,
-    list: false,
-    get: false,
-    watch: false,
-    join: false,
-    sync: false,
-    leave: false,
-    move: false,
-  },
-  'node.inspect': {
-    stats: false,
-    events: false,
-    versions: true,
-    locks: false,
-    leases: false,
-    counters: false,
-    shardLoads: false,
-    shardHistory: false,
-    revisionAt: false,
-    usage: true,
-  },
-};
-
 /** View → its node. */
 const nodes = new WeakMap<KvorumNode, KvorumNode>();
 
@@ -148,9 +87,8 @@ function viewOf<T extends object>(target: T, path: string, calls: Calls, groups:
     // `await using` of Node.js 24 refuses a bound function.
     if (name === String(Symbol.asyncDispose)) return () => method();
     if (!Object.hasOwn(calls, name)) return method;
-    const [call, row] = [`${path}.${name}`, calls[name]!];
-    const hasBytes = (HAS_BYTES as Record<string, Record<string, boolean>>)[path]![name];
-    return withCheck(call, hasBytes === true ? withCopies(name, method, row[0]) : method, row);
+    const { options, hasBytes } = calls[name]!;
+    return withCheck(`${path}.${name}`, hasBytes === true ? withCopies(name, method, options[0]) : method, options);
   };
   return new Proxy(target, {
     get: (_, key) => {

@@ -13,19 +13,19 @@ import type { EtcdCalls } from './etcd-calls.ts';
 export type * from './call-table/call-spec.ts';
 
 export const DIRECT_CALLS = {
-  put: { number: 16, takes: ['kvKey', 'value'], options: 'put', isByHand: true },
-  get: { number: 17, takes: ['kvKey'], options: 'read', isByHand: true },
-  delete: { number: 18, takes: ['kvKey'], options: 'write', isByHand: true },
-  deleteRange: { number: 19, takes: ['span'], options: 'mutation' },
-  list: { number: 20, takes: [], options: 'list', isByHand: true },
-  txn: { number: 21, takes: ['txn'], options: 'mutation' },
+  put: { number: 16, takes: ['kvKey', 'value'], options: 'put', isByHand: true, hasBytes: true },
+  get: { number: 17, takes: ['kvKey'], options: 'read', isByHand: true, hasBytes: true },
+  delete: { number: 18, takes: ['kvKey'], options: 'write', isByHand: true, hasBytes: true },
+  deleteRange: { number: 19, takes: ['span'], options: 'mutation', hasBytes: true },
+  list: { number: 20, takes: [], options: 'list', isByHand: true, hasBytes: true },
+  txn: { number: 21, takes: ['txn'], options: 'mutation', hasBytes: true },
   compact: { number: 22, takes: ['revision'], options: 'mutation' },
-  watch: { number: 23, takes: [], options: 'watch', isByHand: true },
+  watch: { number: 23, takes: [], options: 'watch', isByHand: true, hasBytes: true },
   transferLeadership: { number: 25, takes: ['successor'], options: 'call' },
 } as const satisfies Specs<DirectCalls>;
 
 const ETCD_CALLS = {
-  nestedTxn: { number: 26, takes: ['nestedTxn'], options: 'nestedTxn', answer: 'nestedTxn' },
+  nestedTxn: { number: 26, takes: ['nestedTxn'], options: 'nestedTxn', answer: 'nestedTxn', hasBytes: true },
   leaseGrantAs: { number: 27, takes: ['leaseRequest'], options: 'mutation' },
   hashHistory: { number: 28, takes: ['revision'], options: 'call' },
   leaseKeys: { number: 29, takes: ['lease'], options: 'state' },
@@ -45,10 +45,10 @@ export const GROUP_CALLS = {
     upgrade: { number: 120, takes: [], options: 'call', kind: 'waits' },
   },
   dht: {
-    get: { number: 128, takes: ['key'], options: 'query', kind: 'waits', answer: 'dhtRecord' },
-    put: { number: 129, takes: ['key', 'value'], options: 'dhtPut', kind: 'waits' },
-    providers: { number: 130, takes: ['name'], options: 'query', kind: 'waits', answer: 'dhtRecords' },
-    lookup: { number: 131, takes: ['target'], options: 'query', kind: 'waits' },
+    get: { number: 128, takes: ['key'], options: 'query', kind: 'waits', answer: 'dhtRecord', hasBytes: true },
+    put: { number: 129, takes: ['key', 'value'], options: 'dhtPut', kind: 'waits', hasBytes: true },
+    providers: { number: 130, takes: ['name'], options: 'query', kind: 'waits', answer: 'dhtRecords', hasBytes: true },
+    lookup: { number: 131, takes: ['target'], options: 'query', kind: 'waits', hasBytes: true },
   },
   shards: {
     create: { number: 144, takes: ['space'], options: 'shardsCreate' },
@@ -65,14 +65,14 @@ export const GROUP_CALLS = {
   inspect: {
     stats: { number: 160, takes: [], options: 'stats' },
     events: { number: 161, takes: [], options: 'events' },
-    versions: { number: 162, takes: ['kvKey'], options: 'versions' },
+    versions: { number: 162, takes: ['kvKey'], options: 'versions', hasBytes: true },
     locks: { number: 163, takes: [], options: 'locks' },
     leases: { number: 164, takes: [], options: 'page' },
     counters: { number: 165, takes: [], options: 'counters' },
     shardLoads: { number: 166, takes: ['space'], options: 'call' },
     shardHistory: { number: 167, takes: ['space', 'shard'], options: 'call' },
     revisionAt: { number: 175, takes: ['timeMs'], options: 'call' },
-    usage: { number: 168, takes: [], options: 'usage' },
+    usage: { number: 168, takes: [], options: 'usage', hasBytes: true },
   },
 } as const satisfies GroupSpecs<keyof CallGroups>;
 

@@ -186,6 +186,8 @@ export interface CallSpec<F = unknown> {
    * it. A limited service keeps its leases, locks and shards, or its load would move to others.
    */
   readonly isPriority?: true;
+  /** The call takes or gives bytes, so an embedded node copies them: see own-bytes.ts. */
+  readonly hasBytes?: true;
   /** Encoding of the answer. Default: as it is. */
   readonly answer?: 'shardMap' | 'dhtRecord' | 'dhtRecords' | 'nestedTxn';
   /** Both ends of the binary protocol encode the call by hand, because it is frequent or large. */
@@ -198,7 +200,25 @@ export interface CallSpec<F = unknown> {
   readonly returns?: Returns<F>;
 }
 
+/** Bytes anywhere in `T`, down to five levels of lists and objects. Never if it has none. */
+type BytesIn<T, Path extends unknown[] = []> = T extends Uint8Array
+  ? T
+  : T extends AbortSignal
+    ? never
+    : T extends object
+      ? Path['length'] extends 5
+        ? never
+        : BytesIn<T extends readonly unknown[] ? T[number] : T[keyof T], [...Path, T]>
+      : never;
+
+/** Demands `hasBytes` of a call with bytes in its signature. */
+type BytesFlag<F> = F extends (...args: infer P) => infer A
+  ? [BytesIn<P[number] | Awaited<A>>] extends [never]
+    ? unknown
+    : { readonly hasBytes: true }
+  : unknown;
+
 /** Rows of some calls. The compiler checks each row against the signature of its call. */
-export type Specs<Calls> = { readonly [M in keyof Calls]: CallSpec<Calls[M]> };
+export type Specs<Calls> = { readonly [M in keyof Calls]: CallSpec<Calls[M]> & BytesFlag<Calls[M]> };
 
 export type GroupSpecs<G extends keyof CallGroups> = { readonly [Name in G]: Specs<CallGroups[Name]> };

@@ -2,17 +2,38 @@
 import type { ClientTransport } from './api.ts';
 
 const METHODS = [
-  'call put get delete deleteRange list txn compact watch cluster',
-  'members membersWatch upgrade leaseGet leaseList lockList electionObserve',
-  'shardsCreate shardsConfigure shardsDelete shardsList shardsGet shardsWatch',
-  'shardsJoin shardsSync shardsLeave shardsMove',
+  'call',
+  'put',
+  'get',
+  'delete',
+  'deleteRange',
+  'list',
+  'txn',
+  'compact',
+  'watch',
+  'cluster',
+  'members',
+  'membersWatch',
+  'upgrade',
+  'leaseGet',
+  'leaseList',
+  'lockList',
+  'electionObserve',
+  'shardsCreate',
+  'shardsConfigure',
+  'shardsDelete',
+  'shardsList',
+  'shardsGet',
+  'shardsWatch',
+  'shardsJoin',
+  'shardsSync',
+  'shardsLeave',
+  'shardsMove',
 ] as const;
-
-type Words<S extends string> = S extends `${infer First} ${infer Rest}` ? First | Words<Rest> : S;
 
 export type CallName = Exclude<keyof ClientTransport, 'endpoint' | 'servedBy' | 'announce' | 'close'>;
 /** `never` if a call is missing in METHODS, which then fails to compile. */
-type Complete = CallName extends Words<(typeof METHODS)[number]> ? readonly string[] : never;
+type Complete = CallName extends (typeof METHODS)[number] ? readonly CallName[] : never;
 
 /** Makes the call on the transport behind. */
 export type Forward = (transport: ClientTransport) => Promise<unknown>;
@@ -34,7 +55,7 @@ export function regularCallName(group: string, method: string): string {
 
 export function forwardingTransport({ endpoint, close, servedBy, call }: Forwarding): ClientTransport {
   const transport: Record<string, unknown> = { endpoint, close };
-  for (const name of (METHODS satisfies Complete).join(' ').split(' ') as CallName[]) {
+  for (const name of METHODS satisfies Complete) {
     transport[name] = (...args: readonly unknown[]): Promise<unknown> =>
       call(name === 'call' ? regularCallName(args[0] as string, args[1] as string) : name, (to) =>
         (to as unknown as Calls)[name]!(...args),

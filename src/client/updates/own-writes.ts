@@ -10,6 +10,7 @@ import { tidyKey } from '../bytes.ts';
 import type { Send, WriteObserver } from '../calls/caller.ts';
 import type { ClientContext } from '../client-context.ts';
 import type { Attempt, ClientTransport, Key, KeySpan, TxnRequest } from '../transport/api.ts';
+import type { CallName } from '../transport/forwarding-transport.ts';
 
 const COUNTERS = 16_384;
 /** Index of the counter for deletions of a range, which count for every key. */
@@ -21,6 +22,11 @@ const RANGES = COUNTERS;
 export const UNKNOWN_OUTCOME_MS = 60_000;
 
 type Target = { readonly key: Key } | KeySpan;
+
+/** Calls that name no key to write. Any other call does not compile until `#watch` counts it. */
+type OtherCall =
+  | ('get' | 'list' | 'watch' | 'compact' | 'call' | 'cluster' | 'upgrade')
+  | `${'lease' | 'lock' | 'election' | 'members' | 'shards'}${string}`;
 
 export class OwnWrites implements WriteObserver {
   readonly #context: ClientContext;
@@ -78,7 +84,7 @@ export class OwnWrites implements WriteObserver {
         for (const target of targetsOf(request)) this.#countersOf.get(attempt)?.add(counterOf(target));
         return call(request, attempt);
       };
-    const writes: Partial<ClientTransport> = {
+    const writes: Pick<ClientTransport, Exclude<CallName, OtherCall>> = {
       put: noting(itself, transport.put.bind(transport)),
       delete: noting(itself, transport.delete.bind(transport)),
       deleteRange: noting(itself, transport.deleteRange.bind(transport)),

@@ -1,6 +1,8 @@
 /** Describes an invocation of a `ClientTransport` for code that observes all its methods alike. */
+import { CALLS, type Call } from '../../api/call-table.ts';
 import { argumentsByName, regularSpec, type Group, type RegularMethod } from '../../api/regular-calls.ts';
 import { regularCallName, type CallName } from '../../client/transport/forwarding-transport.ts';
+import { OPTIONS } from '../../node/remote/arguments.ts';
 
 type RegularName = {
   [G in Group]: G extends `${infer Singular}s` ? `${Singular}${Capitalize<RegularMethod<G>>}` : never;
@@ -22,53 +24,16 @@ export function transportRequestOf(member: string, args: readonly unknown[]): Tr
   return { method: regularCallName(group, method) as RequestName, request };
 }
 
-/** Requests that change the cluster. Renewals do not, since they are repeated for ever. */
-const IS_WRITE: Readonly<Record<RequestName, boolean>> = {
-  put: true,
-  delete: true,
-  deleteRange: true,
-  txn: true,
-  compact: true,
-  leaseGrant: true,
-  leaseRevoke: true,
-  lockAcquire: true,
-  lockRelease: true,
-  lockBreak: true,
-  barrierEnter: true,
-  counterAdd: true,
-  counterDelete: true,
-  electionCampaign: true,
-  electionProclaim: true,
-  electionResign: true,
-  shardsCreate: true,
-  shardsConfigure: true,
-  shardsDelete: true,
-  shardsJoin: true,
-  shardsLeave: true,
-  shardsMove: true,
-  get: false,
-  list: false,
-  watch: false,
-  cluster: false,
-  members: false,
-  membersWatch: false,
-  upgrade: false,
-  leaseGet: false,
-  leaseList: false,
-  leaseRenew: false,
-  lockGet: false,
-  lockList: false,
-  lockRenew: false,
-  electionGet: false,
-  electionObserve: false,
-  barrierGet: false,
-  counterGet: false,
-  shardsList: false,
-  shardsGet: false,
-  shardsWatch: false,
-  shardsSync: false,
-};
+/** Name of the request that makes a call. Only the requests of shards keep the plural. */
+function requestNameOf({ group, method }: Call): string {
+  if (group === null) return method;
+  return regularCallName(group, method).replace(/^shard/u, 'shards');
+}
 
+/** The calls with an idempotency key. Renewals have none, since they are repeated for ever. */
+const WRITES = new Set(CALLS.filter(({ spec }) => 'once' in OPTIONS[spec.options]).map(requestNameOf));
+
+/** Whether a request changes the cluster. */
 export function isWrite(method: string): boolean {
-  return IS_WRITE[method as RequestName];
+  return WRITES.has(method);
 }
