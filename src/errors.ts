@@ -437,6 +437,11 @@ export function invalidOption(option: string, problem: string): KvorumError {
   return invalid(`${option} ${problem}`, { details: { option } });
 }
 
+/** Throws ERR_INVALID_ARGUMENT unless the argument `name` is a function. */
+export function checkFunction(name: string, value: unknown): void {
+  if (typeof value !== 'function') throw invalidOption(name, 'must be a function');
+}
+
 /** Returns the message of anything that was thrown. Never throws. */
 export function messageOf(error: unknown): string {
   try {

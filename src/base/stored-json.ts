@@ -1,5 +1,5 @@
 /** Values of the user that are stored as JSON, and must come back as they were. */
-import { KvorumError, messageOf } from '../errors.ts';
+import { invalid, messageOf, type KvorumError } from '../errors.ts';
 
 /** Part of a value whose content JSON drops, such as a `Set`. */
 export interface LostPart {
@@ -136,5 +136,5 @@ export function isPlainObject(value: object): boolean {
 
 export function notJson(what: string, reason: string, cause?: unknown): KvorumError {
   const message = `${what} cannot be stored as JSON: ${reason}`;
-  return new KvorumError('ERR_INVALID_ARGUMENT', message, { cause, details: { option: what } });
+  return invalid(message, { cause, details: { option: what } });
 }

@@ -1,5 +1,5 @@
 /** Strict UTF-8: neither direction replaces what it cannot convert. Runs in every runtime. */
-import { KvorumError } from '../errors.ts';
+import { invalid } from '../errors.ts';
 
 const encoder = new TextEncoder();
 /** Keeps a byte order mark, which is a part of the value. */
@@ -14,7 +14,7 @@ const SHORT_BYTES = 256;
  */
 export function utf8(text: string): Uint8Array {
   if (!text.isWellFormed()) {
-    throw new KvorumError('ERR_INVALID_ARGUMENT', 'the text has a lone surrogate, which UTF-8 cannot encode');
+    throw invalid('the text has a lone surrogate, which UTF-8 cannot encode');
   }
   return encoder.encode(text);
 }

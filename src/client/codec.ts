@@ -129,7 +129,7 @@ function approved<Output>(result: SchemaResult<Output>): Output {
     path: path.map((piece) => String(typeof piece === 'object' ? piece.key : piece)).join('.'),
   }));
   const reasons = issues.map(({ message, path }) => (path === '' ? message : `${path}: ${message}`)).join('; ');
-  throw new KvorumError('ERR_INVALID_ARGUMENT', `the value does not match the schema: ${reasons}`, {
+  throw invalid(`the value does not match the schema: ${reasons}`, {
     details: { issues },
   });
 }
@@ -179,7 +179,7 @@ export async function decoded<V>(codec: Codec<V, never>, stored: Uint8Array, key
 function asInvalid(error: unknown, where: string, details: Readonly<Record<string, unknown>>): KvorumError {
   const message = messageOf(error) + where;
   const more = KvorumError.is(error) ? error.details : {};
-  return new KvorumError('ERR_INVALID_ARGUMENT', message, { cause: error, details: { ...more, ...details } });
+  return invalid(message, { cause: error, details: { ...more, ...details } });
 }
 
 function nameOf(value: unknown): string {

@@ -1,6 +1,6 @@
 /** `connect()`: creates a client from endpoints and options. */
 import { REAL_ENVIRONMENT } from '../base/environment.ts';
-import { KvorumError } from '../errors.ts';
+import { invalid, KvorumError } from '../errors.ts';
 import { isLoopbackHost, isWildcardHost } from '../base/hosts.ts';
 import { firstToken, splitLists } from '../base/outside-text.ts';
 import type { ClientTransport, MemberInfo } from './transport/api.ts';
@@ -69,13 +69,12 @@ export function connect(endpoints?: string | readonly string[], given: ConnectOp
   const texts = [named].flat().map((endpoint: unknown) => {
     // The message does not show the argument: it may be the options, with a token.
     if (typeof endpoint !== 'string') {
-      throw new KvorumError('ERR_INVALID_ARGUMENT', 'connect() takes a URL or a list of URLs, and then the options');
+      throw invalid('connect() takes a URL or a list of URLs, and then the options');
     }
-    if (/;.*:/u.test(endpoint))
-      throw new KvorumError('ERR_INVALID_ARGUMENT', '";" separates cells: use connectCells()');
+    if (/;.*:/u.test(endpoint)) throw invalid('";" separates cells: use connectCells()');
     return endpoint;
   });
-  if (texts.length === 0) throw new KvorumError('ERR_INVALID_ARGUMENT', 'connect() needs at least one endpoint');
+  if (texts.length === 0) throw invalid('connect() needs at least one endpoint');
   const { transports, discovery } = openEndpoints(texts, options);
   return createClient(transports, text, options, { discovery });
 }
@@ -93,7 +92,7 @@ export function openEndpoints(
   const token = tokenOf(options.token);
   const ca = options.fetch === undefined ? options.ca : undefined;
   if (ca !== undefined && !/-----END/u.test(currentOf(ca))) {
-    throw new KvorumError('ERR_INVALID_ARGUMENT', 'ca, or the file of KVORUM_CA_FILE, has no certificate (PEM)');
+    throw invalid('ca, or the file of KVORUM_CA_FILE, has no certificate (PEM)');
   }
   const streams = [...new Set(list.filter(isStreamEndpoint))];
   const urls = [...new Set(list.filter((endpoint) => !isStreamEndpoint(endpoint)).map(baseUrlOf))];

@@ -2,7 +2,7 @@
 import { regularSpec } from '../api/regular-calls.ts';
 import { readCursor } from '../base/list-cursor.ts';
 import { utf8 } from '../base/utf8.ts';
-import { invalidOption, KvorumError } from '../errors.ts';
+import { invalid, invalidOption, KvorumError } from '../errors.ts';
 import type {
   Attempt,
   ByteKey,
@@ -133,7 +133,7 @@ class Scope {
   page(bounds: Bounds, inner: string | undefined): Bounds & Pick<ListRequest, 'cursor'> {
     if (inner === undefined) return { ...this.bounds(bounds), cursor: inner };
     if (!inner.startsWith(this.#cursorPrefix)) {
-      throw new KvorumError('ERR_INVALID_ARGUMENT', 'the cursor was not returned by a list of this scope');
+      throw invalid('the cursor was not returned by a list of this scope');
     }
     const cursor = inner.slice(this.#cursorPrefix.length);
     // A cursor alone may continue a list of services, whose keys are a second part of the scope.

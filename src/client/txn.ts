@@ -24,7 +24,7 @@ import { encoded } from './codec.ts';
 import type { Codec } from './codec.ts';
 import { entriesOf, entryOrNull, keyEntryOf } from './entry.ts';
 import type { Entry, KeyEntry } from './entry.ts';
-import { invalidOption, KvorumError } from '../errors.ts';
+import { invalid, invalidOption, KvorumError } from '../errors.ts';
 import { asText } from './calls/loose-values.ts';
 import { checkType } from './calls/run-options.ts';
 import { checkNames } from './calls/unknown-options.ts';
@@ -356,10 +356,7 @@ async function stepOf<I>(operation: Operation<I>, codec: Codec<unknown, I>): Pro
       return { delete: { key: copied(operation.key), prev: operation.prev } };
     case 'deletePrefix':
       if (checkedBound(operation.prefix).length === 0) {
-        throw new KvorumError(
-          'ERR_INVALID_ARGUMENT',
-          'delPrefix() needs a non-empty prefix; an empty one would delete every key',
-        );
+        throw invalid('delPrefix() needs a non-empty prefix; an empty one would delete every key');
       }
       return { delete: { prefix: copied(operation.prefix) } };
     case 'deleteRange': {

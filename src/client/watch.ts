@@ -4,7 +4,7 @@
  */
 import { durationMs } from '../base/duration-option.ts';
 import type { Duration } from '../base/duration-option.ts';
-import { invalidOption, KvorumError } from '../errors.ts';
+import { invalid, invalidOption, KvorumError } from '../errors.ts';
 import type { Key, RawBatch, WatchEvent, WatchRequest } from './transport/api.ts';
 import { bytesOfByteKey, checkBounds, checkedSpan, copied, textOfByteKey } from './bytes.ts';
 import type { RunOptions } from './calls/caller.ts';
@@ -204,7 +204,7 @@ class Position {
     const { key, prefix, start, end, from } = options;
     const given = [key, prefix, start ?? end].filter((bound) => bound !== undefined);
     if (given.length > 1) {
-      throw new KvorumError('ERR_INVALID_ARGUMENT', 'key, prefix, and start or end cannot be combined');
+      throw invalid('key, prefix, and start or end cannot be combined');
     }
     if (from !== undefined && (!Number.isSafeInteger(from) || from < 1)) {
       throw invalidOption('from', 'must be a revision of at least 1');

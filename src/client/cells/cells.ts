@@ -1,5 +1,5 @@
 /** The cells of a set: a client for each cell, and the choice among them by name. */
-import { KvorumError } from '../../errors.ts';
+import { invalid } from '../../errors.ts';
 import type { Client } from '../client.ts';
 import { cellOfName } from './cell-hash.ts';
 
@@ -35,7 +35,7 @@ export class Cells implements AsyncDisposable {
   /** Returns the index of the cell that has a name. Throws ERR_INVALID_ARGUMENT for a non-text. */
   indexOf(name: string): number {
     if (typeof name !== 'string') {
-      throw new KvorumError('ERR_INVALID_ARGUMENT', `the name that chooses a cell must be a text, not ${typeof name}`);
+      throw invalid(`the name that chooses a cell must be a text, not ${typeof name}`);
     }
     return cellOfName(name, this.all.length);
   }

@@ -3,7 +3,7 @@ import { Backoff } from '../../base/backoff.ts';
 import { durationMs } from '../../base/duration-option.ts';
 import { sleep } from '../../base/environment.ts';
 import { isTransient } from '../../base/retry.ts';
-import { KvorumError } from '../../errors.ts';
+import { invalid, KvorumError } from '../../errors.ts';
 import { readVariable } from '../../base/outside-text.ts';
 import { createClient } from '../client.ts';
 import { text } from '../codec.ts';
@@ -93,7 +93,7 @@ function listOf(given: CellEndpoints): readonly (readonly string[])[] {
   // The message does not show the argument: it may be the options, with a token.
   if (!cells.every((cell): cell is string[] => cell.length > 0 && cell.every((each) => typeof each === 'string'))) {
     const message = 'connectCells() takes a list with the URLs of each cell, and then the options';
-    throw new KvorumError('ERR_INVALID_ARGUMENT', message);
+    throw invalid(message);
   }
   checkCellCount(cells.length, 'the argument of connectCells()');
   return cells;

@@ -2,7 +2,7 @@
  * Fences in a SQL database (docs/coordinate/locks.md). The table `kvorum_fence` holds the newest
  * fencing token of each lock and shard. A transaction of an earlier holder is refused.
  */
-import { invalidOption, KvorumError } from '../../errors.ts';
+import { invalid, invalidOption, KvorumError } from '../../errors.ts';
 import { connectionOfOrm } from './orm-connection.ts';
 import { hasMethod, isInTransaction, isSqlite, isUnknownSql } from './sql-drivers.ts';
 import type { PostgresDatabase, SqliteDatabase } from './sql-drivers.ts';
@@ -189,7 +189,7 @@ export function valuesOf(holder: TokenHolder): [string, number, number] {
   holder.guard?.();
   const { token } = holder;
   if (!Number.isSafeInteger(token)) {
-    throw new KvorumError('ERR_INVALID_ARGUMENT', `the fencing token must be an integer, not ${String(token)}`);
+    throw invalid(`the fencing token must be an integer, not ${String(token)}`);
   }
   return [...keyOf(holder), token];
 }
@@ -264,15 +264,11 @@ export function refusal(holder: TokenHolder, row: unknown): KvorumError {
 }
 
 export function claimInTransaction(): KvorumError {
-  return new KvorumError(
-    'ERR_INVALID_ARGUMENT',
+  return invalid(
     'claimFence() needs a connection without an open transaction: the claim must be committed before the first read',
   );
 }
 
 function checkOutsideTransaction(): KvorumError {
-  return new KvorumError(
-    'ERR_INVALID_ARGUMENT',
-    'checkFence() needs the connection of an open transaction, not a pool: call it after `begin`',
-  );
+  return invalid('checkFence() needs the connection of an open transaction, not a pool: call it after `begin`');
 }

@@ -1,5 +1,5 @@
 /** Chooses the driver for a call of `withFence`, and gives it a connection of its own. */
-import { invalidOption, KvorumError } from '../../errors.ts';
+import { checkFunction, invalidOption, KvorumError } from '../../errors.ts';
 import type { Work } from './connection-handle.ts';
 import { hasMethod, isSqlite } from './sql-drivers.ts';
 import { FencedWork, type FenceSettings } from './fenced-work.ts';
@@ -19,7 +19,7 @@ const lastTurns = new WeakMap<object, Promise<unknown>>();
 
 export async function runFenced(db: object, holder: unknown, work: Work, settings?: FenceSettings): Promise<unknown> {
   const fenced = new FencedWork(db, holder, settings);
-  if (typeof work !== 'function') throw invalidOption('work', 'must be a function');
+  checkFunction('work', work);
   fenced.guard();
   const has = (method: string): boolean => hasMethod(db, method);
   if (has('exec') && isSqlite(db)) return await inTurn(db, () => inSqlite(db as Sqlite, fenced, work));

@@ -1,7 +1,7 @@
 /** `withElection` with `repeat`: runs a function in each term that this client wins. */
 import { Backoff } from '../../base/backoff.ts';
 import { warn } from '../../base/warning.ts';
-import { invalidOption, KvorumError, messageOf, type ErrorCode } from '../../errors.ts';
+import { checkFunction, invalidOption, KvorumError, messageOf, type ErrorCode } from '../../errors.ts';
 import type { ClientContext } from '../client-context.ts';
 import { whileHeld } from './acquire.ts';
 import type { CampaignOptions, RepeatOptions } from './campaign-options.ts';
@@ -26,8 +26,8 @@ export async function leadRepeatedly(
   work: (term: Term) => unknown,
 ): Promise<void> {
   const { repeat: _, onError, ...options } = given;
-  if (typeof work !== 'function') throw invalidOption('work', 'must be a function');
-  if (onError !== undefined && typeof onError !== 'function') throw invalidOption('onError', 'must be a function');
+  checkFunction('work', work);
+  if (onError !== undefined) checkFunction('onError', onError);
   if ((options as { readonly once?: unknown }).once) throw invalidOption('once', 'cannot be given with repeat');
   const { caller } = context;
   const { signal } = options;

@@ -1,6 +1,6 @@
 /** `client.transact`: checks the arguments, and hands the call to the transactor of the client. */
 import { durationMs } from '../../base/duration-option.ts';
-import { invalid, invalidOption } from '../../errors.ts';
+import { checkFunction, invalid } from '../../errors.ts';
 import { refuseOthers } from '../calls/unknown-options.ts';
 import type { ClientContext } from '../client-context.ts';
 import { sharedState } from '../shared-state.ts';
@@ -31,7 +31,7 @@ export function transact<T>(
   refuseWrite();
   // A misspelled `once` would let a repeated request take effect twice.
   refuseOthers(others, []);
-  if (typeof work !== 'function') throw invalidOption('work', 'must be a function');
+  checkFunction('work', work);
   const { caller } = root;
   if (caller.closing !== null) throw caller.closing;
   const record = recordOf(scope + records, once);

@@ -17,7 +17,7 @@ import type { Members } from '../../api/members.ts';
 import { needingLeader } from '../../api/needs-leader.ts';
 import { withOwnBytes } from '../../api/own-bytes.ts';
 import type { Shards } from '../../api/shards.ts';
-import { KvorumError } from '../../errors.ts';
+import { invalid, KvorumError } from '../../errors.ts';
 import type {
   Attempt,
   ClientTransport,
@@ -331,7 +331,7 @@ export function positionOf(group: number, revision: number): string {
 function revisionOf(position: string, group: number): number {
   const match = /^(\d{1,10})\.(\d{1,15})$/u.exec(byteKeyOf(bytesOfBase64(position)));
   if (match === null || Number(match[1]) !== group) {
-    throw new KvorumError('ERR_INVALID_ARGUMENT', 'this is no position that a watch of this cluster has told');
+    throw invalid('this is no position that a watch of this cluster has told');
   }
   return Number(match[2]);
 }

@@ -15,7 +15,7 @@
 import { refuseLostData } from '../../base/stored-json.ts';
 import { textOf, utf8 } from '../../base/utf8.ts';
 import { warn } from '../../base/warning.ts';
-import { KvorumError } from '../../errors.ts';
+import { invalid } from '../../errors.ts';
 import { encoded, type Codec } from '../codec.ts';
 import {
   comparableText,
@@ -106,8 +106,7 @@ async function changeMerging(
   const bytes = (await encoded(codec, result as never)) as Uint8Array;
   const next = await faithful(codec, merge.of(result, JSON.parse(textOf(bytes)!)));
   if (next === undefined) {
-    throw new KvorumError(
-      'ERR_INVALID_ARGUMENT',
+    throw invalid(
       `the update of ${JSON.stringify(key)} is refused, because the schema would then read a field differently that ` +
         'the change has not touched: let the schema accept its own output unchanged',
       { details: { key } },

@@ -1,6 +1,6 @@
 /** A key of the cluster as the place of a value, and `client.update`. */
 import { txnUploadMs } from '../../api/call-timing.ts';
-import { invalidOption, KvorumError } from '../../errors.ts';
+import { checkFunction, invalidOption, KvorumError } from '../../errors.ts';
 import { byteKeyOf, byteKeyOfText, bytesOfByteKey, textOfByteKey } from '../bytes.ts';
 import { checkType, runOptions } from '../calls/run-options.ts';
 import type { ClientContext } from '../client-context.ts';
@@ -38,7 +38,7 @@ export function updateSettings(
   options: CallOptions & UpdateOptions,
 ): Pick<ChangeRequest, 'timeoutMs' | 'signal' | 'replace'> {
   enclosingTransaction.refuseWrite?.();
-  if (typeof change !== 'function') throw invalidOption('change', 'must be a function');
+  checkFunction('change', change);
   const { timeoutMs = context.caller.options.timeoutMs, signal, once } = runOptions(options);
   // Ignoring the key would let a repeated request take effect twice.
   if (once) throw invalidOption('once', 'cannot be given to update(): keep the idempotency key in the value');

@@ -6,7 +6,7 @@
  * local midnight. As JSON, that is a text in UTC, which names the day before in Berlin.
  */
 import { textOf } from '../../base/utf8.ts';
-import { KvorumError } from '../../errors.ts';
+import { invalid } from '../../errors.ts';
 import { decoded, type Codec } from '../codec.ts';
 import { comparableText, fieldOf, hasSchema, isObject, isPlainData, isSame, readingOf } from './json-values.ts';
 
@@ -42,8 +42,7 @@ export async function rowToSave(
     const row = restore({ parts, isOutput }, next, output, '');
     if (isSame(await readingOf(codec, row), meant)) return row;
   }
-  throw new KvorumError(
-    'ERR_INVALID_ARGUMENT',
+  throw invalid(
     `the update of ${JSON.stringify(id)} is refused, because the schema would read the saved row differently: ` +
       'let the schema accept its own output unchanged',
     { details: { key: id } },
