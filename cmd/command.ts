@@ -3,7 +3,7 @@
  */
 import { Command, Option as CommanderOption } from 'commander';
 
-import { readVariable } from '../src/base/outside-text.ts';
+import { readVariable } from '../src/base/user-input.ts';
 import { reportError, exitCodeOf, exitCodeOfNode, UsageError, type ExitCode } from './exit.ts';
 import {
   environmentName,

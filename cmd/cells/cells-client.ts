@@ -5,7 +5,7 @@ import { MAX_CELLS } from '../../src/client/cells/cell-list.ts';
 import { openersOf } from '../../src/client/cells/cell-opener.ts';
 import { probeOptionsOf, surveyCells, type CellSurvey } from '../../src/client/cells/cell-survey.ts';
 import { connectCells, type Cells, type ConnectOptions } from '../../src/client/index.ts';
-import { firstToken } from '../../src/base/outside-text.ts';
+import { firstToken } from '../../src/base/user-input.ts';
 import type { CellList } from './cells-option.ts';
 import type { Connection } from '../requests/client.ts';
 import type { ClientValues } from '../requests/cluster-client.ts';

@@ -6,7 +6,7 @@ import { existsSync, readFileSync, statSync } from 'node:fs';
 
 import { KvorumError } from '../../src/errors.ts';
 import { MAX_SECRETS } from '../../src/node/options/secrets.ts';
-import { cleanText, readVariable, splitTokens } from '../../src/base/outside-text.ts';
+import { cleanText, readVariable, splitTokens } from '../../src/base/user-input.ts';
 
 /** The same number as of secrets. */
 const MAX_TOKENS = MAX_SECRETS;

@@ -11,7 +11,7 @@ import type {
   StoreOptions,
   Timing,
 } from '../../src/api/kvorum-node.ts';
-import { readVariable } from '../../src/base/outside-text.ts';
+import { readVariable } from '../../src/base/user-input.ts';
 import { KvorumError, messageOf } from '../../src/errors.ts';
 import { PEER_PORT_OPENED } from '../../src/node/platform/peer-port-channel.ts';
 import { BACKUP_OPTIONS, backupOptions } from '../start/backup-options.ts';

@@ -1,7 +1,7 @@
 /** Keeps the secrets of a cluster's folder, and the token of its admin. */
 import { randomBytes } from 'node:crypto';
 
-import { firstToken } from '../../src/base/outside-text.ts';
+import { firstToken } from '../../src/base/user-input.ts';
 import type { AccessPolicy } from '../../src/machine/access/policy.ts';
 import { checkSecrets, secretsIn, textOf } from '../../src/node/options/secrets.ts';
 import {

@@ -2,7 +2,7 @@
 import { isIP, SocketAddress } from 'node:net';
 
 import { isLoopbackHost, isWildcardHost } from '../../src/base/hosts.ts';
-import { splitList } from '../../src/base/outside-text.ts';
+import { splitList } from '../../src/base/user-input.ts';
 import { messageOf } from '../../src/errors.ts';
 import { UsageError } from '../exit.ts';
 import { printable } from '../output/output.ts';

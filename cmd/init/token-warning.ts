@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { stageOf } from '../../src/base/credential-ends.ts';
-import { firstToken } from '../../src/base/outside-text.ts';
+import { firstToken } from '../../src/base/user-input.ts';
 import { lifetimeOfToken, parseAccessToken } from '../../src/transport/handshake/access-token.ts';
 import { isClusterFolder } from './cluster-folder.ts';
 

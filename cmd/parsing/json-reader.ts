@@ -4,7 +4,7 @@
  */
 import { printParseErrorCode, visit, type JSONVisitor, type ParseError } from 'jsonc-parser';
 
-import { trimText } from '../../src/base/outside-text.ts';
+import { trimText } from '../../src/base/user-input.ts';
 
 const CAUSES: Readonly<Record<ReturnType<typeof printParseErrorCode>, string>> = {
   InvalidSymbol: 'text needs double quotes',

@@ -8,7 +8,7 @@ import path from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 
 import { KvorumError } from '../../src/errors.ts';
-import { cleanText, readVariable } from '../../src/base/outside-text.ts';
+import { cleanText, readVariable } from '../../src/base/user-input.ts';
 import { parseJsonFile } from './json-reader.ts';
 import { filePath, type Parse } from './parse.ts';
 

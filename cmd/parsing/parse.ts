@@ -9,7 +9,7 @@ import path from 'node:path';
 import { parseDuration } from '../../src/base/duration.ts';
 import { bothReadings, showDuration, type UsualDuration } from '../../src/base/duration-text.ts';
 import { isWildcardHost } from '../../src/base/hosts.ts';
-import { cleanText, completeEndpoint, splitList } from '../../src/base/outside-text.ts';
+import { cleanText, completeEndpoint, splitList } from '../../src/base/user-input.ts';
 import { parseFlag } from './flag-text.ts';
 import { parseJsonText } from './json-reader.ts';
 

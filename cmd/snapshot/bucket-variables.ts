@@ -5,7 +5,7 @@
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 
-import { readVariable } from '../../src/base/outside-text.ts';
+import { readVariable } from '../../src/base/user-input.ts';
 import { messageOf } from '../../src/errors.ts';
 import type { Variables } from '../../src/node/backup/repository/aws-credentials.ts';
 import { hasScheme, parseBucketAddress } from '../../src/node/options/backup-options.ts';

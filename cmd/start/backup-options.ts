@@ -1,6 +1,6 @@
 /** Options of `kvorum start` for scheduled backups. */
 import type { NodeOptions } from '../../src/api/kvorum-node.ts';
-import { cleanText } from '../../src/base/outside-text.ts';
+import { cleanText } from '../../src/base/user-input.ts';
 import { BACKUP_EVERY_BOUNDS, hasScheme, MAX_KEPT_BACKUPS } from '../../src/node/options/backup-options.ts';
 import { UsageError } from '../exit.ts';
 import { option, type Options, type Values } from '../parsing/options.ts';

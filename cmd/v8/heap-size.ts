@@ -9,7 +9,7 @@
  */
 import { getHeapStatistics } from 'node:v8';
 
-import { cleanVariable } from '../../src/base/outside-text.ts';
+import { cleanVariable } from '../../src/base/user-input.ts';
 import { ownLimitBytes } from '../../src/node/platform/machine/control-group.ts';
 import { MEMORY_LIMIT_BYTES } from '../../src/node/platform/machine/default-budget.ts';
 import { parseFlag } from '../parsing/flag-text.ts';

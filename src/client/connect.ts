@@ -2,7 +2,7 @@
 import { REAL_ENVIRONMENT } from '../base/environment.ts';
 import { invalid, KvorumError } from '../errors.ts';
 import { isLoopbackHost, isWildcardHost } from '../base/hosts.ts';
-import { firstToken, splitLists } from '../base/outside-text.ts';
+import { firstToken, splitLists } from '../base/user-input.ts';
 import type { ClientTransport, MemberInfo } from './transport/api.ts';
 import { Batcher } from './transport/batcher.ts';
 import { checkedTransport } from './transport/cluster-check.ts';

@@ -1,13 +1,6 @@
 /** Options that `connect()` and services read from the variables of the command line. */
 import { KvorumError } from '../errors.ts';
-import {
-  cleanVariable,
-  completeEndpoint,
-  firstToken,
-  readVariable,
-  splitLists,
-  trimText,
-} from '../base/outside-text.ts';
+import { cleanVariable, completeEndpoint, firstToken, readVariable, splitLists, trimText } from '../base/user-input.ts';
 import { currentOf, following } from './credential-file.ts';
 import type { ConnectOptions } from './options.ts';
 import { isStreamEndpoint } from './transport/stream-endpoints.ts';

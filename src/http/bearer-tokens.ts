@@ -6,7 +6,7 @@ import { createHash, timingSafeEqual } from 'node:crypto';
 
 import type { HttpOptions, Logger } from '../api/kvorum-node.ts';
 import { messageOf } from '../errors.ts';
-import { trimText } from '../base/outside-text.ts';
+import { trimText } from '../base/user-input.ts';
 
 type TokenOption = NonNullable<HttpOptions['token']>;
 

@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
 
-import { readVariable } from '../base/outside-text.ts';
+import { readVariable } from '../base/user-input.ts';
 import { KvorumError } from '../errors.ts';
 import type { EmbeddedNode } from '../index.ts';
 import type { ServiceOptions } from './service-options.ts';

@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import path from 'node:path';
 
 import { durationMs, type Duration } from '../base/duration-option.ts';
-import { cleanVariable } from '../base/outside-text.ts';
+import { cleanVariable } from '../base/user-input.ts';
 import { KvorumError } from '../errors.ts';
 import { Random } from '../testing/random.ts';
 import { lagNode, loseAnswers } from './faults/aimed-faults.ts';

@@ -49,7 +49,7 @@ import { HostMonitor } from './replica/hosts/host-monitor.ts';
 import { Repairer } from './replica/repair/repairer.ts';
 import { describeDifference, ReplicaComparison } from './replica/replica-comparison.ts';
 import type { Replica } from './replica/replica.ts';
-import { StateLead } from './replica/state-lead.ts';
+import { StateClockOffset } from './replica/state-clock-offset.ts';
 import { Transfer } from './replica/transfer.ts';
 import { VoterView } from './replica/voter-view.ts';
 
@@ -80,7 +80,7 @@ export interface JoinedNode {
   readonly finalBackup: FinalBackup;
   /** Null without `backup.resume`. */
   readonly endWatch: EndWatch | null;
-  readonly stateLead: StateLead;
+  readonly stateClockOffset: StateClockOffset;
   readonly health: HealthMonitor;
   readonly heap: HeapKeeper;
   readonly keptPolicy: KeptPolicy;
@@ -144,7 +144,7 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
     leastProtocolOf: options.leastProtocolOf,
     send: (to, parts) => void send(to, 'client', parts),
   });
-  const stateLead = new StateLead({
+  const stateClockOffset = new StateClockOffset({
     replica,
     records: runtime.store.node,
     wallTime: replica.clock.wallTime,
@@ -154,7 +154,7 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
   const inspector = new Inspector({
     ...context,
     messenger,
-    stateLead,
+    stateClockOffset,
     replica,
     limits,
     lessor: () => services.lessor,
@@ -277,7 +277,7 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
       cluster: () => ({
         clusterId: map.clusterId,
         lineage: map.lineage,
-        leadMs: stateLead.leadMs || undefined,
+        leadMs: stateClockOffset.leadMs || undefined,
         ...backupSecretOf(runtime.credentials.secrets),
       }),
       replica,
@@ -288,7 +288,7 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
     backups: backup === null || backup === false ? null : scheduleBackups(backup, options, () => joined),
     finalBackup: createFinalBackup(options, () => joined),
     endWatch: backup && backup.resume ? new EndWatch({ ...options, plan: backup, cluster: map, hasLeader }) : null,
-    stateLead,
+    stateClockOffset,
     health: new HealthMonitor({
       logger,
       id: identity.id,

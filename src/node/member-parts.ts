@@ -30,7 +30,7 @@ export function listParts(joined: JoinedNode, runtime: PeerRuntime, staged: () =
     joined.comparison,
     // The next two parts read the clock of the cluster, so it ticks before them.
     clockPart(runtime, replica),
-    joined.stateLead,
+    joined.stateClockOffset,
     ...(joined.backups === null ? [] : [joined.backups]),
     joined.finalBackup,
     ...(joined.endWatch === null ? [] : [joined.endWatch]),

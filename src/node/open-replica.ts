@@ -48,7 +48,7 @@ export function openReplica(options: OpenReplicaOptions): Promise<Replica> {
     },
     entryApplied: (machine) => {
       joined()?.comparison.entryApplied(machine);
-      joined()?.stateLead.entryApplied();
+      joined()?.stateClockOffset.entryApplied();
     },
     isDisputed: () =>
       joined()?.comparison.isDisputed((id) => joined()?.repairer.trustLevelOf(id) === 'trusted') === true,

@@ -1,7 +1,7 @@
 /** Text as written by editors, shells, PowerShell and `.env` files. */
 import { expect, test } from 'vitest';
 
-import { cleanText, trimText } from '../../src/base/outside-text.ts';
+import { cleanText, trimText } from '../../src/base/user-input.ts';
 
 const BOM = '\uFEFF';
 const asRead = (text: string, encoding: BufferEncoding): string => Buffer.from(text, encoding).toString('utf8');

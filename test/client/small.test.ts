@@ -83,7 +83,6 @@ test('outside of src/client only the call table, limits and small helpers are lo
     'src/base/list-cursor.ts',
     'src/base/name-addresses.ts',
     'src/base/name-resolver.ts',
-    'src/base/outside-text.ts',
     'src/base/prefix-end.ts',
     'src/base/race.ts',
     'src/base/random-id.ts',
@@ -93,6 +92,7 @@ test('outside of src/client only the call table, limits and small helpers are lo
     'src/base/stored-json.ts',
     'src/base/supported-node.ts',
     'src/base/tracing.ts',
+    'src/base/user-input.ts',
     'src/base/utf8.ts',
     'src/base/warning.ts',
     'src/base/xxh32.ts',
@@ -116,7 +116,7 @@ const OPTIONAL_GLOBALS: Readonly<Record<string, readonly string[]>> = {
   'src/client/transport/batcher.ts': ['Buffer', 'setImmediate'],
   'src/client/transport/message-answer.ts': ['Buffer'],
   'src/client/transport/node-fetch.ts': ['Buffer'],
-  'src/client/transport/surroundings.ts': ['process', 'setImmediate'],
+  'src/client/transport/request-interceptors.ts': ['process', 'setImmediate'],
 };
 
 test('no global of Node is needed', () => {

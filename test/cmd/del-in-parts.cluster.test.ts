@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 
 import { put } from '../../src/client/index.ts';
-import { OccasionalRequests } from '../../src/client/transport/occasional-requests.ts';
+import { StoreAndClusterRequests } from '../../src/client/transport/store-and-cluster-requests.ts';
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
 import { suiteDirectory } from '../support/temporary-directory.ts';
 import { inProcess, type Ended } from './in-process.ts';
@@ -40,8 +40,8 @@ test('an interrupted deletion prints its count, and the command that undoes it',
   await fill('b/');
   const others = process.listeners('SIGTERM');
   // oxlint-disable-next-line typescript/unbound-method -- it is called with its `this`
-  const { txn } = OccasionalRequests.prototype;
-  const spy = vi.spyOn(OccasionalRequests.prototype, 'txn').mockImplementationOnce(txn);
+  const { txn } = StoreAndClusterRequests.prototype;
+  const spy = vi.spyOn(StoreAndClusterRequests.prototype, 'txn').mockImplementationOnce(txn);
   onTestFinished(() => spy.mockRestore());
   spy.mockImplementationOnce(() => {
     process.listeners('SIGTERM').find((listener) => !others.includes(listener))!('SIGTERM');

@@ -1,6 +1,6 @@
 /** Reads the endpoints of cells from text, such as KVORUM_CELLS. */
 import { KvorumError } from '../../errors.ts';
-import { cleanText, completeEndpoint, splitList } from '../../base/outside-text.ts';
+import { cleanText, completeEndpoint, splitList } from '../../base/user-input.ts';
 
 /** Endpoints of each cell, or a text with `;` between cells and `,` between their endpoints. */
 export type CellEndpoints = string | readonly (string | readonly string[])[];

@@ -3,7 +3,7 @@
  * `token` may have a line for each cell. The cell's first answer shows which line is its own.
  */
 import { KvorumError } from '../../errors.ts';
-import { splitTokens } from '../../base/outside-text.ts';
+import { splitTokens } from '../../base/user-input.ts';
 import { openEndpoints } from '../connect.ts';
 import { currentOf } from '../credential-file.ts';
 import type { ConnectOptions } from '../options.ts';

@@ -4,7 +4,7 @@ import { durationMs } from '../../base/duration-option.ts';
 import { sleep } from '../../base/environment.ts';
 import { isTransient } from '../../base/retry.ts';
 import { invalid, KvorumError } from '../../errors.ts';
-import { readVariable } from '../../base/outside-text.ts';
+import { readVariable } from '../../base/user-input.ts';
 import { createClient } from '../client.ts';
 import { text } from '../codec.ts';
 import { fromEnvironment } from '../from-environment.ts';

@@ -13,7 +13,7 @@ import { bytesOfByteKey, keyAfter, tidyKey } from '../bytes.ts';
 import type { Calls, Send } from '../calls/caller.ts';
 import type { Consistency, RawEntry, TxnAnswer } from '../transport/api.ts';
 import { builtin } from '../transport/builtin.ts';
-import { hasFakeTimers } from '../transport/surroundings.ts';
+import { hasFakeTimers } from '../transport/request-interceptors.ts';
 import { spanOf, type ListedRange } from './listed-range.ts';
 
 const timers = builtin('node:timers');

@@ -23,7 +23,7 @@ import type { Attempt } from './api.ts';
 import { builtin } from './builtin.ts';
 import { discard, type HttpAnswer, type SendRequest } from './http-link.ts';
 import { isOfNode, type AnswerHead } from './node-answer.ts';
-import { hasFakeTimers } from './surroundings.ts';
+import { hasFakeTimers } from './request-interceptors.ts';
 import { parseJson } from './wire-json.ts';
 
 /** Time without batches after a batch has failed. It doubles until a batch succeeds. */

@@ -4,7 +4,7 @@ import { builtin } from './builtin.ts';
 import { globalFetch } from './global-fetch.ts';
 import type { SendRequest } from './http-link.ts';
 import { nodeFetch, type Authorities } from './node-fetch.ts';
-import { needsNodeHttp } from './surroundings.ts';
+import { needsNodeHttp } from './request-interceptors.ts';
 
 /** Limits the age of the last known addresses of an endpoint that answers. */
 const REFRESH_MS = 60_000;

@@ -27,7 +27,7 @@ import { base64url, checkedKey, tidyKey } from '../bytes.ts';
 import { checkCursor, commonRange } from './list-range.ts';
 import { HttpLink } from './http-link.ts';
 import type { HttpLinkOptions, HttpRequest } from './http-link.ts';
-import { OccasionalRequests } from './occasional-requests.ts';
+import { StoreAndClusterRequests } from './store-and-cluster-requests.ts';
 import { KvorumError } from '../../errors.ts';
 import { ShardRequests } from '../shards/shard-requests.ts';
 import {
@@ -53,7 +53,7 @@ type MethodsOf<T> = Pick<T, keyof T>;
 
 // The constructor adds these methods.
 // oxlint-disable-next-line typescript/no-unsafe-declaration-merging
-export interface FetchTransport extends MethodsOf<OccasionalRequests & ShardRequests> {}
+export interface FetchTransport extends MethodsOf<StoreAndClusterRequests & ShardRequests> {}
 
 export class FetchTransport implements ClientTransport {
   readonly #link: HttpLink;
@@ -61,7 +61,7 @@ export class FetchTransport implements ClientTransport {
   /** `base`: see `baseUrlOf`. */
   constructor(base: string, options: HttpLinkOptions) {
     this.#link = new HttpLink(base, options);
-    addMethods(this, new OccasionalRequests(this.#link));
+    addMethods(this, new StoreAndClusterRequests(this.#link));
     addMethods(this, new ShardRequests(this.#link));
   }
 

@@ -10,7 +10,7 @@ import type { IncomingHttpHeaders } from 'node:http';
 import type { Readable } from 'node:stream';
 import type { HttpAnswer } from './http-link.ts';
 import { FETCH_HEADERS, MessageAnswer } from './message-answer.ts';
-import { hasFakeTimers, isPlainAgent, keyOfDispatcher } from './surroundings.ts';
+import { hasFakeTimers, isPlainAgent, keyOfDispatcher } from './request-interceptors.ts';
 
 type Dispatch = (request: { readonly origin: string | URL }, handler: unknown) => boolean;
 

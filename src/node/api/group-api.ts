@@ -22,7 +22,7 @@ import type { Environment } from '../platform/env.ts';
 import type { CallOptions } from '../../api/calls.ts';
 import { EtcdApi } from './etcd/etcd-api.ts';
 import { HistoryCompactor } from './history-compactor.ts';
-import type { KeptPlaces } from './kept-places.ts';
+import type { WaiterPermissions } from './waiter-permissions.ts';
 import { KvApi } from './kv-api.ts';
 import { LeaseExpirer } from './lease-expirer.ts';
 import { LeaseApi } from './lease-api.ts';
@@ -80,7 +80,7 @@ export class GroupApi implements Coordination, MemberPart {
   readonly #shardFeed: ShardFeed;
   readonly #shardKeeper: ShardKeeper;
   readonly #waits = new LockWaits();
-  readonly #places: KeptPlaces;
+  readonly #places: WaiterPermissions;
   readonly #closed = new AbortController();
   /** Runs the timed tasks. The leader calls it at least every `KEEPER_EVERY_MS`. */
   readonly fastTick: () => void;

@@ -25,7 +25,7 @@ import {
   type Done,
 } from './request-handler.ts';
 import type { AcquireOptions, LockAnswer } from '../../api/coordination.ts';
-import { KeptPlaces } from './kept-places.ts';
+import { WaiterPermissions } from './waiter-permissions.ts';
 import type { WaitResult, LockWaits } from './lock-waits.ts';
 import type { Renewals } from './renewals.ts';
 
@@ -57,7 +57,7 @@ interface Claim {
 }
 
 export class LockAcquirer {
-  readonly places: KeptPlaces;
+  readonly places: WaiterPermissions;
   readonly #calls: RequestHandler;
   readonly #waits: LockWaits;
   readonly #renewals: Renewals;
@@ -74,7 +74,7 @@ export class LockAcquirer {
     this.#waits = waits;
     this.#renewals = renewals;
     this.#abandoned = abandoned;
-    this.places = new KeptPlaces(calls, abandoned);
+    this.places = new WaiterPermissions(calls, abandoned);
   }
 
   async acquire(given: string, wanted: LockRequest, options: AcquireOptions & UnlessInUse): Promise<LockAnswer> {

@@ -10,7 +10,7 @@ import { copyAddresses } from '../identity/addresses.ts';
 import { loadClusterMap } from '../records/cluster-map.ts';
 import { loadSecret, stageSecret } from '../records/join-records.ts';
 import type { Platform } from '../platform/platform.ts';
-import { loadStateLead } from '../replica/state-lead.ts';
+import { loadStateClockOffset } from '../replica/state-clock-offset.ts';
 import { createClusterFrom, type NewCluster, type NewClusterOptions, type Origin } from './new-cluster.ts';
 import { buildStore, GROUP, optionsOf } from './restore.ts';
 import type { Survivor } from './survivor.ts';
@@ -77,7 +77,7 @@ export async function recoverCluster(
     const secret = loadSecret(old);
     if (secret !== null) stageSecret(store, secret);
     copyAddresses(old, store);
-    const former = { clusterId, lineage: loadClusterMap(old)?.lineage, leadMs: loadStateLead(old.node) };
+    const former = { clusterId, lineage: loadClusterMap(old)?.lineage, leadMs: loadStateClockOffset(old.node) };
     const options = { ...optionsOf(platform), ...choices, name, address, madeBy: 'recover' } as const;
     const create = (origin: Origin): Promise<NewCluster> =>
       createClusterFrom(store, { ...origin, cluster: former }, options);

@@ -3,7 +3,7 @@
  * kept since it joined, or else a join token.
  */
 import { KvorumError, messageOf } from '../../errors.ts';
-import { cleanText } from '../../base/outside-text.ts';
+import { cleanText } from '../../base/user-input.ts';
 import type { Store } from '../../storage/types.ts';
 import { parseJoinToken } from '../../transport/handshake/join-token.ts';
 import { agentKeyOf } from '../../transport/handshake/proof.ts';

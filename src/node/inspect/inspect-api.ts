@@ -6,7 +6,7 @@ import type { Space } from '../../shard/space.ts';
 import type { MemberRecord } from '../../machine/types.ts';
 import type { Environment } from '../platform/env.ts';
 import type { Replica } from '../replica/replica.ts';
-import type { StateLead } from '../replica/state-lead.ts';
+import type { StateClockOffset } from '../replica/state-clock-offset.ts';
 import { VisibleDetails } from '../api/access/visible-details.ts';
 import type { Lessor } from '../api/lessor.ts';
 import { ownerOfLease, principalOfLease } from '../api/lease-api.ts';
@@ -51,7 +51,7 @@ export interface InspectApiOptions {
   readonly replica: Replica;
   readonly calls: RequestHandler;
   readonly lessor: () => Lessor;
-  readonly stateLead: Pick<StateLead, 'check'>;
+  readonly stateClockOffset: Pick<StateClockOffset, 'check'>;
   readonly times: EntryTimes;
   readonly stats: NodeStats;
   readonly exchange: StatsExchange;
@@ -123,7 +123,7 @@ export class InspectApi implements Inspection {
     const { calls } = this.#options;
     checkCount('timeMs', timeMs);
     await calls.confirm(options);
-    this.#options.stateLead.check();
+    this.#options.stateClockOffset.check();
     return { revision: calls.machine.revisionAt(timeMs) };
   }
 

@@ -5,7 +5,7 @@ import type { NodeContext } from '../peers/node-context.ts';
 import type { Lessor } from '../api/lessor.ts';
 import { RequestHandler } from '../api/request-handler.ts';
 import type { Replica } from '../replica/replica.ts';
-import type { StateLead } from '../replica/state-lead.ts';
+import type { StateClockOffset } from '../replica/state-clock-offset.ts';
 import type { Limits } from '../../api/kvorum-node.ts';
 import type { MemberPart } from '../types/member-part.ts';
 import { VERSION, versionsOf } from '../types/versions.ts';
@@ -29,7 +29,7 @@ export interface InspectorOptions extends Pick<NodeContext, 'env' | 'identity' |
   readonly unhealthy: () => UnhealthyMembers;
   /** Recent requests by principal. */
   readonly requests: () => readonly RequestRate[];
-  readonly stateLead: Pick<StateLead, 'check'>;
+  readonly stateClockOffset: Pick<StateClockOffset, 'check'>;
   /** Interval of `tick`. */
   readonly tickMs: number;
 }
@@ -90,7 +90,7 @@ export class Inspector implements MemberPart {
       replica,
       calls: new RequestHandler(replica, env, limits),
       lessor,
-      stateLead: options.stateLead,
+      stateClockOffset: options.stateClockOffset,
       times: this.#times,
       stats: this.stats,
       exchange: this.exchange,

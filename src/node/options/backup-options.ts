@@ -2,7 +2,7 @@
 import path from 'node:path';
 import type { NodeOptions } from '../../api/kvorum-node.ts';
 import { parseDuration } from '../../base/duration.ts';
-import { cleanText } from '../../base/outside-text.ts';
+import { cleanText } from '../../base/user-input.ts';
 import { KvorumError } from '../../errors.ts';
 import type { BucketAddress } from '../types/backup-place.ts';
 

@@ -5,7 +5,7 @@
 import { createHmac } from 'node:crypto';
 
 import { KvorumError } from '../../errors.ts';
-import { cleanText, trimText } from '../../base/outside-text.ts';
+import { cleanText, trimText } from '../../base/user-input.ts';
 import type { Credential } from '../../transport/types.ts';
 
 export type SecretCredential = Extract<Credential, { readonly secret: string }>;

@@ -1,7 +1,7 @@
 /** A clock that was wrong for a moment spoils no later undo and no later restore. */
 import { expect, onTestFinished, test } from 'vitest';
 import { shardNumberOf, numberAt } from '../../../src/machine/first-number.ts';
-import { loadStateLead } from '../../../src/node/replica/state-lead.ts';
+import { loadStateClockOffset } from '../../../src/node/replica/state-clock-offset.ts';
 import { openMemoryStore } from '../../../src/storage/memory/memory-store.ts';
 import type { SimCluster, SimNode } from '../../../src/testing/index.ts';
 import { begin, clusterOfToday, originOf, restoreDisk, save } from './simulated-backup.ts';
@@ -113,5 +113,5 @@ test('a member stores the lead for a recovery, but not one that only its own clo
   await cluster.advance(2000);
   await cluster.run(n1.close());
   const store = await cluster.run(openMemoryStore({ disk: n1.disk }));
-  expect(Math.abs(loadStateLead(store.node) - DAY_MS)).toBeLessThan(5000);
+  expect(Math.abs(loadStateClockOffset(store.node) - DAY_MS)).toBeLessThan(5000);
 });

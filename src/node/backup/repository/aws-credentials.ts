@@ -13,7 +13,7 @@
 import { readFile } from 'node:fs/promises';
 import { homedir } from 'node:os';
 import path from 'node:path';
-import { cleanText, cleanVariable } from '../../../base/outside-text.ts';
+import { cleanText, cleanVariable } from '../../../base/user-input.ts';
 import { messageOf } from '../../../errors.ts';
 import { exchange, fieldOf, textOf, type Exchange } from './http-exchange.ts';
 import { failure, reasonOf } from './repository.ts';

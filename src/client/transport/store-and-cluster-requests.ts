@@ -38,7 +38,7 @@ import {
   type Json,
 } from './wire-json.ts';
 
-export class OccasionalRequests {
+export class StoreAndClusterRequests {
   readonly #link: HttpLink;
 
   constructor(link: HttpLink) {

@@ -1,5 +1,5 @@
 /**
- * StateLead measures how far state-machine time is ahead of the clock of the cluster.
+ * StateClockOffset measures the lead of state-machine time over the clock of the cluster.
  *
  * State-machine time never goes back. If the clock was an hour ahead for a moment, all later
  * commands are stamped an hour late. `kvorum undo --time` would then pick a revision that is an
@@ -19,7 +19,7 @@ const TOLERANCE_MS = 1000;
 /** Longest gap between two writes of one batch. */
 const BATCH_MS = 100;
 
-export interface StateLeadOptions {
+export interface StateClockOffsetOptions {
   readonly replica: {
     readonly machine: Pick<Machine, 'revision' | 'revisionTimes' | 'time'>;
     readonly caughtUp: boolean;
@@ -34,13 +34,13 @@ export interface StateLeadOptions {
 }
 
 /** Returns the lead that a member has measured last. */
-export function loadStateLead(records: NodeRecords): number {
+export function loadStateClockOffset(records: NodeRecords): number {
   const stored = records.get(RECORD);
   return typeof stored === 'number' ? stored : 0;
 }
 
-export class StateLead implements MemberPart {
-  readonly #options: StateLeadOptions;
+export class StateClockOffset implements MemberPart {
+  readonly #options: StateClockOffsetOptions;
   #leadMs: number;
   #storedMs: number;
   #revision = 0;
@@ -49,9 +49,9 @@ export class StateLead implements MemberPart {
   #writtenAtMs = 0;
   #offsetMs = 0;
 
-  constructor(options: StateLeadOptions) {
+  constructor(options: StateClockOffsetOptions) {
     this.#options = options;
-    this.#leadMs = this.#storedMs = loadStateLead(options.records);
+    this.#leadMs = this.#storedMs = loadStateClockOffset(options.records);
     this.stateReplaced();
   }
 

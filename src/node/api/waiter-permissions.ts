@@ -1,6 +1,7 @@
 /**
- * KeptPlaces takes a waiter out of the queue if its permission ends between two of its requests
- * (`keepPlace`). The state has no token of a waiter, so the member of the last request keeps it.
+ * WaiterPermissions takes a waiter out of the queue if its permission ends between two of its
+ * requests (`keepPlace`). The state has no token of a waiter, so the member of the last request
+ * keeps it.
  *
  * It never releases a lock: the caller may have got that lock at another member, with a new token.
  * So if the grant comes first, or this member restarts, the lock ends only with its lease.
@@ -17,7 +18,7 @@ interface Place {
   readonly waitId: number;
 }
 
-export class KeptPlaces {
+export class WaiterPermissions {
   readonly #calls: RequestHandler;
   readonly #failed: (error: unknown) => void;
   /** At most one entry for each waiter of the state. */
