@@ -433,7 +433,7 @@ describe('durations', () => {
   test('endless where it may be', () => expect(durationMs('wait', Infinity, { endless: true })).toBe(Infinity));
 });
 
-test('the codecs have the documented behaviour', () => {
+test('the codecs text and bytes have the types of their values', () => {
   expectTypeOf(text).toEqualTypeOf<Codec<string>>();
   expectTypeOf(bytes).toEqualTypeOf<Codec<Uint8Array>>();
 });

@@ -5,7 +5,7 @@ import { expect, onTestFinished, test } from 'vitest';
 
 import type { ClusterInfo } from '../../src/api/kvorum-node.ts';
 import { connect } from '../../src/client/index.ts';
-import { joinArguments } from '../../src/lab/processes/node-process.ts';
+import { joinArguments } from '../support/processes/node-process.ts';
 import { kvorum } from '../cmd/cli.ts';
 import { Cluster, type NodeProcess } from './cluster.ts';
 import { retryingFetch } from './retries.ts';

@@ -8,7 +8,7 @@ import type { Code } from './ledger-world.ts';
 
 const STRICT = { strict: true };
 
-test('strict must be true or false', () => {
+test('strict refuses a string that looks like a flag', () => {
   expect(() => service('orders', { strict: 'false' as never })).toThrow(/strict.*true or false/u);
 });
 

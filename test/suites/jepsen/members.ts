@@ -2,7 +2,7 @@
  * Removes members and lets them return as new nodes, through the API and the command line, for
  * scenarios and nemeses.
  */
-import { joinArguments } from '../../../src/lab/processes/node-process.ts';
+import { joinArguments } from '../../support/processes/join-arguments.ts';
 import { until } from '../../integration/until.ts';
 import { emptyDirectory } from './faults/files.ts';
 import { expectEnds, shimOf } from './faults/equipment.ts';

@@ -3,7 +3,7 @@
  * and reports the test or simulator that notices it. Exits with 0 only if all are caught.
  * See docs/internals/mutation-testing.md.
  */
-import { Command, Option, InvalidArgumentError } from 'commander';
+import { Command, InvalidArgumentError } from 'commander';
 import { execFileSync } from 'node:child_process';
 import { appendFileSync, existsSync, readFileSync } from 'node:fs';
 import { testFileIn } from './catchers.ts';
@@ -18,7 +18,6 @@ import { editsOf, type Defect } from './types.ts';
 interface Flags {
   readonly only?: readonly string[];
   readonly area?: string;
-  readonly room?: string;
   readonly list: boolean;
   readonly simulatorOnly: boolean;
   readonly coreSeeds: number;
@@ -46,7 +45,6 @@ const program = new Command('npm run mutants --')
     '--area <area>',
     'defects of one area: raft, machine, storage, replica, transport, gossip, members, shards, transactions, kit, flows',
   )
-  .addOption(new Option('--room <area>', 'the same as --area').hideHelp())
   .option('--list', 'name the defects and the rules that they break', false)
   .option('--simulator-only', 'run the simulators without the unit tests', false)
   .option('--core-seeds <n>', 'seeds of the core simulator a defect', count, 300)
@@ -68,7 +66,7 @@ const program = new Command('npm run mutants --')
 const flags = program.opts<Flags>();
 
 function chosen(): Defect[] {
-  const { only, area = flags.room } = flags;
+  const { only, area } = flags;
   const byName = ({ name }: Defect): boolean =>
     only === undefined ||
     only.some((part) => part === name || (!DEFECTS.some((one) => one.name === part) && name.includes(part)));

@@ -2,7 +2,8 @@
 import { NodeProcess as Process, type NodeSpec } from '../../../src/lab/processes/node-process.ts';
 import { ENTRY } from '../../cmd/cli.ts';
 
-export { joinArguments, startArguments, type NodeSpec } from '../../../src/lab/processes/node-process.ts';
+export { startArguments, type NodeSpec } from '../../../src/lab/processes/node-process.ts';
+export { joinArguments } from './join-arguments.ts';
 
 export class NodeProcess extends Process {
   constructor(spec: NodeSpec) {

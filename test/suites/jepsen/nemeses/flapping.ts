@@ -1,7 +1,8 @@
 /** A cut that appears and disappears repeatedly. */
 import type { Fault, Lab, Nemesis } from '../../../../src/lab/types.ts';
-import { between, cut, leaderOrAny, names, others, shuffled } from '../../../../src/lab/faults/cut.ts';
+import { between, cut, names, others } from '../../../../src/lab/faults/cut.ts';
 import { Repeated } from '../../../../src/lab/faults/repeated.ts';
+import { leaderOrAny, shuffled } from '../choices.ts';
 
 export const flapping: Nemesis = {
   name: 'flapping',

@@ -1,6 +1,7 @@
 /** Partitions of every shape. */
 import type { Nemesis } from '../../../../src/lab/types.ts';
-import { between, cut, leaderOrAny, names, others, shuffled, type Link } from '../../../../src/lab/faults/cut.ts';
+import { between, cut, names, others, type Link } from '../../../../src/lab/faults/cut.ts';
+import { leaderOrAny, shuffled } from '../choices.ts';
 
 const probe = async (): Promise<null> => await Promise.resolve(null);
 

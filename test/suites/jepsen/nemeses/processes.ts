@@ -1,7 +1,8 @@
 /** Faults of processes: killed, stopped gracefully, paused. */
+import { leaderOrAny, shuffled } from '../choices.ts';
 import { startAgain as startOne, WrongUnderFault } from '../faults/starting.ts';
 import type { Fault, Lab, LabNode, Nemesis } from '../../../../src/lab/types.ts';
-import { leaderOrAny, minority, names, shuffled } from '../../../../src/lab/faults/cut.ts';
+import { minority, names } from '../../../../src/lab/faults/cut.ts';
 
 /** Counted from the end of the fault. */
 const STOP_TIMEOUT_MS = 60_000;

@@ -1,6 +1,7 @@
 /** Bad links: loss, delay, little bandwidth. */
 import type { Chance, Fault, Lab, LabNode, LinkShape, Nemesis } from '../../../../src/lab/types.ts';
-import { leaderOrAny, names } from '../../../../src/lab/faults/cut.ts';
+import { names } from '../../../../src/lab/faults/cut.ts';
+import { leaderOrAny } from '../choices.ts';
 
 export function slowNetwork(): Nemesis[] {
   return [

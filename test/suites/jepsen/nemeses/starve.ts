@@ -4,7 +4,7 @@ import path from 'node:path';
 
 import { isMakerDead, ownTag, TAG } from '../../../support/processes/owner.ts';
 import type { Nemesis } from '../../../../src/lab/types.ts';
-import { leaderOrAny } from '../../../../src/lab/faults/cut.ts';
+import { leaderOrAny } from '../choices.ts';
 
 const PERIOD_MICROSECONDS = 100_000;
 const ROOT = '/sys/fs/cgroup';

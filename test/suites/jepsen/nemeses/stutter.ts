@@ -2,8 +2,8 @@
 import { setTimeout as delay } from 'node:timers/promises';
 
 import type { Nemesis } from '../../../../src/lab/types.ts';
-import { leaderOrAny } from '../../../../src/lab/faults/cut.ts';
 import { Repeated } from '../../../../src/lab/faults/repeated.ts';
+import { leaderOrAny } from '../choices.ts';
 
 export const stutter: Nemesis = {
   name: 'stutter',

@@ -1,4 +1,4 @@
-import { shuffled } from '../../../../src/lab/faults/cut.ts';
+import { shuffled } from '../choices.ts';
 import type { Scenario } from './scenario.ts';
 import { everywhere } from './scenario.ts';
 

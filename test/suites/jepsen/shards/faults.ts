@@ -1,5 +1,5 @@
 /** Faults of the workers of the order service, and how faults follow each other. */
-import { shuffled } from '../../../../src/lab/faults/cut.ts';
+import { shuffled } from '../choices.ts';
 import type { Stage } from '../scenarios/stage.ts';
 import type { Chance, Fault } from '../../../../src/lab/types.ts';
 import type { Fleet } from './fleet.ts';

@@ -1,8 +1,8 @@
 /** Worker processes of the order service: how many there are, and what is done to them. */
 import path from 'node:path';
 
-import { shuffled } from '../../../../src/lab/faults/cut.ts';
 import type { Chance } from '../../../../src/lab/types.ts';
+import { shuffled } from '../choices.ts';
 import { WorkerProcess, type WorkerSettings } from './worker-process.ts';
 
 /**
