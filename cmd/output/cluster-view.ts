@@ -1,5 +1,5 @@
 /** Views of the cluster, one from each endpoint. */
-import type { Sickness } from '../../src/api/members.ts';
+import type { Sickness } from '../../src/api/sicknesses.ts';
 import type { Connection } from '../requests/client.ts';
 import { errorOfAll, explainNoResource } from '../requests/unreachable.ts';
 

@@ -61,16 +61,6 @@ export interface MemberInfo {
   readonly isGone?: true;
 }
 
-/** Causes of a member that works, but much worse than the other voters. */
-export const SICKNESSES = {
-  disk: 'its disk is slow',
-  processor: 'its process gets too little processor time',
-  network: 'its links are slow, lose packets or are cut',
-} as const;
-
-/** Part of a host that makes a member much slower than the other voters. */
-export type Sickness = keyof typeof SICKNESSES;
-
 /**
  * Replaces the measured values of a member before two lists are compared. A watch ignores these
  * values, because they change all the time and differ between nodes.

@@ -1,6 +1,6 @@
 /** Metrics of a node. */
 import type { Registry } from 'prom-client';
-import { SICKNESSES } from '../api/members.ts';
+import { SICKNESSES } from '../api/sicknesses.ts';
 import { STALL_REASONS } from '../api/replica-status.ts';
 import { LiveMetrics } from '../base/live-metrics.ts';
 import { tableUsage } from '../machine/table-usage.ts';

@@ -1,5 +1,5 @@
 /** Checks of the members: whether they lead, vote, follow and agree. */
-import { SICKNESSES, type Sickness } from '../../api/members.ts';
+import { SICKNESSES, type Sickness } from '../../api/sicknesses.ts';
 import { STALL_REASONS, type StallReason } from '../../api/replica-status.ts';
 import { judgeVoters, type Flaw } from '../replica/voter-fitness.ts';
 import {

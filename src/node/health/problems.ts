@@ -1,6 +1,6 @@
 /** The terms in which the checks of health are written. */
 import type { Finding } from '../../api/findings.ts';
-import type { Sickness } from '../../api/members.ts';
+import type { Sickness } from '../../api/sicknesses.ts';
 import type { MemberVitals } from './vitals.ts';
 
 /** Member as one node sees it. The first release reports neither version nor feature level. */

@@ -1,5 +1,5 @@
 /** Frames with which voters measure their round trips, and tell each other their times. */
-import { SICKNESSES, type Sickness } from '../../../api/members.ts';
+import { SICKNESSES, type Sickness } from '../../../api/sicknesses.ts';
 import { isCount } from '../../../base/count.ts';
 import type { NodeId } from '../../../raft/types.ts';
 import { FRAME, malformedFrame, packFrame, unpackBody } from '../../peers/frame-kinds.ts';

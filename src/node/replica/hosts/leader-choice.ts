@@ -15,7 +15,7 @@
  * Of those that qualify and are not much slower than the fastest, the candidate that reaches the
  * most voters wins, and then the faster one.
  */
-import type { Sickness } from '../../../api/members.ts';
+import type { Sickness } from '../../../api/sicknesses.ts';
 import type { NodeId } from '../../../raft/types.ts';
 import { NOTICEABLE_MS, type Spread } from './worst-times.ts';
 
