@@ -20,8 +20,13 @@ import { fromEnvironment } from './from-environment.ts';
 import { baseUrlOf } from './transport/http-link.ts';
 import type { HttpLinkOptions, SendRequest } from './transport/http-link.ts';
 import { CONNECT_OPTIONS, type ConnectOptions } from './options.ts';
-import { isStreamEndpoint, peerAddressOf, preloadStreams } from './transport/stream-endpoints.ts';
-import { StreamEndpoints, streamEndpoint } from './transport/stream-endpoints.ts';
+import {
+  isStreamEndpoint,
+  peerAddressOf,
+  preloadStreams,
+  streamEndpoint,
+  StreamEndpoints,
+} from './transport/stream-endpoints.ts';
 import { checkType } from './calls/run-options.ts';
 import { checkNames } from './calls/unknown-options.ts';
 

@@ -27,11 +27,27 @@
  * }
  */
 import { invariant, KvorumError } from '../errors.ts';
-import { countOwnVote, onPeerLost, onPeersLinked, onTimeoutNow, onVoteRequest, onVoteResponse } from './election.ts';
-import { refuseVote, tickElection } from './election.ts';
+import {
+  countOwnVote,
+  onPeerLost,
+  onPeersLinked,
+  onTimeoutNow,
+  onVoteRequest,
+  onVoteResponse,
+  refuseVote,
+  tickElection,
+} from './election.ts';
 import { onAppend, onHeartbeat, onInstallSnapshot, onReadIndexResponse, restore, tickReads } from './follower.ts';
-import { announceCommit, appendNoop, onHeartbeatResponse, onReadIndexRequest } from './leader.ts';
-import { propose, readIndex, tickLeader, transferLeadership } from './leader.ts';
+import {
+  announceCommit,
+  appendNoop,
+  onHeartbeatResponse,
+  onReadIndexRequest,
+  propose,
+  readIndex,
+  tickLeader,
+  transferLeadership,
+} from './leader.ts';
 import { awaitAt, commitPair, vouch } from './pair-commit.ts';
 import { ticksUntilDue } from './quiet-ticks.ts';
 import { ReadyBuilder } from './ready.ts';

@@ -17,11 +17,10 @@ import { FIRST_BULK_KIND, KIND, keyGroup, kindKey } from './keys.ts';
 import { GroupLog } from './log-store.ts';
 import { StoredNodeRecords } from './node-records.ts';
 import { corrupt } from './record.ts';
-import type { NodeRecords } from './types.ts';
+import type { GroupStore, NodeRecords, Store, StoreStats } from './types.ts';
 import { failedPart, StateDatabase, type SpareFiles } from './state-database.ts';
 import { decodeInstalled, GroupState } from './state-store.ts';
 import { closePart, makePart, type StorePart } from './store-part.ts';
-import type { GroupStore, Store, StoreStats } from './types.ts';
 import { addStats, type CommitCallback } from './write-queue.ts';
 
 interface StoredGroup extends GroupStore {

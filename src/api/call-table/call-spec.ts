@@ -1,7 +1,20 @@
 /** Types of the call table: the calls of a node, and the row that describes one call. */
 import type { CallOptions, MutationOptions, StateOptions, Written } from '../calls.ts';
-import type { CampaignOptions, EnterOptions, GrantOptions, LockOptions, WatchOptions } from '../coordination.ts';
-import type { Barriers, Counters, Elections, HolderOf, KeySpan, Leases, Locks, TxnRequest } from '../coordination.ts';
+import type {
+  Barriers,
+  CampaignOptions,
+  Counters,
+  Elections,
+  EnterOptions,
+  GrantOptions,
+  HolderOf,
+  KeySpan,
+  Leases,
+  LockOptions,
+  Locks,
+  TxnRequest,
+  WatchOptions,
+} from '../coordination.ts';
 import type { DhtPutOptions, DhtQueryOptions, NodeDht } from '../dht.ts';
 import type { EtcdCalls, LeaseRequest, NestedTxn } from '../etcd-calls.ts';
 import type {
@@ -14,8 +27,15 @@ import type {
   Value,
   WriteOptions,
 } from '../kvorum-node.ts';
-import type { EventsOptions, Inspection, LocksOptions, PageOptions, StatsOptions } from '../inspect.ts';
-import type { UsageOptions, VersionsOptions } from '../inspect.ts';
+import type {
+  EventsOptions,
+  Inspection,
+  LocksOptions,
+  PageOptions,
+  StatsOptions,
+  UsageOptions,
+  VersionsOptions,
+} from '../inspect.ts';
 import type { JoinTokenOptions, Members } from '../members.ts';
 import type { ShardCreateOptions, ShardJoinOptions, Shards, ShardSyncRequest } from '../shards.ts';
 

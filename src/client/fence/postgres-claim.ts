@@ -17,8 +17,22 @@
  */
 import { REAL_ENVIRONMENT, sleep } from '../../base/environment.ts';
 import { KvorumError } from '../../errors.ts';
-import { claimInTransaction, connectionOf, FENCE_SQL, nameOf, newestInPostgres, noteClaim } from './fence.ts';
-import { CHECKS, GATED_CHECK, gateOf, MARKED_CHECK, marksOf, refusal, rowInPostgres, valuesOf } from './fence.ts';
+import {
+  CHECKS,
+  claimInTransaction,
+  connectionOf,
+  FENCE_SQL,
+  GATED_CHECK,
+  gateOf,
+  MARKED_CHECK,
+  marksOf,
+  nameOf,
+  newestInPostgres,
+  noteClaim,
+  refusal,
+  rowInPostgres,
+  valuesOf,
+} from './fence.ts';
 import type { TokenHolder } from './fence.ts';
 import { rollbackEnded, withDeadline } from './late-answers.ts';
 import { hasSqlState, isInTransaction, isQueryTimeout, isUnknownSql, type PostgresDatabase } from './sql-drivers.ts';

@@ -4,8 +4,19 @@
  */
 import { createHash } from 'node:crypto';
 import { invariant, KvorumError } from '../../errors.ts';
-import { BUCKET_BYTES, BUCKET_FLAG, ELEMENT_BYTES, MAGIC, META, metaChecksum } from './bolt-format.ts';
-import { PAGE_HEADER_BYTES, PAGE_TYPE, SHA256_BYTES, VERSION, type BoltEntry } from './bolt-format.ts';
+import {
+  BUCKET_BYTES,
+  BUCKET_FLAG,
+  ELEMENT_BYTES,
+  MAGIC,
+  META,
+  metaChecksum,
+  PAGE_HEADER_BYTES,
+  PAGE_TYPE,
+  SHA256_BYTES,
+  VERSION,
+  type BoltEntry,
+} from './bolt-format.ts';
 
 /** Each size of a page is a multiple of this, which tells a file with a SHA-256 from others. */
 const SECTOR_BYTES = 512;

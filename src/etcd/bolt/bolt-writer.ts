@@ -4,8 +4,18 @@
  * first pass counts the pages, and the second pass sends them.
  */
 import { invariant } from '../../errors.ts';
-import { BUCKET_BYTES, BUCKET_FLAG, ELEMENT_BYTES, MAGIC, META, metaChecksum } from './bolt-format.ts';
-import { PAGE_HEADER_BYTES, PAGE_TYPE, VERSION, type BoltEntry } from './bolt-format.ts';
+import {
+  BUCKET_BYTES,
+  BUCKET_FLAG,
+  ELEMENT_BYTES,
+  MAGIC,
+  META,
+  metaChecksum,
+  PAGE_HEADER_BYTES,
+  PAGE_TYPE,
+  VERSION,
+  type BoltEntry,
+} from './bolt-format.ts';
 
 export const PAGE_BYTES = 4096;
 const FREELIST_PAGE = 2;

@@ -11,11 +11,10 @@ import { clearInterval, setInterval } from 'node:timers';
 import { createServer, type Server } from 'node:tls';
 
 import { stageOf, type CredentialEnd } from '../../base/credential-ends.ts';
-import { isExclusive } from '../further-addresses.ts';
+import { closeServer, isExclusive } from '../further-addresses.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Logger, TlsOptions } from '../../api/kvorum-node.ts';
 import type { ConnectionTable } from '../load-control/connection-table.ts';
-import { closeServer } from '../further-addresses.ts';
 import { RefusalLog } from '../refusal-log.ts';
 import {
   checkPair,

@@ -18,9 +18,8 @@
  */
 import { Backoff } from '../../base/backoff.ts';
 import { pause } from '../../base/environment.ts';
-import type { Shard } from '../../client/index.ts';
+import type { Codec, Guard, Operation, Shard } from '../../client/index.ts';
 import { get, missing, modRevision, put, value } from '../../client/index.ts';
-import type { Codec, Guard, Operation } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import { invalidations } from '../cache/caches.ts';
 import { ownedShard } from '../cells/cell-shard.ts';

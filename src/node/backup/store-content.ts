@@ -1,9 +1,21 @@
 /** Converts between the records of a state and the content that moves from and to etcd. */
 import type { StoreContent, StoredLease, StoredVersion } from '../../api/snapshot.ts';
-import { historyKey, historyKeyRevision, historyKeySubOperation, isHistoryKey } from '../../kv/record.ts';
-import { RecordReader, RecordWriter, type HistoryRecord } from '../../kv/record.ts';
-import { DEFAULT_KEEP_MS, DEFAULT_KEEP_REVISIONS, DEFAULT_QUOTA_BYTES } from '../../kv/settings.ts';
-import { encodeSettings, settingsKey } from '../../kv/settings.ts';
+import {
+  historyKey,
+  historyKeyRevision,
+  historyKeySubOperation,
+  isHistoryKey,
+  RecordReader,
+  RecordWriter,
+  type HistoryRecord,
+} from '../../kv/record.ts';
+import {
+  DEFAULT_KEEP_MS,
+  DEFAULT_KEEP_REVISIONS,
+  DEFAULT_QUOTA_BYTES,
+  encodeSettings,
+  settingsKey,
+} from '../../kv/settings.ts';
 import type { KvState } from '../../kv/types.ts';
 import { ACCESS_KEY, type AccessPolicy, type AccessRecord } from '../../machine/access/policy.ts';
 import { FEATURE_LEVEL } from '../../machine/feature-level.ts';
