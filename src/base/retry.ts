@@ -2,8 +2,7 @@
  * Classification of errors: whether a call may be repeated, at which node, and whether a write may
  * have been applied.
  */
-import { KvorumError } from '../errors.ts';
-import type { ErrorCode, Outcome } from '../errors.ts';
+import { KvorumError, type ErrorCode, type Outcome } from '../errors.ts';
 import { isDefinite } from './race.ts';
 
 /**

@@ -25,13 +25,10 @@ import { deleteInParts } from './deletion-in-parts.ts';
 import { Election } from './locks/election.ts';
 import type { CampaignOptions, RepeatOptions } from './locks/campaign-options.ts';
 import type { Term } from './locks/term.ts';
-import { entriesOf, entryOf, entryOrNull, keyEntryOf } from './entry.ts';
-import type { Entry, KeyEntry } from './entry.ts';
+import { entriesOf, entryOf, entryOrNull, keyEntryOf, type Entry, type KeyEntry } from './entry.ts';
 import { asText } from './calls/loose-values.ts';
 import { runOptions } from './calls/run-options.ts';
-import type { Lease, LeaseOptions } from './locks/lease.ts';
-import { Locks } from './locks/lock.ts';
-import type { Lock, LockOptions, LockSet, SemaphoreOptions } from './locks/lock.ts';
+import { Locks, type Lock, type LockOptions, type LockSet, type SemaphoreOptions } from './locks/lock.ts';
 import { Members } from './members.ts';
 import type {
   CallOptions,
@@ -46,7 +43,7 @@ import type {
 import { ScopedContext } from './scope.ts';
 import { keyLeasesOf } from './locks/key-leases.ts';
 import { listLeases, readLease } from './locks/lease-info.ts';
-import { openLiveLease } from './locks/lease.ts';
+import { openLiveLease, type Lease, type LeaseOptions } from './locks/lease.ts';
 import { acquireLock, acquireLocks, withElection, withLock, type WithHold } from './locks/lock-runtime.ts';
 import { transact } from './transactions/transact.ts';
 import { updateKey } from './updates/key-place.ts';
@@ -54,14 +51,12 @@ import { Services } from './services/services.ts';
 import type { ShardSpaceInfo } from './shards/messages.ts';
 import { listSpaces, ShardSpace } from './shards/space.ts';
 import { txnUploadMs, uploadMs } from '../api/call-timing.ts';
-import { txnRequest, txnResult } from './txn.ts';
-import type { Operation, Transaction, TransactionResult } from './txn.ts';
+import { txnRequest, txnResult, type Operation, type Transaction, type TransactionResult } from './txn.ts';
 import { ACQUIRE, CALL, checkCalls, OBSERVE, refuseOthers } from './calls/unknown-options.ts';
 import { enclosingTransaction } from './transactions/enclosing-transaction.ts';
 import type { KeyTransaction, KitWork, TransactOptions } from './transactions/transaction-types.ts';
 import type { Change, Updated, UpdateOptions } from './updates/change.ts';
-import { openWatch } from './watch.ts';
-import type { ResyncBatch, Watch, WatchBatch, WatchOptions } from './watch.ts';
+import { openWatch, type ResyncBatch, type Watch, type WatchBatch, type WatchOptions } from './watch.ts';
 
 /** Result of `client.put`. */
 export interface PutResult<V = string> {

@@ -10,15 +10,13 @@ import { defaultFetch } from './transport/default-fetch.ts';
 import { judgeForeignAnswer } from './transport/foreign-answer.ts';
 import { followName } from './transport/name-endpoints.ts';
 import { tracedFetch } from './transport/traced-fetch.ts';
-import { createClient } from './client.ts';
-import type { Client } from './client.ts';
+import { createClient, type Client } from './client.ts';
 import { text } from './codec.ts';
 import { currentOf } from './credential-file.ts';
 import type { Discovery, GivenTransport } from './transport/endpoints.ts';
 import { FetchTransport } from './transport/fetch-transport.ts';
 import { fromEnvironment } from './from-environment.ts';
-import { baseUrlOf } from './transport/http-link.ts';
-import type { HttpLinkOptions, SendRequest } from './transport/http-link.ts';
+import { baseUrlOf, type HttpLinkOptions, type SendRequest } from './transport/http-link.ts';
 import { CONNECT_OPTIONS, type ConnectOptions } from './options.ts';
 import {
   isStreamEndpoint,

@@ -1,8 +1,7 @@
 /** Entries that the client returns: keys as text, values as decoded by the codec. */
 import type { ByteKey, RawEntry, RawKeyEntry } from './transport/api.ts';
 import { bytesOfByteKey, textOfByteKey } from './bytes.ts';
-import { decoded } from './codec.ts';
-import type { Codec } from './codec.ts';
+import { decoded, type Codec } from './codec.ts';
 
 /** A key with its revisions and its lease, without its value. */
 export interface KeyEntry {

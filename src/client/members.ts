@@ -3,8 +3,7 @@ import { UNMEASURED } from '../api/members.ts';
 import type { MemberInfo, UpgradeAnswer } from './transport/api.ts';
 import type { ClientContext } from './client-context.ts';
 import type { CallOptions } from './options.ts';
-import { observe } from './calls/subscription.ts';
-import type { ObserveOptions, Subscription } from './calls/subscription.ts';
+import { observe, type ObserveOptions, type Subscription } from './calls/subscription.ts';
 import { CALL, checkCalls, OBSERVE } from './calls/unknown-options.ts';
 
 /** Members of the cluster: `client.members`. */

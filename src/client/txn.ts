@@ -20,10 +20,8 @@ import type {
   TxnRequestStep,
 } from './transport/api.ts';
 import { checkedBound, checkedSpan, copied, deletedSpan } from './bytes.ts';
-import { encoded } from './codec.ts';
-import type { Codec } from './codec.ts';
-import { entriesOf, entryOrNull, keyEntryOf } from './entry.ts';
-import type { Entry, KeyEntry } from './entry.ts';
+import { encoded, type Codec } from './codec.ts';
+import { entriesOf, entryOrNull, keyEntryOf, type Entry, type KeyEntry } from './entry.ts';
 import { invalid, invalidOption, KvorumError } from '../errors.ts';
 import { asText } from './calls/loose-values.ts';
 import { checkType } from './calls/run-options.ts';

@@ -2,8 +2,7 @@
  * Watches: the changes of keys by revision, each once and in order, also when nodes and connections
  * fail.
  */
-import { durationMs } from '../base/duration-option.ts';
-import type { Duration } from '../base/duration-option.ts';
+import { durationMs, type Duration } from '../base/duration-option.ts';
 import { invalid, invalidOption, KvorumError } from '../errors.ts';
 import type { Key, RawBatch, WatchEvent, WatchRequest } from './transport/api.ts';
 import { bytesOfByteKey, checkBounds, checkedSpan, copied, textOfByteKey } from './bytes.ts';
@@ -11,8 +10,7 @@ import type { RunOptions } from './calls/caller.ts';
 import { checkTypes } from './calls/run-options.ts';
 import type { Codec } from './codec.ts';
 import type { ClientContext } from './client-context.ts';
-import { entriesOf, entryOf, entryOrNull } from './entry.ts';
-import type { Entry } from './entry.ts';
+import { entriesOf, entryOf, entryOrNull, type Entry } from './entry.ts';
 import { listAll } from './calls/listing.ts';
 import { DEFAULT_IDLE_MS, follow, Subscription } from './calls/subscription.ts';
 

@@ -28,8 +28,7 @@
 import { invariant, KvorumError } from '../errors.ts';
 import { HandOver } from './hand-over.ts';
 import { ID_BYTES } from './id.ts';
-import { Publications } from './publications.ts';
-import type { Publication } from './publications.ts';
+import { Publications, type Publication } from './publications.ts';
 import { Queries } from './queries.ts';
 import type { Pending } from './requests.ts';
 import { answer } from './server.ts';

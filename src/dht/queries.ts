@@ -5,10 +5,8 @@
 import { equalBytes } from '../base/bytes.ts';
 import { log2Distance } from './id.ts';
 import { LIMITS } from './limits.ts';
-import { fail } from './path.ts';
-import type { Candidate, Path } from './path.ts';
-import { Query } from './query.ts';
-import type { QueryPlan, UpkeepKind } from './query.ts';
+import { fail, type Candidate, type Path } from './path.ts';
+import { Query, type QueryPlan, type UpkeepKind } from './query.ts';
 import { compareRecords, sameRecord } from './record.ts';
 import type { Pending } from './requests.ts';
 import { Search } from './search.ts';

@@ -3,8 +3,7 @@
  * which a contact's id differs from this node's (§2.2). The tree of §2.4 without its relaxed
  * splitting holds the same contacts.
  */
-import { Bucket } from './bucket.ts';
-import type { Entry, UpdateResult } from './bucket.ts';
+import { Bucket, type Entry, type UpdateResult } from './bucket.ts';
 import { bitAt, compareDistance, ID_BITS, log2Distance } from './id.ts';
 import type { Contact, DhtId, DhtTuning } from './types.ts';
 

@@ -6,8 +6,7 @@
 import { equalBytes } from '../base/bytes.ts';
 import { compareDistance } from './id.ts';
 import { LIMITS } from './limits.ts';
-import { candidateOf, Path } from './path.ts';
-import type { Candidate } from './path.ts';
+import { candidateOf, Path, type Candidate } from './path.ts';
 import type { Contact, DhtId } from './types.ts';
 
 /**

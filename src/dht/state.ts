@@ -5,11 +5,9 @@
 import type { Entry } from './bucket.ts';
 import { equalBytes } from '../base/bytes.ts';
 import { compareDistance } from './id.ts';
-import { recordBytes, sameRecord } from './record.ts';
-import type { UnsignedRecord } from './record.ts';
+import { recordBytes, sameRecord, type UnsignedRecord } from './record.ts';
 import { RecordStore, type Held } from './record-store.ts';
-import { Requests } from './requests.ts';
-import type { Pending } from './requests.ts';
+import { Requests, type Pending } from './requests.ts';
 import { RoutingTable } from './routing-table.ts';
 import { tuningOf } from './tuning.ts';
 import type {

@@ -23,13 +23,11 @@ import { RequestContext } from './request/request-context.ts';
 import { KEY_PREFIX } from './request/key-path.ts';
 import { withoutTildes } from './request/name-path.ts';
 import { openApiOf } from './openapi/openapi.ts';
-import { headersTimeoutOf, maxHeaderBytes } from './options.ts';
-import type { ServeOptions } from './options.ts';
+import { headersTimeoutOf, maxHeaderBytes, type ServeOptions } from './options.ts';
 import { isStream } from './request/route.ts';
 import type { RouteRules } from './request/route-rules.ts';
 import { methodsOf, ROUTES } from './routes/routes.ts';
-import { ServerContext } from './server-context.ts';
-import type { Documents } from './server-context.ts';
+import { ServerContext, type Documents } from './server-context.ts';
 
 type RoutedRequest = IncomingMessage & { originalUrl?: string };
 

@@ -3,8 +3,7 @@
  * cover all of them.
  */
 import { lookup } from 'node:dns/promises';
-import { createServer } from 'node:net';
-import type { AddressInfo, ListenOptions, Server } from 'node:net';
+import { createServer, type AddressInfo, type ListenOptions, type Server } from 'node:net';
 
 import type { Logger } from '../api/kvorum-node.ts';
 

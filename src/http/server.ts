@@ -1,6 +1,5 @@
 /** Starts and stops the HTTP server. */
-import type { AddressInfo } from 'node:net';
-import { isIPv6 } from 'node:net';
+import { isIPv6, type AddressInfo } from 'node:net';
 import { clearTimeout, setTimeout } from 'node:timers';
 
 import type { FastifyInstance } from 'fastify';

@@ -9,8 +9,7 @@
  */
 import type { Backoff } from '../base/backoff.ts';
 import { pause } from '../base/environment.ts';
-import { bytes } from '../client/index.ts';
-import type { Entry, ResyncBatch, WatchBatch } from '../client/index.ts';
+import { bytes, type Entry, type ResyncBatch, type WatchBatch } from '../client/index.ts';
 import { FOLDERS } from '../client/watch.ts';
 import { KvorumError } from '../errors.ts';
 import { inBackground } from './background-context.ts';

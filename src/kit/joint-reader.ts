@@ -2,8 +2,7 @@
  * JointReader reads keys of the form PREFIX SHARD/… for many shards with one request. An instance
  * has up to 256 shards, which read at the same moments, and most of them have few keys or none.
  */
-import { bytes } from '../client/index.ts';
-import type { Client, Entry } from '../client/index.ts';
+import { bytes, type Client, type Entry } from '../client/index.ts';
 import { Bulkhead } from '../base/bulkhead.ts';
 
 /** Entries that are read for all shards together. If there are more, each shard reads its own. */

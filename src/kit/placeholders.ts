@@ -7,8 +7,8 @@ import {
   NULL_KINDS,
   placeholders,
   stringify,
+  type LostPart,
 } from '../base/stored-json.ts';
-import type { LostPart } from '../base/stored-json.ts';
 
 /**
  * Returns the data of a value as JSON, and the parts that JSON drops. Unlike `jsonText`, it accepts

@@ -6,8 +6,7 @@
 import { pause } from '../base/environment.ts';
 import type { RegisterOptions, Registration } from '../client/index.ts';
 import { KvorumError } from '../errors.ts';
-import { NO_DATABASE } from './health/readiness.ts';
-import type { Readiness } from './health/readiness.ts';
+import { NO_DATABASE, type Readiness } from './health/readiness.ts';
 import type { KitContext, KitInstance } from './types.ts';
 
 /** Interval at which a lost registration is tried again. */

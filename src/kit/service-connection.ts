@@ -1,6 +1,5 @@
 /** ServiceConnection has the clients of a service: one for its cluster, or one for each cell. */
-import { connect, connectCells } from '../client/index.ts';
-import type { CellEndpoints, Client, ConnectOptions } from '../client/index.ts';
+import { connect, connectCells, type CellEndpoints, type Client, type ConnectOptions } from '../client/index.ts';
 import { parseCells } from '../client/cells/cell-list.ts';
 import { isCells } from '../client/cells/cells.ts';
 import { fromEnvironment } from '../client/from-environment.ts';

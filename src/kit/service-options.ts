@@ -6,8 +6,7 @@ import { invalidOption } from '../errors.ts';
 import type { ActiveTracer } from '../base/tracing.ts';
 import type { Database } from './database/types.ts';
 import type { FlowOptions } from './flow/types.ts';
-import { checkOptions } from './options.ts';
-import type { OptionNames } from './options.ts';
+import { checkOptions, type OptionNames } from './options.ts';
 import type { AnyTopic } from './topic/catalogue.ts';
 import type { KitEnvironment, KitErrorContext } from './types.ts';
 

@@ -6,8 +6,7 @@
  */
 import { textOf, utf8 } from '../base/utf8.ts';
 import { warn } from '../base/warning.ts';
-import { json, text } from '../client/index.ts';
-import type { Client, Codec } from '../client/index.ts';
+import { json, text, type Client, type Codec } from '../client/index.ts';
 
 /** Codecs of the user that have caused a warning. */
 const reported = new WeakSet<object>();

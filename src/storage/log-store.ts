@@ -12,8 +12,7 @@
 import { bisect } from '../base/bisect.ts';
 import { KvorumError, invariant } from '../errors.ts';
 import type { Entry, GroupId, HardState, IndexedConfiguration } from '../raft/types.ts';
-import { collect } from './engine.ts';
-import type { Engine, EngineRecord } from './engine.ts';
+import { collect, type Engine, type EngineRecord } from './engine.ts';
 import { KIND, extentKey, groupEnd, groupKey, indexKey, keyCount, keyIndex } from './keys.ts';
 import {
   corrupt,

@@ -12,8 +12,7 @@
 import { invariant, KvorumError } from '../errors.ts';
 import type { GroupId } from '../raft/types.ts';
 import { byteString } from './bytes.ts';
-import { firstOf } from './engine.ts';
-import type { Engine, EngineBatch } from './engine.ts';
+import { firstOf, type Engine, type EngineBatch } from './engine.ts';
 import { KIND, STATE_PREFIX_BYTES, groupEnd, groupKey, keyAfter, keyGeneration, stateKey, stateRange } from './keys.ts';
 import type { GroupRecords } from './log-store.ts';
 import { RecordQueue } from './record-queue.ts';

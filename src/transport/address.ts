@@ -1,7 +1,6 @@
 /** Addresses of the peer port as users write them: HOST:PORT, `[::1]:7101` for IPv6. */
 import { isIP } from 'node:net';
-import { multiaddr } from '@multiformats/multiaddr';
-import type { Multiaddr } from '@multiformats/multiaddr';
+import { multiaddr, type Multiaddr } from '@multiformats/multiaddr';
 import { KvorumError } from '../errors.ts';
 
 export interface HostPort {

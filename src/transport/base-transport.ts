@@ -23,15 +23,11 @@
 import { invariant, KvorumError } from '../errors.ts';
 import type { NodeId } from '../raft/types.ts';
 import { parseAddress } from './address.ts';
-import { Handshake } from './handshake/handshake.ts';
+import { Handshake, type HandshakeOutcome } from './handshake/handshake.ts';
 import { acceptedKeys, otherForms } from './handshake/proof.ts';
-import type { HandshakeOutcome } from './handshake/handshake.ts';
-import { MAX_PEERS_REMEMBERED, resolveLimits } from './limits.ts';
-import type { PartialTransportLimits } from './limits.ts';
-import { Reconnector } from './reconnect.ts';
-import type { DialResult } from './reconnect.ts';
-import { ConnectionRefusals } from './refusals.ts';
-import type { ConnectionRefusal } from './refusals.ts';
+import { MAX_PEERS_REMEMBERED, resolveLimits, type PartialTransportLimits } from './limits.ts';
+import { Reconnector, type DialResult } from './reconnect.ts';
+import { ConnectionRefusals, type ConnectionRefusal } from './refusals.ts';
 import { CHANNELS } from './types.ts';
 import type {
   Channel,

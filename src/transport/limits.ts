@@ -2,8 +2,7 @@
  * Limits of the transport. Users may change those of `TransportLimits`; the others are constants,
  * each with the reason for its value.
  */
-import { CHANNELS } from './types.ts';
-import type { Channel, TransportLimits } from './types.ts';
+import { CHANNELS, type Channel, type TransportLimits } from './types.ts';
 
 const KIB = 1024;
 const MIB = 1024 * KIB;

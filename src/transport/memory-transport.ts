@@ -15,10 +15,8 @@
 import type { NodeId } from '../raft/types.ts';
 import { KvorumError, invariant } from '../errors.ts';
 import { parseAddress } from './address.ts';
-import { decodeControl, encodeControl } from './handshake/handshake.ts';
-import type { Handshake, HandshakeStep } from './handshake/handshake.ts';
-import { BaseTransport } from './base-transport.ts';
-import type { BaseLink, Failure, TransportLogger } from './base-transport.ts';
+import { decodeControl, encodeControl, type Handshake, type HandshakeStep } from './handshake/handshake.ts';
+import { BaseTransport, type BaseLink, type Failure, type TransportLogger } from './base-transport.ts';
 import { parseRefusal } from './handshake/hello.ts';
 import { ADMISSION_TIMEOUT_MS, DIAL_TIMEOUT_MS, KEEPALIVE_INTERVAL_MS, KEEPALIVE_MISSED } from './limits.ts';
 import type { PartialTransportLimits } from './limits.ts';

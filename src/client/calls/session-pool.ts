@@ -9,8 +9,7 @@
  * session (`maxSessions: 1`), and wait when its window is full. Writes that may wait for a minute,
  * as in the queue of a lock, use the other pool, which opens a new session when a window is full.
  */
-import { reasonOf } from '../../base/environment.ts';
-import type { ClientEnvironment } from '../../base/environment.ts';
+import { reasonOf, type ClientEnvironment } from '../../base/environment.ts';
 import { isTransient } from '../../base/retry.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Once } from '../transport/api.ts';

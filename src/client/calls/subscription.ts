@@ -1,6 +1,5 @@
 /** Streams that continue at another node when one fails. */
-import { durationMs } from '../../base/duration-option.ts';
-import type { Duration } from '../../base/duration-option.ts';
+import { durationMs, type Duration } from '../../base/duration-option.ts';
 import { isTransient } from '../../base/retry.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Attempt, ClientTransport, Stream } from '../transport/api.ts';

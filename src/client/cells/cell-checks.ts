@@ -1,8 +1,7 @@
 /** Compares what endpoints report about themselves, and words the refusals. */
 import { KvorumError } from '../../errors.ts';
 import type { ClusterInfo } from '../transport/api.ts';
-import { CELLS_FEATURE_LEVEL } from './cell-record.ts';
-import type { CellRecord } from './cell-record.ts';
+import { CELLS_FEATURE_LEVEL, type CellRecord } from './cell-record.ts';
 
 /** Answer of one endpoint. */
 export interface EndpointReport {

@@ -12,8 +12,7 @@ import type { GivenTransport } from '../transport/endpoints.ts';
 import { forwardingTransport } from '../transport/forwarding-transport.ts';
 import { checkDistinct, checkIsCell, checkSameSet, mixedClusters } from './cell-checks.ts';
 import type { CellReport, EndpointReport } from './cell-checks.ts';
-import { probe, surveyCell } from './cell-survey.ts';
-import type { CellSurvey, ProbeOptions } from './cell-survey.ts';
+import { probe, surveyCell, type CellSurvey, type ProbeOptions } from './cell-survey.ts';
 
 /** Time for which a verification holds. After half of it, a call renews it in the background. */
 const VALID_MS = 10_000;

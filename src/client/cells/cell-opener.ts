@@ -8,8 +8,7 @@ import { openEndpoints } from '../connect.ts';
 import { currentOf } from '../credential-file.ts';
 import type { ConnectOptions } from '../options.ts';
 import type { Discovery } from '../transport/endpoints.ts';
-import { forwardingTransport } from '../transport/forwarding-transport.ts';
-import type { Forward } from '../transport/forwarding-transport.ts';
+import { forwardingTransport, type Forward } from '../transport/forwarding-transport.ts';
 
 export type OpenedCell = ReturnType<typeof openEndpoints>;
 

@@ -1,7 +1,6 @@
 /** Asks every configured endpoint of every cell, once and at the same time. */
 import { durationMs } from '../../base/duration-option.ts';
-import { REAL_ENVIRONMENT } from '../../base/environment.ts';
-import type { ClientEnvironment } from '../../base/environment.ts';
+import { REAL_ENVIRONMENT, type ClientEnvironment } from '../../base/environment.ts';
 import { KvorumError } from '../../errors.ts';
 import type { ConnectOptions } from '../options.ts';
 import type { Attempt, ClientTransport } from '../transport/api.ts';

@@ -11,8 +11,7 @@ import type { ReadOptions } from '../options.ts';
 import { checkComplete, checkDistinct, checkIsCell, checkOneSet, checkVersion, refusal } from './cell-checks.ts';
 import type { CellReport, EndpointReport } from './cell-checks.ts';
 import { checkCellCount } from './cell-list.ts';
-import { CELL_KEY } from './cell-record.ts';
-import type { CellRecord } from './cell-record.ts';
+import { CELL_KEY, type CellRecord } from './cell-record.ts';
 import { Cells } from './cells.ts';
 import { reportOf, withEndpoint } from './endpoint-report.ts';
 

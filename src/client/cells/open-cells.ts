@@ -12,14 +12,10 @@ import { CONNECT_OPTIONS, type ConnectOptions } from '../options.ts';
 import type { Discovery } from '../transport/endpoints.ts';
 import { checkNames } from '../calls/unknown-options.ts';
 import { checkComplete, checkDistinct, checkIsCell, checkOneCluster, checkOneSet } from './cell-checks.ts';
-import { CellDirectory } from './cell-directory.ts';
-import type { CellGroup } from './cell-directory.ts';
-import { checkCellCount, parseCells } from './cell-list.ts';
-import type { CellEndpoints } from './cell-list.ts';
-import { laterDiscovery, openersOf } from './cell-opener.ts';
-import type { CellOpener } from './cell-opener.ts';
-import { probeOptionsOf, surveyCells } from './cell-survey.ts';
-import type { CellSurvey, ProbeOptions } from './cell-survey.ts';
+import { CellDirectory, type CellGroup } from './cell-directory.ts';
+import { checkCellCount, parseCells, type CellEndpoints } from './cell-list.ts';
+import { laterDiscovery, openersOf, type CellOpener } from './cell-opener.ts';
+import { probeOptionsOf, surveyCells, type CellSurvey, type ProbeOptions } from './cell-survey.ts';
 import { Cells } from './cells.ts';
 
 /** Implements `connectCells`. */

@@ -32,8 +32,8 @@ import {
   refusal,
   rowInPostgres,
   valuesOf,
+  type TokenHolder,
 } from './fence.ts';
-import type { TokenHolder } from './fence.ts';
 import { rollbackEnded, withDeadline } from './late-answers.ts';
 import { hasSqlState, isInTransaction, isQueryTimeout, isUnknownSql, type PostgresDatabase } from './sql-drivers.ts';
 

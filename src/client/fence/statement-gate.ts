@@ -9,8 +9,7 @@
  * A `commit` or `rollback` without a `begin` is real, because its caller may act on it at once. It
  * ends the fence too, so no further statement passes.
  */
-import { isControl, mayControl, statementsOf } from '../../base/sql-statements.ts';
-import type { SqlDialect, SqlStatement } from '../../base/sql-statements.ts';
+import { isControl, mayControl, statementsOf, type SqlDialect, type SqlStatement } from '../../base/sql-statements.ts';
 import { invalid, KvorumError } from '../../errors.ts';
 import { isInTransaction } from './sql-drivers.ts';
 

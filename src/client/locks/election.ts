@@ -6,8 +6,7 @@ import { ACQUIRE, CALL, checkCalls, OBSERVE } from '../calls/unknown-options.ts'
 import type { CampaignOptions } from './campaign-options.ts';
 import { campaign } from './lock-runtime.ts';
 import type { Term } from './term.ts';
-import { observe } from '../calls/subscription.ts';
-import type { ObserveOptions, Subscription } from '../calls/subscription.ts';
+import { observe, type ObserveOptions, type Subscription } from '../calls/subscription.ts';
 
 /** Leader election under a name, from `client.election`. At most one candidate leads at a time. */
 export class Election {

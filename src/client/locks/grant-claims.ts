@@ -9,8 +9,7 @@
  * failed, or its caller gave up before the answer. The claim then stays until the next caller takes
  * it over, or until its sweep has released the grant.
  */
-import { leaseNow } from '../../base/environment.ts';
-import type { ClientEnvironment } from '../../base/environment.ts';
+import { leaseNow, type ClientEnvironment } from '../../base/environment.ts';
 
 /** Cleanup of a grant without a handle. */
 export interface Sweep {

@@ -5,8 +5,7 @@ import type { Grant } from '../transport/api.ts';
 import type { ClientContext } from '../client-context.ts';
 import type { Acquisition } from './acquisition.ts';
 import type { Drainable, LockLease } from './holds.ts';
-import { KeepAlive } from './keep-alive.ts';
-import type { Renewal } from './keep-alive.ts';
+import { KeepAlive, type Renewal } from './keep-alive.ts';
 import type { LeaseHandle } from './lease.ts';
 
 /** A held lock, permit or leadership. The client renews it until it is released or lost. */

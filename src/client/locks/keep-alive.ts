@@ -9,11 +9,9 @@
  * So every method first reads a clock that includes the time asleep (`leaseNow`). No clock can stop
  * code that has already checked it; fencing tokens protect against that.
  */
-import { leaseNow } from '../../base/environment.ts';
+import { leaseNow, type ClientEnvironment } from '../../base/environment.ts';
 import { runAt } from './lease-timer.ts';
-import type { ClientEnvironment } from '../../base/environment.ts';
-import { KvorumError } from '../../errors.ts';
-import type { ErrorCode } from '../../errors.ts';
+import { KvorumError, type ErrorCode } from '../../errors.ts';
 
 export interface KeepAliveOptions {
   readonly environment: ClientEnvironment;

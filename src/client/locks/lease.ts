@@ -1,7 +1,6 @@
 /** Leases that renew themselves. */
 import { DEFAULT_TTL_MS } from '../../api/call-table/client-limits.ts';
-import { durationMs } from '../../base/duration-option.ts';
-import type { Duration } from '../../base/duration-option.ts';
+import { durationMs, type Duration } from '../../base/duration-option.ts';
 import { within } from '../../base/environment.ts';
 import { isTransient, withOutcome } from '../../base/retry.ts';
 import { KvorumError } from '../../errors.ts';

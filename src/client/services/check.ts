@@ -2,8 +2,7 @@
  * Health checks, run by the process that registered the instance. So no other process has to reach
  * the instance, and the cluster stores only changes of its status.
  */
-import { durationMs } from '../../base/duration-option.ts';
-import type { Duration } from '../../base/duration-option.ts';
+import { durationMs, type Duration } from '../../base/duration-option.ts';
 import type { ClientEnvironment } from '../../base/environment.ts';
 import { invalidOption } from '../../errors.ts';
 import type { InstanceStatus } from './instance.ts';

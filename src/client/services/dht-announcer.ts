@@ -8,8 +8,7 @@ import type { ClientContext } from '../client-context.ts';
 import { retryCompacted, listPages } from '../calls/listing.ts';
 import { openWatch } from '../watch.ts';
 import { encodeRecord } from './instance-encoding.ts';
-import { instanceOf, namesOfKey, SERVICES_PREFIX } from './instance.ts';
-import type { StoredInstance } from './instance.ts';
+import { instanceOf, namesOfKey, SERVICES_PREFIX, type StoredInstance } from './instance.ts';
 import { storedOf } from './instance-list.ts';
 
 /** Interval at which the announcer checks whether this node leads, and retries after an error. */

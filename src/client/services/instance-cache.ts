@@ -1,8 +1,7 @@
 /** Instances of one service, kept up to date by a watch. */
 import { KvorumError } from '../../errors.ts';
 import { byteKeyOfText } from '../bytes.ts';
-import { instanceOf, MAX_INSTANCES } from './instance.ts';
-import type { ServiceInstance, ServiceView, StoredInstance } from './instance.ts';
+import { instanceOf, MAX_INSTANCES, type ServiceInstance, type ServiceView, type StoredInstance } from './instance.ts';
 
 /** A put or deletion of the key of an instance. */
 export type InstanceEvent =

@@ -7,8 +7,7 @@ import { bytes } from '../codec.ts';
 import type { ClientContext } from '../client-context.ts';
 import { retryCompacted, listPages } from '../calls/listing.ts';
 import { openWatch } from '../watch.ts';
-import { checkName, servicePrefix } from './instance.ts';
-import type { StoredInstance } from './instance.ts';
+import { checkName, servicePrefix, type StoredInstance } from './instance.ts';
 import { InstanceCache } from './instance-cache.ts';
 
 /** Reads all instances of a service. Rejects with ERR_TOO_LARGE if there are more than 10,000. */

@@ -2,21 +2,17 @@
  * Pickers: choose an instance for each request, from the registered instances and from the results
  * of earlier requests.
  */
-import { durationMs } from '../../base/duration-option.ts';
-import type { Duration } from '../../base/duration-option.ts';
+import { durationMs, type Duration } from '../../base/duration-option.ts';
 import { isTransient } from '../../base/retry.ts';
 import { invalidOption, KvorumError } from '../../errors.ts';
 import type { ClientContext } from '../client-context.ts';
 import type { Health, Host } from '../transport/host.ts';
 import { awaitsToken } from '../calls/late-token.ts';
 import { Subscription } from '../calls/subscription.ts';
-import { Balancer, BALANCER_DEFAULTS } from './balancer.ts';
-import type { BalancerOptions } from './balancer.ts';
-import { checkName } from './instance.ts';
-import type { ServiceInstance } from './instance.ts';
+import { Balancer, BALANCER_DEFAULTS, type BalancerOptions } from './balancer.ts';
+import { checkName, type ServiceInstance } from './instance.ts';
 import { watchInstances } from './instance-list.ts';
-import { isPassing } from './instance-cache.ts';
-import type { InstanceCache } from './instance-cache.ts';
+import { isPassing, type InstanceCache } from './instance-cache.ts';
 import { standIn } from './stand-in.ts';
 
 /** Time for which a new picker waits for the registry alone. */

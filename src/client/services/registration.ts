@@ -3,17 +3,15 @@
  * restored if the lease is lost.
  */
 import { DEFAULT_TTL_MS } from '../../api/limits.ts';
-import { durationMs } from '../../base/duration-option.ts';
-import type { Duration } from '../../base/duration-option.ts';
+import { durationMs, type Duration } from '../../base/duration-option.ts';
 import { sleep, within } from '../../base/environment.ts';
 import { randomId } from '../../base/random-id.ts';
 import { invalidOption, KvorumError } from '../../errors.ts';
 import type { TxnCompare, RawEntry, TxnRequestStep } from '../transport/api.ts';
 import type { RunOptions } from '../calls/caller.ts';
 import type { ClientContext } from '../client-context.ts';
-import { openLease } from '../locks/lease.ts';
+import { openLease, type Lease, type LeaseHandle } from '../locks/lease.ts';
 import { runOptions } from '../calls/run-options.ts';
-import type { Lease, LeaseHandle } from '../locks/lease.ts';
 import type { CallOptions } from '../options.ts';
 import { FETCH_CHECKER, startCheck } from './check.ts';
 import type { Checker, CheckResult, HealthCheck, RunningCheck } from './check.ts';

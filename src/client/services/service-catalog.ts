@@ -4,8 +4,7 @@ import { listPages, retryCompacted } from '../calls/listing.ts';
 import type { ClientContext } from '../client-context.ts';
 import type { Consistency } from '../transport/api.ts';
 import { storedOf } from './instance-list.ts';
-import { instanceOf, SERVICES_END, SERVICES_PREFIX } from './instance.ts';
-import type { StoredInstance } from './instance.ts';
+import { instanceOf, SERVICES_END, SERVICES_PREFIX, type StoredInstance } from './instance.ts';
 import { isPassing } from './instance-cache.ts';
 
 /** A service in the list of all services, with the number of its instances. */

@@ -7,14 +7,10 @@ import type { CallOptions } from '../options.ts';
 import { Subscription } from '../calls/subscription.ts';
 import { CALL, checkCalls, OBSERVE, type OptionNames } from '../calls/unknown-options.ts';
 import type { HealthCheck } from './check.ts';
-import type { ServiceSummary } from './service-catalog.ts';
-import { checkName, instanceKey } from './instance.ts';
-import type { ServiceView } from './instance.ts';
-import { Picker } from './picker.ts';
-import type { EjectionOptions, PickOptions } from './picker.ts';
-import { RegistrationHandle } from './registration.ts';
-import { listServices } from './service-catalog.ts';
-import type { Registration, RegisterOptions } from './registration.ts';
+import { checkName, instanceKey, type ServiceView } from './instance.ts';
+import { Picker, type EjectionOptions, type PickOptions } from './picker.ts';
+import { RegistrationHandle, type Registration, type RegisterOptions } from './registration.ts';
+import { listServices, type ServiceSummary } from './service-catalog.ts';
 import { listInstances, watchInstances } from './instance-list.ts';
 
 /** Options of `services.list`. */

@@ -1,8 +1,6 @@
 /** FailureRecord is the entry by which an instance tells its peers and operators that it fails. */
-import { FAILING_SUFFIX, failingInstances } from '../../api/shard-failures.ts';
-import type { FailingInstance } from '../../api/shard-failures.ts';
-import { clipNote } from '../services/registration.ts';
-import type { Registration } from '../services/registration.ts';
+import { FAILING_SUFFIX, failingInstances, type FailingInstance } from '../../api/shard-failures.ts';
+import { clipNote, type Registration } from '../services/registration.ts';
 import type { Services } from '../services/services.ts';
 
 export class FailureRecord {

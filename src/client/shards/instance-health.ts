@@ -8,10 +8,8 @@ import { durationMs } from '../../base/duration-option.ts';
 import type { ClientEnvironment } from '../../base/environment.ts';
 import { messageOf } from '../../errors.ts';
 import { checkNames } from '../calls/unknown-options.ts';
-import { FETCH_CHECKER, startCheck } from '../services/check.ts';
-import type { RunningCheck } from '../services/check.ts';
-import { invalid } from './options.ts';
-import type { ShardCheck } from './options.ts';
+import { FETCH_CHECKER, startCheck, type RunningCheck } from '../services/check.ts';
+import { invalid, type ShardCheck } from './options.ts';
 import { isDraining, type Shard } from './shard.ts';
 
 const KINDS = ['run', 'http', 'tcp'];

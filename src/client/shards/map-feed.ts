@@ -9,8 +9,7 @@ import type { Closable, ClientContext } from '../client-context.ts';
 import { awaitsToken } from '../calls/late-token.ts';
 import { DEFAULT_IDLE_MS, follow } from '../calls/subscription.ts';
 import { DrainingOwners } from './drain/adaptive/draining-owners.ts';
-import { LocalMap } from './local-map.ts';
-import type { Holding } from './local-map.ts';
+import { LocalMap, type Holding } from './local-map.ts';
 import type { ShardInstanceInfo, ShardMap, ShardUpdate } from './messages.ts';
 
 /** Time that an unused stream stays open: longer than the pause between calls of a busy service. */

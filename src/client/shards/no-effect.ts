@@ -3,8 +3,7 @@
  * instance refused it, or no connection to the instance was made. In doubt the call had an effect.
  */
 import { KvorumError } from '../../errors.ts';
-import { hintIn, isAfterEffect } from './not-owner.ts';
-import type { OwnerHint } from './not-owner.ts';
+import { hintIn, isAfterEffect, type OwnerHint } from './not-owner.ts';
 
 export interface RoutedTo {
   readonly space: string;

@@ -1,7 +1,6 @@
 /** Options of shard spaces, and their validation. */
 import type { Duration } from '../../base/duration-option.ts';
-import type { KvorumError } from '../../errors.ts';
-import { invalidOption } from '../../errors.ts';
+import { invalidOption, type KvorumError } from '../../errors.ts';
 import type { CallOptions } from '../options.ts';
 import type { CheckTiming } from '../services/check.ts';
 import type { ClockReading } from './messages.ts';

@@ -2,8 +2,7 @@
 import type { InstanceLease } from './instance-lease.ts';
 import type { Holding } from './local-map.ts';
 import type { ShardOwnership } from './messages.ts';
-import { Ownership } from './ownership.ts';
-import type { OwnershipOptions } from './ownership.ts';
+import { Ownership, type OwnershipOptions } from './ownership.ts';
 
 export class OwnedShards {
   /** Newest ownership of each shard, until nothing of it runs any more. */

@@ -11,9 +11,8 @@
  * finish, with `signal` aborted. Invariant: each successful `onAcquire` has exactly one end.
  */
 import { Backoff } from '../../base/backoff.ts';
-import { leaseNow, pause } from '../../base/environment.ts';
+import { leaseNow, pause, type ClientEnvironment } from '../../base/environment.ts';
 import { runAt } from '../locks/lease-timer.ts';
-import type { ClientEnvironment } from '../../base/environment.ts';
 import { KvorumError } from '../../errors.ts';
 import type { RateMeter } from '../calls/rate-meter.ts';
 import { safePart } from '../locks/keep-alive.ts';
@@ -23,8 +22,7 @@ import type { DrainPolicy, DrainRules } from './drain/drain-policy.ts';
 import type { ShardOwnership } from './messages.ts';
 import { afterEffect } from './not-owner.ts';
 import { invalid } from './options.ts';
-import { isStop, MAX_FAILING_MS } from './shard.ts';
-import type { EndOfWork, Shard, ShardFunctions, ShardStep } from './shard.ts';
+import { isStop, MAX_FAILING_MS, type EndOfWork, type Shard, type ShardFunctions, type ShardStep } from './shard.ts';
 
 export interface OwnershipOptions extends ShardFunctions, AdmissionOptions {
   readonly environment: ClientEnvironment;

@@ -12,8 +12,7 @@
  * while it is withdrawn. So at most half of the instances withdraw, and in a failure of all none.
  */
 import type { FailingInstance, Failure } from '../../api/shard-failures.ts';
-import { pause } from '../../base/environment.ts';
-import type { ClientEnvironment } from '../../base/environment.ts';
+import { pause, type ClientEnvironment } from '../../base/environment.ts';
 import { KvorumError } from '../../errors.ts';
 import type { ClientContext } from '../client-context.ts';
 import { Services } from '../services/services.ts';
@@ -23,8 +22,7 @@ import type { InstanceHealth } from './instance-health.ts';
 import type { ShardMap, ShardsJoinRequest } from './messages.ts';
 import type { Shard } from './shard.ts';
 import { isOnTrial } from './trial-shards.ts';
-import { WithdrawalTime } from './withdrawal-time.ts';
-import type { Census } from './withdrawal-time.ts';
+import { WithdrawalTime, type Census } from './withdrawal-time.ts';
 
 /** The instance, as its withdrawal needs it. No function rejects. */
 export interface WithdrawingInstance {

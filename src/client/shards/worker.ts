@@ -1,10 +1,8 @@
 /** Long-running functions, one for each shard. */
 import { Backoff } from '../../base/backoff.ts';
-import { pause } from '../../base/environment.ts';
-import type { ClientEnvironment } from '../../base/environment.ts';
+import { pause, type ClientEnvironment } from '../../base/environment.ts';
 import type { InstanceHealth } from './instance-health.ts';
-import { isStop, MAX_FAILING_MS } from './shard.ts';
-import type { EndOfShard, ReportError, Shard } from './shard.ts';
+import { isStop, MAX_FAILING_MS, type EndOfShard, type ReportError, type Shard } from './shard.ts';
 
 export type Worker = (shard: Shard) => unknown;
 

@@ -4,8 +4,7 @@
  * an access token, and with all requests of a turn in one frame. Not for browsers; loaded with the
  * first such endpoint.
  */
-import { createDialer } from '../../node/remote/dialer.ts';
-import type { Dialer } from '../../node/remote/dialer.ts';
+import { createDialer, type Dialer } from '../../node/remote/dialer.ts';
 import { RemoteNode } from '../../node/remote/remote-node.ts';
 import type { Requester } from '../../node/remote/requester.ts';
 import { endWithError, SPAN_KIND, traceparentOf, type Tracer } from '../../base/tracing.ts';

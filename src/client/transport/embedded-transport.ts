@@ -1,8 +1,7 @@
 /** Transport to a node in this process: calls its methods. */
 import { throwWithOwnBytes, withOwnBytes } from '../../api/own-bytes.ts';
 import type { Attempt, ClusterInfo } from './api.ts';
-import { NodeTransport } from './node-transport.ts';
-import type { NodeCalls } from './node-transport.ts';
+import { NodeTransport, type NodeCalls } from './node-transport.ts';
 
 export interface EmbeddedNode extends NodeCalls {
   readonly name: string;

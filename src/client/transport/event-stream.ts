@@ -3,8 +3,7 @@ import type { ClientEnvironment } from '../../base/environment.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Stream } from './api.ts';
 import { networkError, problemOfText } from './problem.ts';
-import { SseParser } from './sse.ts';
-import type { ServerSentEvent } from './sse.ts';
+import { SseParser, type ServerSentEvent } from './sse.ts';
 import { malformed } from './wire-json.ts';
 
 /** The used part of a `ReadableStream`. */

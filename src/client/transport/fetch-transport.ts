@@ -25,8 +25,7 @@ import type {
 } from './api.ts';
 import { base64url, checkedKey, tidyKey } from '../bytes.ts';
 import { checkCursor, commonRange } from './list-range.ts';
-import { HttpLink } from './http-link.ts';
-import type { HttpLinkOptions, HttpRequest } from './http-link.ts';
+import { HttpLink, type HttpLinkOptions, type HttpRequest } from './http-link.ts';
 import { StoreAndClusterRequests } from './store-and-cluster-requests.ts';
 import { KvorumError } from '../../errors.ts';
 import { ShardRequests } from '../shards/shard-requests.ts';

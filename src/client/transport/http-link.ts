@@ -7,8 +7,7 @@ import { EventStream, type AnswerBody } from './event-stream.ts';
 import { isOfNode, outageOf, retryAfterOf, type AnswerHead } from './node-answer.ts';
 import { networkError, problemOfText } from './problem.ts';
 import type { ServerSentEvent } from './sse.ts';
-import { doubts, malformed, object, parseJson } from './wire-json.ts';
-import type { Json } from './wire-json.ts';
+import { doubts, malformed, object, parseJson, type Json } from './wire-json.ts';
 
 /** The used part of the global `fetch`. */
 export type Fetch = (url: string, init: RequestInit) => Promise<Response>;

@@ -1,6 +1,5 @@
 /** Turns problem documents (RFC 9457) and network errors into a KvorumError. */
-import { ERRORS, KvorumError } from '../../errors.ts';
-import type { ErrorCode, Outcome } from '../../errors.ts';
+import { ERRORS, KvorumError, type ErrorCode, type Outcome } from '../../errors.ts';
 import { proxyNote } from './node-answer.ts';
 import { parseJson } from './wire-json.ts';
 

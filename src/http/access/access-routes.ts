@@ -7,8 +7,7 @@ import { bodyParser, durationField, objectOf, required, textField } from '../req
 import { callOptions } from '../request/call.ts';
 import { conditionOf } from '../request/conditions.ts';
 import type { RequestContext } from '../request/request-context.ts';
-import { JSON_BODY_ERRORS, jsonAnswer, jsonBody, READS, TIMEOUT_QUERY } from '../request/route.ts';
-import type { Route } from '../request/route.ts';
+import { JSON_BODY_ERRORS, jsonAnswer, jsonBody, READS, TIMEOUT_QUERY, type Route } from '../request/route.ts';
 
 const TOKENS = '/v1/access/tokens/';
 

@@ -3,11 +3,9 @@ import type { CellList } from '../../api/inspect.ts';
 import { CELL_KEY, CELLS_FEATURE_LEVEL, parseCellRecord } from '../../client/cells/cell-record.ts';
 import { KvorumError } from '../../errors.ts';
 import type { RequestContext } from '../request/request-context.ts';
-import { jsonAnswer, READS } from '../request/route.ts';
-import type { Route } from '../request/route.ts';
+import { jsonAnswer, READS, type Route } from '../request/route.ts';
 import type { ServerContext } from '../server-context.ts';
-import { CellSurvey } from './cell-survey.ts';
-import type { CellProbe } from './cell-survey.ts';
+import { CellSurvey, type CellProbe } from './cell-survey.ts';
 
 const surveys = new WeakMap<ServerContext, CellSurvey>();
 

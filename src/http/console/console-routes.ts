@@ -1,8 +1,7 @@
 /** Routes of the web console: the page, and the files that it loads. They contain no data. */
 import { KvorumError } from '../../errors.ts';
 import type { MemberInfo } from '../../api/members.ts';
-import { consoleFiles } from './console-files.ts';
-import type { ConsoleFiles } from './console-files.ts';
+import { consoleFiles, type ConsoleFiles } from './console-files.ts';
 import type { RequestContext } from '../request/request-context.ts';
 import type { Route } from '../request/route.ts';
 

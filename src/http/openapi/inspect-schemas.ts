@@ -1,6 +1,5 @@
 /** JSON schemas of the answers for dashboards. Part of schemas.ts. */
-import type { TSchema } from 'typebox';
-import { Type } from 'typebox';
+import { Type, type TSchema } from 'typebox';
 
 import type { StatsColumn } from '../../api/inspect.ts';
 import { count, id, leasePrincipal, nullable } from './schema-fields.ts';

@@ -1,7 +1,6 @@
 /** Builds the OpenAPI 3.1 document from the route table. */
 import { MAX_NAME_BYTES, MAX_SPACE_BYTES } from '../../api/limits.ts';
-import { ERRORS } from '../../errors.ts';
-import type { ErrorCode } from '../../errors.ts';
+import { ERRORS, type ErrorCode } from '../../errors.ts';
 import { PROBLEM_TYPE } from '../problem.ts';
 import type { Content } from '../request/route-rules.ts';
 import type { AnswerDoc, Route } from '../request/route.ts';

@@ -1,6 +1,5 @@
 /** Common field types of the JSON schemas. */
-import type { TSchema } from 'typebox';
-import { Type } from 'typebox';
+import { Type, type TSchema } from 'typebox';
 
 export const count = (description: string) => Type.Integer({ minimum: 0, description });
 export const revision = (description: string) => Type.Integer({ minimum: 0, description });

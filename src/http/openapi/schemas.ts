@@ -7,10 +7,8 @@ import { Type } from 'typebox';
 import { ARGUMENT_FIELDS, OPTION_FIELDS } from '../../api/fields.ts';
 import { bodySpec } from './body-fields.ts';
 import { MAX_TXN_OPERATIONS } from '../../api/limits.ts';
-import type { ErrorCode } from '../../errors.ts';
-import { ERRORS } from '../../errors.ts';
-import type { BodySpec } from '../request/body.ts';
-import { schemaOf } from '../request/body.ts';
+import { ERRORS, type ErrorCode } from '../../errors.ts';
+import { schemaOf, type BodySpec } from '../request/body.ts';
 import {
   Member,
   MemberList,

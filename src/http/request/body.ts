@@ -5,8 +5,7 @@
  */
 import { Buffer } from 'node:buffer';
 
-import type { TSchema } from 'typebox';
-import { Type } from 'typebox';
+import { Type, type TSchema } from 'typebox';
 
 import { parseDuration } from '../../base/duration.ts';
 import { showDuration } from '../../base/duration-text.ts';

@@ -4,8 +4,7 @@
  */
 import type { IncomingMessage } from 'node:http';
 
-import { KvorumError } from '../../errors.ts';
-import type { ErrorCode } from '../../errors.ts';
+import { KvorumError, type ErrorCode } from '../../errors.ts';
 import type { Once } from '../../machine/types.ts';
 import { isId } from './body.ts';
 

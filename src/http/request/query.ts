@@ -4,8 +4,7 @@
  * a request with a typing error (`?consistancy=stale`) would do something else than the client
  * expects.
  */
-import type { TSchema } from 'typebox';
-import { Type } from 'typebox';
+import { Type, type TSchema } from 'typebox';
 
 import { MAX_TIMEOUT_MS } from '../../api/limits.ts';
 import { parseDuration } from '../../base/duration.ts';

@@ -5,8 +5,7 @@
 import type { ErrorCode } from '../../errors.ts';
 import type { RequestContext } from './request-context.ts';
 import { ONCE_ANSWER_HEADERS, ONCE_ERRORS, ONCE_HEADERS } from './idempotency.ts';
-import { TIMEOUT } from './query.ts';
-import type { QuerySpec } from './query.ts';
+import { TIMEOUT, type QuerySpec } from './query.ts';
 import type { AnswerContent, BodyDoc, RouteRules } from './route-rules.ts';
 import type { SchemaName } from '../openapi/schemas.ts';
 

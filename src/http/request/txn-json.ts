@@ -16,8 +16,7 @@ import type {
 import type { Key, Value } from '../../api/kvorum-node.ts';
 import { invalidField, isId, join, objectOf, parseFields, textField } from './body.ts';
 import { entriesJson, entryJson } from './entry-json.ts';
-import { keyOfOption } from './key-path.ts';
-import type { KeyEncoding } from './key-path.ts';
+import { keyOfOption, type KeyEncoding } from './key-path.ts';
 import { checkName } from './name-path.ts';
 import {
   MOVE_SHARD,

@@ -4,8 +4,7 @@ import { callParser } from '../openapi/body-fields.ts';
 import { callOptions, mutationOptions } from '../request/call.ts';
 import type { RequestContext } from '../request/request-context.ts';
 import { ACQUIRE_ERRORS, answerAcquired, checkAcquire, nameIn } from './acquire-fields.ts';
-import { jsonAnswer, jsonBody, READS, TIMEOUT_QUERY, WRITES, writtenAnswer } from '../request/route.ts';
-import type { Route } from '../request/route.ts';
+import { jsonAnswer, jsonBody, READS, TIMEOUT_QUERY, WRITES, writtenAnswer, type Route } from '../request/route.ts';
 
 const PREFIX = '/v1/barriers/';
 const parseEnter = callParser(OPTION_FIELDS.enter);

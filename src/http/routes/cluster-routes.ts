@@ -5,8 +5,7 @@ import type { RequestContext } from '../request/request-context.ts';
 import { TIMEOUT } from '../request/query.ts';
 import { callOptions } from '../request/call.ts';
 import { NOTHING, TRANSFER } from '../openapi/requests.ts';
-import { JSON_BODY_ERRORS, jsonAnswer, TIMEOUT_QUERY } from '../request/route.ts';
-import type { Route } from '../request/route.ts';
+import { JSON_BODY_ERRORS, jsonAnswer, TIMEOUT_QUERY, type Route } from '../request/route.ts';
 
 const QUERY = { timeout: TIMEOUT };
 const transferRequest = bodyParser(TRANSFER);

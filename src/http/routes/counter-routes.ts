@@ -16,8 +16,8 @@ import {
   TIMEOUT_QUERY,
   WRITES,
   writtenAnswer,
+  type Route,
 } from '../request/route.ts';
-import type { Route } from '../request/route.ts';
 
 const PREFIX = '/v1/counters/';
 const GET_QUERY = { consistency: CONSISTENCY, timeout: TIMEOUT };

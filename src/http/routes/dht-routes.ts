@@ -8,15 +8,12 @@ import { parseDuration } from '../../base/duration.ts';
 import { KvorumError } from '../../errors.ts';
 import { MAX_BODY_BYTES } from '../../node/dht/named-value.ts';
 import type { DhtPutOptions, DhtQueryOptions, DhtRecord, DhtReport } from '../../api/kvorum-node.ts';
-import { callOptions } from '../request/call.ts';
-import type { Open } from '../request/call.ts';
+import { callOptions, type Open } from '../request/call.ts';
 import { asBuffer } from '../request/entry-json.ts';
 import type { RequestContext } from '../request/request-context.ts';
 import { nameIn } from './acquire-fields.ts';
-import { flag, integer, TIMEOUT } from '../request/query.ts';
-import type { Option } from '../request/query.ts';
-import { jsonAnswer, READS } from '../request/route.ts';
-import type { Route } from '../request/route.ts';
+import { flag, integer, TIMEOUT, type Option } from '../request/query.ts';
+import { jsonAnswer, READS, type Route } from '../request/route.ts';
 
 const SEARCH_QUERY = {
   paths: integer(

@@ -18,8 +18,8 @@ import {
   TIMEOUT_QUERY,
   WRITES,
   writtenAnswer,
+  type Route,
 } from '../request/route.ts';
-import type { Route } from '../request/route.ts';
 
 const PREFIX = '/v1/elections/';
 const GET_QUERY = { consistency: CONSISTENCY, timeout: TIMEOUT };

@@ -3,13 +3,11 @@ import { DEFAULT_USAGE_ROWS, MAX_PAGE } from '../../api/limits.ts';
 import type { EventsOptions, StatsOptions } from '../../api/kvorum-node.ts';
 import type { PrefixUsage } from '../../kv/usage.ts';
 import { keyJson } from '../request/entry-json.ts';
-import { callOptions } from '../request/call.ts';
-import type { Open } from '../request/call.ts';
+import { callOptions, type Open } from '../request/call.ts';
 import { keyOfOption } from '../request/key-path.ts';
 import { CONSISTENCY, flag, integer, invalidOption, oneOf, text, TIMEOUT } from '../request/query.ts';
 import type { RequestContext } from '../request/request-context.ts';
-import { jsonAnswer, READS } from '../request/route.ts';
-import type { Route } from '../request/route.ts';
+import { jsonAnswer, READS, type Route } from '../request/route.ts';
 
 const STATS_QUERY = { latest: flag('Only the last second, without seconds and minutes'), timeout: TIMEOUT };
 

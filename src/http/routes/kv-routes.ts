@@ -25,8 +25,7 @@ import type {
   WriteOptions,
 } from '../../api/kvorum-node.ts';
 import { isId } from '../request/body.ts';
-import { callOptions, mutationOptions } from '../request/call.ts';
-import type { Open } from '../request/call.ts';
+import { callOptions, mutationOptions, type Open } from '../request/call.ts';
 import { conditionOf, etagOf, hasRepresentation, satisfiesMatch } from '../request/conditions.ts';
 import { asBuffer, DEFAULT_CONTENT_TYPE, entriesJson, entryJson, keyJson } from '../request/entry-json.ts';
 import type { RequestContext } from '../request/request-context.ts';

@@ -4,8 +4,7 @@ import { callParser } from '../openapi/body-fields.ts';
 import { MAX_PAGE } from '../../api/limits.ts';
 import type { LeaseAnswer, LeaseInfo, Leases } from '../../api/coordination.ts';
 import { bodyParser, isId } from '../request/body.ts';
-import { callOptions, mutationOptions } from '../request/call.ts';
-import type { Open } from '../request/call.ts';
+import { callOptions, mutationOptions, type Open } from '../request/call.ts';
 import { keyValue } from '../request/entry-json.ts';
 import type { RequestContext } from '../request/request-context.ts';
 import { idOfSegment } from '../request/name-path.ts';
@@ -20,8 +19,8 @@ import {
   TIMEOUT_QUERY,
   WRITES,
   writtenAnswer,
+  type Route,
 } from '../request/route.ts';
-import type { Route } from '../request/route.ts';
 
 const PREFIX = '/v1/leases/';
 const GET_QUERY = { consistency: CONSISTENCY, timeout: TIMEOUT };

@@ -6,8 +6,7 @@ import { callParser } from '../openapi/body-fields.ts';
 import { MAX_PAGE } from '../../api/limits.ts';
 import type { LockInfo, LockOptions, Locks } from '../../api/coordination.ts';
 import { invalidField } from '../request/body.ts';
-import { callOptions, mutationOptions } from '../request/call.ts';
-import type { Open } from '../request/call.ts';
+import { callOptions, mutationOptions, type Open } from '../request/call.ts';
 import type { RequestContext } from '../request/request-context.ts';
 import { ACQUIRE_ERRORS, answerAcquired, checkAcquire, holderOf, nameIn } from './acquire-fields.ts';
 import { ONCE_ERRORS, onceOf } from '../request/idempotency.ts';
@@ -20,8 +19,8 @@ import {
   TIMEOUT_QUERY,
   WRITES,
   writtenAnswer,
+  type Route,
 } from '../request/route.ts';
-import type { Route } from '../request/route.ts';
 
 const PREFIX = '/v1/locks/';
 const KINDS = ['lock', 'semaphore', 'election', 'barrier'] as const;

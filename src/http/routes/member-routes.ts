@@ -13,8 +13,7 @@ import type { RequestContext } from '../request/request-context.ts';
 import { nameIn } from './acquire-fields.ts';
 import { firstOf, ObservationSource } from './observation-source.ts';
 import { ADD_MEMBER, NOTHING, REPLACE_MEMBER } from '../openapi/requests.ts';
-import { JSON_BODY_ERRORS, jsonAnswer, jsonBody, READS, TIMEOUT_QUERY } from '../request/route.ts';
-import type { Route } from '../request/route.ts';
+import { JSON_BODY_ERRORS, jsonAnswer, jsonBody, READS, TIMEOUT_QUERY, type Route } from '../request/route.ts';
 
 const PREFIX = '/v1/cluster/members/';
 const parseMember = bodyParser(ADD_MEMBER);

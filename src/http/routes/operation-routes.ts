@@ -2,8 +2,7 @@
 import { createHash } from 'node:crypto';
 
 import { KvorumError } from '../../errors.ts';
-import { checksDisk } from '../../api/disk-check.ts';
-import type { DiskCheckReport } from '../../api/disk-check.ts';
+import { checksDisk, type DiskCheckReport } from '../../api/disk-check.ts';
 import { hasFindings } from '../../api/findings.ts';
 import { takesSnapshots } from '../../api/snapshot.ts';
 import { DOCS_STYLE } from '../openapi/docs-page.ts';
@@ -13,8 +12,7 @@ import { bodyParser } from '../request/body.ts';
 import { callOptions } from '../request/call.ts';
 import type { RequestContext } from '../request/request-context.ts';
 import { CONSISTENCY, flag, texts } from '../request/query.ts';
-import { JSON_BODY_ERRORS, jsonAnswer, READS, TIMEOUT_QUERY } from '../request/route.ts';
-import type { Route } from '../request/route.ts';
+import { JSON_BODY_ERRORS, jsonAnswer, READS, TIMEOUT_QUERY, type Route } from '../request/route.ts';
 
 const TEXT = 'text/plain; charset=utf-8';
 const PROBE_QUERY = {

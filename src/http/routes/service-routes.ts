@@ -29,8 +29,8 @@ import {
   TIMEOUT_QUERY,
   WRITES,
   writtenAnswer,
+  type Route,
 } from '../request/route.ts';
-import type { Route } from '../request/route.ts';
 import { listServices as readServices, needsOfServices, type ServicePage } from '../feed/service-list.ts';
 import type { ServerContext } from '../server-context.ts';
 import { openServiceSource, readInstances, serviceJson, storedOf } from './service-feed.ts';

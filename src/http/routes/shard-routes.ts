@@ -24,8 +24,8 @@ import {
   TIMEOUT_QUERY,
   WRITES,
   writtenAnswer,
+  type Route,
 } from '../request/route.ts';
-import type { Route } from '../request/route.ts';
 import { checkLeaseName, leaseOfInstance, nameOfOnce, putSpace, rememberInstance } from './shard-calls.ts';
 
 const PREFIX = '/v1/shards/';

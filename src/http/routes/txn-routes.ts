@@ -6,8 +6,7 @@ import type { RequestContext } from '../request/request-context.ts';
 import { ONCE_ERRORS } from '../request/idempotency.ts';
 import { maxTxnBytes } from '../options.ts';
 import { COMPACT } from '../openapi/requests.ts';
-import { JSON_BODY_ERRORS, jsonBody, TIMEOUT_QUERY, WRITES, writtenAnswer } from '../request/route.ts';
-import type { Route } from '../request/route.ts';
+import { JSON_BODY_ERRORS, jsonBody, TIMEOUT_QUERY, WRITES, writtenAnswer, type Route } from '../request/route.ts';
 import { parseTxn, txnAnswerJson, weightOfTxnAnswer } from '../request/txn-json.ts';
 
 const parseCompact = bodyParser(COMPACT);

@@ -14,15 +14,13 @@ import {
 } from '../../node/api/watch/long-batch.ts';
 import { STEP_WEIGHT } from '../../base/outflow.ts';
 import type { Watch, WatchBatch, WatchEvent, WatchOptions } from '../../api/coordination.ts';
-import { callOptions } from '../request/call.ts';
-import type { Open } from '../request/call.ts';
+import { callOptions, type Open } from '../request/call.ts';
 import { entryJson } from '../request/entry-json.ts';
 import { encodeEvent, type EventSource } from '../request/event-stream.ts';
 import type { RequestContext } from '../request/request-context.ts';
 import { keyOfOption } from '../request/key-path.ts';
 import { flag, integer, invalidOption, oneOf, text, TIMEOUT } from '../request/query.ts';
-import { READS } from '../request/route.ts';
-import type { Route } from '../request/route.ts';
+import { READS, type Route } from '../request/route.ts';
 
 const QUERY = {
   key: text('Only this key'),

@@ -3,16 +3,12 @@
  * invalidated. All instances watch these keys.
  */
 import { textOf } from '../../base/utf8.ts';
-import { put } from '../../client/index.ts';
-import type { PutOperation } from '../../client/index.ts';
+import { put, type PutOperation } from '../../client/index.ts';
 import { invalidOption, KvorumError } from '../../errors.ts';
-import { checkPart } from '../keys.ts';
-import type { ServiceKeys } from '../keys.ts';
-import { followPrefix } from '../follow-prefix.ts';
-import type { KeyBatch, PrefixWatch } from '../follow-prefix.ts';
+import { checkPart, type ServiceKeys } from '../keys.ts';
+import { followPrefix, type KeyBatch, type PrefixWatch } from '../follow-prefix.ts';
 import type { KitContext, ServicePart } from '../types.ts';
-import { Cache } from './cache.ts';
-import type { CacheOptions } from './cache.ts';
+import { Cache, type CacheOptions } from './cache.ts';
 
 /** Interval at which an instance confirms that its watch is up to date. */
 const CONFIRM_MS = 2000;

@@ -2,8 +2,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { createHash } from 'node:crypto';
 
-import { checkOptions } from '../options.ts';
-import type { OptionNames } from '../options.ts';
+import { checkOptions, type OptionNames } from '../options.ts';
 import { validTraceState } from './trace-state.ts';
 
 /** Values that outgoing calls take from the code around them. `runInContext` sets them. */

@@ -2,8 +2,7 @@
  * Errors of limits and circuit breakers on this side. A step or handler that gets one has not had
  * its turn, so this does not count as an attempt.
  */
-import { KvorumError } from '../../errors.ts';
-import type { ErrorCode } from '../../errors.ts';
+import { KvorumError, type ErrorCode } from '../../errors.ts';
 
 const REFUSALS: ReadonlySet<ErrorCode> = new Set<ErrorCode>(['ERR_BREAKER_OPEN', 'ERR_OVERLOADED', 'ERR_RATE_LIMITED']);
 

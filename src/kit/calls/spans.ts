@@ -2,8 +2,7 @@
 import { contextOf, parseTraceparent } from '../../base/remote-parent.ts';
 import { endWithError, SPAN_KIND, traceparentOf } from '../../base/tracing.ts';
 import type { ActiveTracer, Attributes, Span } from '../../base/tracing.ts';
-import { currentContext, traceOf } from './call-context.ts';
-import type { Trace } from './call-context.ts';
+import { currentContext, traceOf, type Trace } from './call-context.ts';
 import { TraceState, validTraceState } from './trace-state.ts';
 
 export interface SpanOptions {

@@ -2,8 +2,7 @@
  * The shard space of a cell numbers its shards from 0. Keys and tables of the kit use the number of
  * the shard in the whole service.
  */
-import { owned } from '../../client/index.ts';
-import type { Guard, Shard } from '../../client/index.ts';
+import { owned, type Guard, type Shard } from '../../client/index.ts';
 import type { CellInSet } from './cell-place.ts';
 
 /**

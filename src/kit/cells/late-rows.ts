@@ -5,8 +5,7 @@
 import { KvorumError } from '../../errors.ts';
 import type { Sql } from '../database/types.ts';
 import type { KitContext } from '../types.ts';
-import { cellsOfSet, nameInCell } from './cell-place.ts';
-import type { CellInSet } from './cell-place.ts';
+import { cellsOfSet, nameInCell, type CellInSet } from './cell-place.ts';
 
 /** Time after a start or a late row in which each look of the relay includes late rows. */
 const EXPECTED_MS = 600_000;

@@ -3,8 +3,7 @@
  * instance can start during an outage of the home cell.
  */
 import { pause } from '../../base/environment.ts';
-import { put, text } from '../../client/index.ts';
-import type { Shard } from '../../client/index.ts';
+import { put, text, type Shard } from '../../client/index.ts';
 import type { Settings } from '../setting/settings.ts';
 import type { KitContext, ServicePart, ShardWork } from '../types.ts';
 import { firstShardOf } from './cell-place.ts';

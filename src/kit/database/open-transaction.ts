@@ -1,10 +1,8 @@
 /** An open transaction, as the function of the user sees it. */
 import { AsyncLocalStorage } from 'node:async_hooks';
 
-import type { ClientEnvironment } from '../../base/environment.ts';
-import { REAL_ENVIRONMENT } from '../../base/environment.ts';
-import { isControl, mayControl, returnsToSavepoint, statementsOf } from '../../base/sql-statements.ts';
-import type { SqlDialect } from '../../base/sql-statements.ts';
+import { REAL_ENVIRONMENT, type ClientEnvironment } from '../../base/environment.ts';
+import { isControl, mayControl, returnsToSavepoint, statementsOf, type SqlDialect } from '../../base/sql-statements.ts';
 import { KvorumError } from '../../errors.ts';
 import { ISOLATION_LEVELS } from './types.ts';
 import type { Database, IsolationOptions, OrmSql, QueryResult, Sql } from './types.ts';

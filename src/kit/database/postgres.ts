@@ -1,19 +1,15 @@
 /** PostgreSQL by `pg`, as the database of a service. */
 import { Backoff } from '../../base/backoff.ts';
-import type { ClientEnvironment } from '../../base/environment.ts';
-import { REAL_ENVIRONMENT, sleep } from '../../base/environment.ts';
-import type { Shard } from '../../client/index.ts';
-import { checkFence, claimFence } from '../../client/index.ts';
+import { REAL_ENVIRONMENT, sleep, type ClientEnvironment } from '../../base/environment.ts';
+import { checkFence, claimFence, type Shard } from '../../client/index.ts';
 import { invalidOption, KvorumError } from '../../errors.ts';
 import { Bulkhead } from '../../base/bulkhead.ts';
 import { checkOptions } from '../options.ts';
 import { checkIsolation, checkText, IDLE_TIMEOUT_MS, idleTransaction, OpenTransaction } from './open-transaction.ts';
-import { checkOrm, originalOf, withOrm } from './shared-pool.ts';
-import type { Orm, TransactionOf } from './shared-pool.ts';
+import { checkOrm, originalOf, withOrm, type Orm, type TransactionOf } from './shared-pool.ts';
 import { SpareConnection, URGENT_QUERY } from './spare-connection.ts';
 import { TableLocations } from './table-locations.ts';
-import { kitTables } from './tables.ts';
-import type { Table } from './tables.ts';
+import { kitTables, type Table } from './tables.ts';
 import { PLAIN_QUERY } from './types.ts';
 import type { BeginOptions, Database, DatabaseOptions, QueryResult, Sql } from './types.ts';
 

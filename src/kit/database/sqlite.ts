@@ -1,9 +1,7 @@
 /** SQLite by `node:sqlite`, as the database of a service. */
 import { Backoff } from '../../base/backoff.ts';
-import type { ClientEnvironment } from '../../base/environment.ts';
-import { REAL_ENVIRONMENT, sleep } from '../../base/environment.ts';
-import type { Shard } from '../../client/index.ts';
-import { checkFence, claimFence } from '../../client/index.ts';
+import { REAL_ENVIRONMENT, sleep, type ClientEnvironment } from '../../base/environment.ts';
+import { checkFence, claimFence, type Shard } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import { checkOptions } from '../options.ts';
 import { ConnectionTurns } from './connection-turns.ts';

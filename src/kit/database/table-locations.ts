@@ -4,8 +4,7 @@
  * role.
  */
 import { KvorumError } from '../../errors.ts';
-import { FENCE_TABLE, kitTables } from './tables.ts';
-import type { Table } from './tables.ts';
+import { FENCE_TABLE, kitTables, type Table } from './tables.ts';
 import type { Sql } from './types.ts';
 
 const NAMES = kitTables('postgres').map(({ name }) => name);

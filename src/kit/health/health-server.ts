@@ -1,8 +1,6 @@
 /** HTTP server for the platform: liveness, readiness and metrics of an instance. */
-import { createServer } from 'node:http';
-import type { IncomingMessage, Server, ServerResponse } from 'node:http';
-import { isIP, isIPv6 } from 'node:net';
-import type { AddressInfo, Server as Listener } from 'node:net';
+import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
+import { isIP, isIPv6, type AddressInfo, type Server as Listener } from 'node:net';
 import type { Registry } from 'prom-client';
 
 import { KvorumError, messageOf } from '../../errors.ts';

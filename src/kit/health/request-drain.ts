@@ -1,7 +1,6 @@
 /** Ends the HTTP server of the program when the instance closes, so that no request is lost. */
 import type { IncomingMessage, Server as HttpServer, ServerResponse } from 'node:http';
-import { Server } from 'node:net';
-import type { Socket } from 'node:net';
+import { Server, type Socket } from 'node:net';
 import { setImmediate as turn } from 'node:timers/promises';
 
 import { sleep, within } from '../../base/environment.ts';

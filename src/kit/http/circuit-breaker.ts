@@ -5,8 +5,7 @@
  */
 import type { ClientEnvironment } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
-import { FailureStreak } from './failure-streak.ts';
-import type { TrackedCall } from './failure-streak.ts';
+import { FailureStreak, type TrackedCall } from './failure-streak.ts';
 
 /**
  * Result of a call. `ignored`: says nothing about the health of the receiver, for example because

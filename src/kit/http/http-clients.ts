@@ -7,8 +7,7 @@ import type { Settings } from '../setting/settings.ts';
 import type { KitContext, ServicePart } from '../types.ts';
 import { BreakerRecord } from './breaker-record.ts';
 import { CircuitBreaker } from './circuit-breaker.ts';
-import { checkClientOptions, HttpClient } from './http-client.ts';
-import type { HttpClientOptions } from './http-client.ts';
+import { checkClientOptions, HttpClient, type HttpClientOptions } from './http-client.ts';
 
 /** Circuit breaker of an instance that sends no calls. */
 export interface OpenBreaker {

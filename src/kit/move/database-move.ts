@@ -1,6 +1,5 @@
 /** The part of a move that concerns the database of a service: its outbox, fences and layout. */
-import { json } from '../../client/index.ts';
-import type { Client } from '../../client/index.ts';
+import { json, type Client } from '../../client/index.ts';
 import { invariant, KvorumError } from '../../errors.ts';
 import { cellsOfSet, nameInCell } from '../cells/cell-place.ts';
 import { FENCE_SCOPE } from '../cells/cell-shard.ts';

@@ -7,8 +7,7 @@ import { cellOfKey, cellOfShard } from '../cells/cell-place.ts';
 import { SERVICE_KINDS, SHARDS, TOPIC_KINDS } from '../keys.ts';
 import { nameOfPart } from '../names/known-names.ts';
 import type { TopicPublisher, LastEvent } from '../topic/topic-list.ts';
-import { wantedVersions } from '../topic/versions/version-history.ts';
-import type { VersionHistory } from '../topic/versions/version-history.ts';
+import { wantedVersions, type VersionHistory } from '../topic/versions/version-history.ts';
 
 export type Placement =
   /**

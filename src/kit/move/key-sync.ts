@@ -3,8 +3,7 @@
  * differences, so the first copy, the copy of changes and the repetition after a crash are one
  * operation. Its memory is a few pages.
  */
-import { bytes, del, delPrefix, put } from '../../client/index.ts';
-import type { Client, Entry, Guard, Operation } from '../../client/index.ts';
+import { bytes, del, delPrefix, put, type Client, type Entry, type Guard, type Operation } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 
 /** Most entries of a list. */

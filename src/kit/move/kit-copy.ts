@@ -1,15 +1,13 @@
 /** Copies the keys of all services and topics to the cells of their shards. */
 import { KIT_PREFIX } from '../../base/kit-prefix.ts';
-import { bytes, get, json } from '../../client/index.ts';
-import type { Client, Entry } from '../../client/index.ts';
+import { bytes, get, json, type Client, type Entry } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import { cellOfKey, cellOfShard } from '../cells/cell-place.ts';
 import { inParallel } from '../in-parallel.ts';
 import { endOf, ServiceKeys, TopicKeys } from '../keys.ts';
 import { listTopicNames, servicesOfTopic } from '../names/known-names.ts';
 import type { StoredEvent } from '../types.ts';
-import { isRangeOfResults, messagesOf, placementOf } from './key-layout.ts';
-import type { Placement } from './key-layout.ts';
+import { isRangeOfResults, messagesOf, placementOf, type Placement } from './key-layout.ts';
 import { compareGroups, entriesOf, grouped, merged, PAGE, writeGuarded } from './key-sync.ts';
 import type { KeyGroup, KeySync, StoredEntry, TargetCell } from './key-sync.ts';
 import { putJson } from './move-record.ts';

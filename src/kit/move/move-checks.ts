@@ -11,8 +11,7 @@ import { NEVER } from '../flow/repair/repair-request.ts';
 import { endOf, ServiceKeys, SHARDS } from '../keys.ts';
 import { foldersOf, listTopicNames, servicesOfTopic, shardCountOf } from '../names/known-names.ts';
 import { checkDatabase } from './database-move.ts';
-import { countNamedKeys } from './named-copy.ts';
-import type { Names } from './named-copy.ts';
+import { countNamedKeys, type Names } from './named-copy.ts';
 
 /** Timers of a list that looks for repairs. The list skips the rest of its last shard. */
 const TIMER_PAGE = 32;

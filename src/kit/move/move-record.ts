@@ -1,11 +1,9 @@
 /** Records of a move, in the first cell of the old set and in each cell of the new set. */
 import { CELL_KEY, parseCellRecord } from '../../client/cells/cell-record.ts';
-import { json, missing, modRevision, put } from '../../client/index.ts';
-import type { Client, Entry, PutOperation } from '../../client/index.ts';
+import { json, missing, modRevision, put, type Client, type Entry, type PutOperation } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import type { OutboxState } from './database-move.ts';
-import { writeGuarded } from './key-sync.ts';
-import type { TargetCell } from './key-sync.ts';
+import { writeGuarded, type TargetCell } from './key-sync.ts';
 
 export const OUT_KEY = 'kit/move-out';
 export const IN_KEY = 'kit/move-in';

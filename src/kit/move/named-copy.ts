@@ -4,8 +4,7 @@ import { cellOfName } from '../../client/cells/cell-hash.ts';
 import type { Client } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import { endOf } from '../keys.ts';
-import { entriesOf, grouped, merged } from './key-sync.ts';
-import type { KeyGroup, KeySync } from './key-sync.ts';
+import { entriesOf, grouped, merged, type KeyGroup, type KeySync } from './key-sync.ts';
 import type { UnguardedWrites } from './unguarded-writes.ts';
 
 /** Prefix of the keys of Kvorum itself, such as the cell record. */

@@ -11,19 +11,16 @@ import { sleep } from '../../base/environment.ts';
 import { KIT_PREFIX } from '../../base/kit-prefix.ts';
 import { randomId } from '../../base/random-id.ts';
 import { CELL_KEY } from '../../client/cells/cell-record.ts';
-import { bytes, del, delPrefix, delRange, missing } from '../../client/index.ts';
-import type { Client } from '../../client/index.ts';
+import { bytes, del, delPrefix, delRange, missing, type Client } from '../../client/index.ts';
 import { counted } from '../start-move/drain-check.ts';
-import { closedSize, closeSpace, readMovedMark } from '../cells/moved-mark.ts';
-import type { MovedMark } from '../cells/moved-mark.ts';
+import { closedSize, closeSpace, readMovedMark, type MovedMark } from '../cells/moved-mark.ts';
 import type { Database } from '../database/types.ts';
 import { endOf, ServiceKeys, SHARDS } from '../keys.ts';
 import { shardCountOf } from '../names/known-names.ts';
 import { DRAIN_TIMEOUT } from '../shard-host.ts';
 import type { KitEnvironment } from '../types.ts';
 import { checkDatabase, finishOutboxes, firstPositionAfter, isSwitched, switchDatabase } from './database-move.ts';
-import { grouped, KeySync, writeGuarded } from './key-sync.ts';
-import type { TargetCell } from './key-sync.ts';
+import { grouped, KeySync, writeGuarded, type TargetCell } from './key-sync.ts';
 import { copyFallbacks, copyKit, survey } from './kit-copy.ts';
 import {
   checkClosed,

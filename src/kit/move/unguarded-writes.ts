@@ -6,8 +6,7 @@
  */
 import { KvorumError } from '../../errors.ts';
 import type { KitEnvironment } from '../types.ts';
-import { writeGuarded } from './key-sync.ts';
-import type { TargetCell } from './key-sync.ts';
+import { writeGuarded, type TargetCell } from './key-sync.ts';
 
 /** A check that has taken longer may be outdated: the process may have been paused meanwhile. */
 const FRESH_MS = 1000;

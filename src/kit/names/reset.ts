@@ -1,10 +1,8 @@
 /** Deletes all that the kit has stored for a service or a topic in the cluster, for development. */
-import { del, delPrefix, json, modRevision, put } from '../../client/index.ts';
-import type { Client, Guard, Operation } from '../../client/index.ts';
+import { del, delPrefix, json, modRevision, put, type Client, type Guard, type Operation } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import { joined, ServiceKeys, TopicKeys } from '../keys.ts';
-import { withoutEvents } from '../topic/versions/version-history.ts';
-import type { VersionHistory } from '../topic/versions/version-history.ts';
+import { withoutEvents, type VersionHistory } from '../topic/versions/version-history.ts';
 import {
   foldersOf,
   instancesOf,

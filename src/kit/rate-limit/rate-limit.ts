@@ -1,15 +1,13 @@
 /** Limit on how often something happens, for all instances of a service together. */
 import { Backoff } from '../../base/backoff.ts';
 import { durationMs } from '../../base/duration-option.ts';
-import { get, missing, modRevision, put } from '../../client/index.ts';
-import type { Duration } from '../../client/index.ts';
+import { get, missing, modRevision, put, type Duration } from '../../client/index.ts';
 import { invalidOption, KvorumError } from '../../errors.ts';
 import { inBackground } from '../background-context.ts';
 import { checkOptions } from '../options.ts';
 import type { KitContext } from '../types.ts';
 import { currentStep, trackPermit } from '../calls/open-requests.ts';
-import { RateWindow } from './rate-window.ts';
-import type { StoredWindow } from './rate-window.ts';
+import { RateWindow, type StoredWindow } from './rate-window.ts';
 
 /** Options of `service.rateLimit`. */
 export interface RateLimitOptions {

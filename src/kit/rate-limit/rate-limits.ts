@@ -1,8 +1,7 @@
 /** Rate limits of a service, by name. */
 import { checkPart } from '../keys.ts';
 import type { KitContext, ServicePart } from '../types.ts';
-import { RateLimit } from './rate-limit.ts';
-import type { RateLimitOptions } from './rate-limit.ts';
+import { RateLimit, type RateLimitOptions } from './rate-limit.ts';
 
 export class RateLimits implements ServicePart {
   readonly #context: KitContext;

@@ -1,8 +1,7 @@
 /** Compares two versions of a JSON Schema. A new version may only add optional fields. */
 import { isDeepStrictEqual } from 'node:util';
 
-import { isSchema, mapSubschemas } from './schema-tree.ts';
-import type { JsonSchema } from './schema-tree.ts';
+import { isSchema, mapSubschemas, type JsonSchema } from './schema-tree.ts';
 
 /** Keywords whose value is a list in which neither order nor repetitions matter. */
 const SETS = ['enum', 'type', 'required', 'anyOf', 'allOf'];

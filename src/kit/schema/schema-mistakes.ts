@@ -2,11 +2,9 @@
  * Finds the mistakes of a JSON Schema. The validator ignores a keyword with a wrong value, and
  * refuses all data at a reference without a target.
  */
-import { Errors, Meta, NextStack, Resolve, Stack } from 'typebox/schema';
-import type { XStack } from 'typebox/schema';
+import { Errors, Meta, NextStack, Resolve, Stack, type XStack } from 'typebox/schema';
 
-import { isSchema, mapSubschemas } from './schema-tree.ts';
-import type { JsonSchema } from './schema-tree.ts';
+import { isSchema, mapSubschemas, type JsonSchema } from './schema-tree.ts';
 
 const METASCHEMA = Meta['https://json-schema.org/draft/2020-12/schema'];
 const TYPES = 'array, boolean, integer, null, number, object, string';

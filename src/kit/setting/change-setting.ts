@@ -4,19 +4,15 @@
  * JSON Schema cannot express every schema, for example `refine` of Zod. So running instances check
  * a proposal with their own schemas. The stored JSON Schema decides for readers that do not answer.
  */
-import { REAL_ENVIRONMENT, sleep } from '../../base/environment.ts';
-import type { ClientEnvironment } from '../../base/environment.ts';
+import { REAL_ENVIRONMENT, sleep, type ClientEnvironment } from '../../base/environment.ts';
 import { randomId } from '../../base/random-id.ts';
-import { missing, put, text } from '../../client/index.ts';
-import type { Client } from '../../client/index.ts';
+import { missing, put, text, type Client } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import { checkPart, ServiceKeys } from '../keys.ts';
 import { instancesOf, unknownName, unlessForbidden } from '../names/known-names.ts';
 import { compileSchema } from '../schema/event-schema.ts';
-import { proposalKey, readDeclaration } from './declarations.ts';
-import type { Proposal } from './declarations.ts';
-import { declaredBy, readersOf } from './setting-list.ts';
-import type { SettingReader } from './setting-list.ts';
+import { proposalKey, readDeclaration, type Proposal } from './declarations.ts';
+import { declaredBy, readersOf, type SettingReader } from './setting-list.ts';
 
 /** Longest wait for the answers. An instance that is silent for 5 s loses its lease. */
 const ANSWER_MS = 3000;

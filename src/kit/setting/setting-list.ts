@@ -1,12 +1,10 @@
 /** Settings of a service as operators see them: values, defaults, and the code that reads them. */
 import { textOf } from '../../base/utf8.ts';
-import { bytes } from '../../client/index.ts';
-import type { Client } from '../../client/index.ts';
+import { bytes, type Client } from '../../client/index.ts';
 import { ServiceKeys } from '../keys.ts';
 import { foldersOf, nameOfPart, unlessForbidden } from '../names/known-names.ts';
 import type { JsonSchema } from '../schema/schema-tree.ts';
-import { readDeclaration, readInstanceDeclarations } from './declarations.ts';
-import type { LiveSetting } from './declarations.ts';
+import { readDeclaration, readInstanceDeclarations, type LiveSetting } from './declarations.ts';
 
 /** Declaration of a setting by a running instance, or by the last start of a service. */
 export interface SettingReader extends LiveSetting {

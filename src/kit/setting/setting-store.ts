@@ -1,6 +1,5 @@
 /** Stored settings of one service, kept up to date by a watch. */
-import { followPrefix } from '../follow-prefix.ts';
-import type { KeyBatch, PrefixWatch } from '../follow-prefix.ts';
+import { followPrefix, type KeyBatch, type PrefixWatch } from '../follow-prefix.ts';
 import type { KitContext } from '../types.ts';
 
 interface Stored {

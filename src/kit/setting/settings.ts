@@ -5,8 +5,7 @@ import { checkPart, joined, ServiceKeys } from '../keys.ts';
 import { jsonSchemaOf } from '../schema/event-schema.ts';
 import type { KitContext, ServicePart, ShardWork } from '../types.ts';
 import { DeclarationWriter } from './declaration-writer.ts';
-import { proposalKey } from './declarations.ts';
-import type { DeclaredSetting, LiveSetting, Proposal } from './declarations.ts';
+import { proposalKey, type DeclaredSetting, type LiveSetting, type Proposal } from './declarations.ts';
 import { Setting } from './setting.ts';
 import { SettingStore } from './setting-store.ts';
 

@@ -9,8 +9,7 @@ import { ServiceKeys } from '../keys.ts';
 import { listTopicNames, servicesOfTopic } from '../names/known-names.ts';
 import { listSubscribers } from '../topic/inspection.ts';
 import { isOnCluster, spaceOf } from '../cells/service-space.ts';
-import { readTopicLayout } from '../cells/topic-layout.ts';
-import type { ServiceTopics } from '../cells/topic-layout.ts';
+import { readTopicLayout, type ServiceTopics } from '../cells/topic-layout.ts';
 
 /** Returns a line for each kind of work that is left, with the command that shows it. */
 export async function workLeft(client: Client, service: string, topics: readonly string[]): Promise<string[]> {

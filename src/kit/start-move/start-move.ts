@@ -6,8 +6,7 @@
  * Only this move can make the old cluster a cell. New kinds of keys need no code here: they are for
  * the move to a new set, in move/.
  */
-import { json } from '../../client/index.ts';
-import type { Client } from '../../client/index.ts';
+import { json, type Client } from '../../client/index.ts';
 import { readCellRecord } from '../../client/cells/cell-record.ts';
 import { KvorumError } from '../../errors.ts';
 import { ServiceKeys } from '../keys.ts';
@@ -16,11 +15,9 @@ import type { KitContext } from '../types.ts';
 import { copyToCells, deleteOtherShards } from './cluster-copy.ts';
 import { checkDatabaseLayout, countUnpublished, hasClusterRows, moveDatabase } from '../cells/database-layout.ts';
 import { counted, notDrained, topicsOfService, workLeft, workOfService } from './drain-check.ts';
-import { closeSpace } from '../cells/moved-mark.ts';
-import type { MovedMark } from '../cells/moved-mark.ts';
+import { closeSpace, type MovedMark } from '../cells/moved-mark.ts';
 import { isOnCluster } from '../cells/service-space.ts';
-import { markOnCells, serviceOnCells } from '../cells/topic-layout.ts';
-import type { ServiceTopics } from '../cells/topic-layout.ts';
+import { markOnCells, serviceOnCells, type ServiceTopics } from '../cells/topic-layout.ts';
 
 export interface StartMove {
   readonly contexts: readonly KitContext[];

@@ -2,8 +2,7 @@
 import { isDeepStrictEqual } from 'node:util';
 
 import { warn } from '../../base/warning.ts';
-import { json, put } from '../../client/index.ts';
-import type { Shard } from '../../client/index.ts';
+import { json, put, type Shard } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import { firstShardOf } from '../cells/cell-place.ts';
 import { TopicKeys } from '../keys.ts';
@@ -12,14 +11,12 @@ import type { JsonSchema } from '../schema/event-schema.ts';
 import { checkRemovedEvents, withVersion } from './removed-events.ts';
 import { breakingChanges, isEquivalent } from '../schema/schema-change.ts';
 import { mistakesOf } from '../schema/schema-mistakes.ts';
-import { readTopic, registrationOf } from './topic-list.ts';
-import type { TopicSchema } from './topic-list.ts';
+import { readTopic, registrationOf, type TopicSchema } from './topic-list.ts';
 import { addOwnTopic } from './publisher/own-topics.ts';
 import { isUnchanged } from './publisher/topic-registration.ts';
 import { TopicCleaner } from './publisher/topic-cleaner.ts';
 import { registerTopicGauges, TopicObserver } from './publisher/topic-observer.ts';
-import { EventType } from './topic.ts';
-import type { TopicDefinition } from './topic.ts';
+import { EventType, type TopicDefinition } from './topic.ts';
 
 /** Any topic, as `topic` returns it. */
 export type AnyTopic = Readonly<Record<string, EventType<never, unknown>>>;

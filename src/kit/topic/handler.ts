@@ -4,8 +4,7 @@ import { runInContext } from '../calls/call-context.ts';
 import { OpenTransaction } from '../database/open-transaction.ts';
 import { joined } from '../keys.ts';
 import type { Transaction } from '../tx/types.ts';
-import { DEFAULT_POLICY } from './handler-options.ts';
-import type { RetryPolicy } from './handler-options.ts';
+import { DEFAULT_POLICY, type RetryPolicy } from './handler-options.ts';
 import type { PlacedEvent } from './subscriber/progress.ts';
 import type { EventType } from './topic.ts';
 

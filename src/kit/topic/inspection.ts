@@ -1,10 +1,8 @@
 /** Views and requests of operators: subscribers with their lag, parked events. */
-import { del, json, put } from '../../client/index.ts';
-import type { Client } from '../../client/index.ts';
+import { del, json, put, type Client } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import { endOf, joined, ServiceKeys, shardOf, TopicKeys } from '../keys.ts';
-import { parseEntryKey } from './event-entry.ts';
-import type { EntryKey } from './event-entry.ts';
+import { parseEntryKey, type EntryKey } from './event-entry.ts';
 import type { ParkedAction } from './subscriber/parked-retrier.ts';
 import type { ParkedCopy } from './subscriber/progress.ts';
 import type { StoredPosition } from './subscriber/stored-progress.ts';

@@ -1,6 +1,5 @@
 /** Positions of all subscribers of a topic, as they have reported them to the cluster. */
-import type { Client } from '../../client/index.ts';
-import { json } from '../../client/index.ts';
+import { json, type Client } from '../../client/index.ts';
 import { SHARDS, TopicKeys } from '../keys.ts';
 import type { StoredPosition } from './subscriber/stored-progress.ts';
 

@@ -6,8 +6,7 @@
  */
 import { pause } from '../../base/environment.ts';
 import { isTransient } from '../../base/retry.ts';
-import { bytes, json } from '../../client/index.ts';
-import type { Shard } from '../../client/index.ts';
+import { bytes, json, type Shard } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import { shardsOf } from '../cells/cell-place.ts';
 import { inParallel } from '../in-parallel.ts';

@@ -1,6 +1,5 @@
 /** Topics of a cluster, found by their keys. */
-import type { Client, Entry } from '../../client/index.ts';
-import { json } from '../../client/index.ts';
+import { json, type Client, type Entry } from '../../client/index.ts';
 import { TopicKeys } from '../keys.ts';
 import type { JsonSchema } from '../schema/event-schema.ts';
 

@@ -1,8 +1,7 @@
 /** Topics: typed events, declared once and shared by all services that publish or subscribe. */
 import { KvorumError } from '../../errors.ts';
 import { checkPart } from '../keys.ts';
-import { checkOptions } from '../options.ts';
-import type { OptionNames } from '../options.ts';
+import { checkOptions, type OptionNames } from '../options.ts';
 import type { OutgoingItem } from '../types.ts';
 import { compileSchema } from '../schema/event-schema.ts';
 import type { CompiledSchema, EventInput, EventOutput, EventSchema } from '../schema/event-schema.ts';

@@ -1,6 +1,5 @@
 /** Deletes old rows of the kit's tables, in small batches: other transactions wait only briefly. */
-import { pause } from '../../base/environment.ts';
-import type { ClientEnvironment } from '../../base/environment.ts';
+import { pause, type ClientEnvironment } from '../../base/environment.ts';
 import { nameInCell } from '../cells/cell-place.ts';
 import { formerOutboxes } from '../cells/late-rows.ts';
 import type { Database } from '../database/types.ts';

@@ -7,8 +7,7 @@ import { OpenTransaction } from '../database/open-transaction.ts';
 import type { Database } from '../database/types.ts';
 import type { EventType } from '../topic/topic.ts';
 import type { KitContext } from '../types.ts';
-import { eventRow, insertRows } from './outgoing.ts';
-import type { OnOutgoing, OutgoingRow } from './outgoing.ts';
+import { eventRow, insertRows, type OnOutgoing, type OutgoingRow } from './outgoing.ts';
 
 /** Events of a transaction. An event has up to 64 KiB. */
 const MAX_EVENTS = 100;

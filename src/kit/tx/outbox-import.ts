@@ -11,8 +11,7 @@ import { ClusterOutbox } from '../topic/publisher/cluster-outbox.ts';
 import type { KitContext, ShardWork } from '../types.ts';
 import { doneKey, insertDone } from './done.ts';
 import type { OutboxRow } from './outbox.ts';
-import { insertRows } from './outgoing.ts';
-import type { OutgoingRow } from './outgoing.ts';
+import { insertRows, type OutgoingRow } from './outgoing.ts';
 
 /** Interval at which `waitForImport` looks for old events. */
 const LOOK_MS = 20;

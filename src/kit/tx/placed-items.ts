@@ -1,8 +1,6 @@
 /** Starts and messages of the outbox, which the relay performs before `o` passes them. */
-import { put } from '../../client/index.ts';
-import type { Operation, Shard } from '../../client/index.ts';
-import { KvorumError } from '../../errors.ts';
-import type { ErrorCode } from '../../errors.ts';
+import { put, type Operation, type Shard } from '../../client/index.ts';
+import { KvorumError, type ErrorCode } from '../../errors.ts';
 import type { KitContext } from '../types.ts';
 import { takenAmong } from './done.ts';
 import type { FlowItem, FlowItems, FlowItemWrite, InvalidationItem, PerformFlowItem } from './types.ts';

@@ -7,15 +7,13 @@
  */
 import { crc32 } from 'node:zlib';
 
-import { delRange, json, put } from '../../client/index.ts';
-import type { Operation, Shard } from '../../client/index.ts';
+import { delRange, json, put, type Operation, type Shard } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import { nameInCell } from '../cells/cell-place.ts';
 import type { Database, Sql } from '../database/types.ts';
 import { sortable } from '../keys.ts';
 import type { KitContext } from '../types.ts';
-import { lastPosition, outboxById, timeOf } from './outbox.ts';
-import type { Outbox, OutboxRow } from './outbox.ts';
+import { lastPosition, outboxById, timeOf, type Outbox, type OutboxRow } from './outbox.ts';
 import type { InvalidationItem } from './types.ts';
 
 /** The list covers 5 minutes before the newest row. Positions are times in microseconds. */

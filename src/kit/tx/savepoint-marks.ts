@@ -5,8 +5,7 @@
  * Before a statement that may set a savepoint, the number of items is stored in the transaction.
  * A rollback restores that mark. So the database decides which savepoint a name means.
  */
-import { PLAIN_QUERY } from '../database/types.ts';
-import type { Database, OrmSql, QueryResult } from '../database/types.ts';
+import { PLAIN_QUERY, type Database, type OrmSql, type QueryResult } from '../database/types.ts';
 
 /** These words may also occur in a string or a comment. The mark then stays as it is. */
 const SAVEPOINT = /\b(?:savepoint|rollback)\b/iu;

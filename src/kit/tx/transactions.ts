@@ -2,21 +2,17 @@
 import { Backoff } from '../../base/backoff.ts';
 import { sleep } from '../../base/environment.ts';
 import { KvorumError } from '../../errors.ts';
-import { currentContext } from '../calls/call-context.ts';
-import type { Trace } from '../calls/call-context.ts';
+import { currentContext, type Trace } from '../calls/call-context.ts';
 import { currentStep } from '../calls/open-requests.ts';
 import { checkIsolation } from '../database/open-transaction.ts';
 import type { BeginOptions, Database, IsolationOptions } from '../database/types.ts';
 import { jsonText } from '../../base/stored-json.ts';
-import { checkOptions, keyOfOnce } from '../options.ts';
-import type { OptionNames } from '../options.ts';
+import { checkOptions, keyOfOnce, type OptionNames } from '../options.ts';
 import type { EventType } from '../topic/topic.ts';
 import type { KitContext } from '../types.ts';
-import { doneKey, insertDone, storeResult, UNDATED } from './done.ts';
-import type { DoneKey } from './done.ts';
+import { doneKey, insertDone, storeResult, UNDATED, type DoneKey } from './done.ts';
 import { EventBatches } from './event-batches.ts';
-import { OutgoingTransaction } from './outgoing.ts';
-import type { OnOutgoing, OutgoingRow } from './outgoing.ts';
+import { OutgoingTransaction, type OnOutgoing, type OutgoingRow } from './outgoing.ts';
 import type { RunTransactionOptions, Transaction } from './types.ts';
 
 /** Options of `service.tx`. */

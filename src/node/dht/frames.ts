@@ -12,8 +12,7 @@
  * record   [kind, key, value, seq, notAfter, peer id, signature]; kind 1 value, 2 provider
  * ```
  */
-import { parseDhtMessage } from '../../dht/index.ts';
-import type { Contact, DhtMessage, RecordKind, SignedRecord } from '../../dht/index.ts';
+import { parseDhtMessage, type Contact, type DhtMessage, type RecordKind, type SignedRecord } from '../../dht/index.ts';
 import { pack, unpackPlain } from '../../base/msgpack.ts';
 import { DEFAULT_LIMITS } from '../../transport/limits.ts';
 

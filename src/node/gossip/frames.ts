@@ -2,8 +2,7 @@
  * Gossip messages as frames on the transport's `ping` and `gossip` channels: one version byte, then
  * a msgpack array. The frame does not name its sender, which noise has authenticated.
  */
-import { parseGossipMessage, toWire } from '../../gossip/index.ts';
-import type { GossipMessage, GossipRefusal } from '../../gossip/index.ts';
+import { parseGossipMessage, toWire, type GossipMessage, type GossipRefusal } from '../../gossip/index.ts';
 import { pack, unpackPlain } from '../../base/msgpack.ts';
 import { DEFAULT_LIMITS } from '../../transport/limits.ts';
 

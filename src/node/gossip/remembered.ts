@@ -4,8 +4,7 @@
  * at most: losing the newest part only means fewer contacts. A remembered member is only an address
  * to try: it may have died long ago.
  */
-import type { AliveUpdate, GossipMessage, Member, MemberState } from '../../gossip/index.ts';
-import { LIMITS } from '../../gossip/index.ts';
+import { LIMITS, type AliveUpdate, type GossipMessage, type Member, type MemberState } from '../../gossip/index.ts';
 import type { Store } from '../../storage/types.ts';
 import { decodeGossip, encodeGossip } from './frames.ts';
 

@@ -22,8 +22,7 @@
 import { reachableOrNull } from '../identity/addresses.ts';
 import type { ErrorCode } from '../../errors.ts';
 import { parseFeatureLevel } from '../../machine/feature-level.ts';
-import { describeMembers, makeClusterMap, withFeatureLevel } from '../records/cluster-map.ts';
-import type { ClusterMap } from '../records/cluster-map.ts';
+import { describeMembers, makeClusterMap, withFeatureLevel, type ClusterMap } from '../records/cluster-map.ts';
 
 /** State of a node's bootstrap, as it sends it to its peers. */
 export interface BootstrapFacts {

@@ -16,8 +16,7 @@
  * Keep the handlers afterwards: a first member that starts later asks this node.
  */
 import { clearTimeout, setTimeout } from 'node:timers';
-import { KvorumError } from '../../errors.ts';
-import type { ErrorCode } from '../../errors.ts';
+import { KvorumError, type ErrorCode } from '../../errors.ts';
 import { FIRST_FEATURE_LEVEL, parseFeatureLevel } from '../../machine/feature-level.ts';
 import type { NodeId } from '../../raft/types.ts';
 import type { Store } from '../../storage/types.ts';
@@ -35,12 +34,11 @@ import {
   parseClusterMap,
   stageClusterMap,
   withFeatureLevel,
+  type ClusterMap,
 } from '../records/cluster-map.ts';
-import type { ClusterMap } from '../records/cluster-map.ts';
 import { fieldsOf } from '../peers/hello-fields.ts';
 import { MapProposal } from './map-proposal.ts';
-import { commit } from '../identity/identity.ts';
-import type { Identity } from '../identity/identity.ts';
+import { commit, type Identity } from '../identity/identity.ts';
 
 export interface BootstrapOptions {
   readonly store: Store;

@@ -15,8 +15,7 @@ import type { PeerRuntime } from '../peers/peer-runtime.ts';
 import type { ReportWait } from '../peers/start-waits.ts';
 import type { ConnectionRefusal } from '../../transport/refusals.ts';
 import { checkProtocol } from '../peers/protocol-check.ts';
-import type { ClusterMap } from '../records/cluster-map.ts';
-import { stageClusterMap } from '../records/cluster-map.ts';
+import { stageClusterMap, type ClusterMap } from '../records/cluster-map.ts';
 import type { Environment } from '../platform/env.ts';
 import { FRAME } from '../peers/frame-kinds.ts';
 import { commit } from '../identity/identity.ts';
@@ -25,8 +24,7 @@ import type { Pledge } from './founding/pledge.ts';
 import type { Waiting } from './founding/resumer.ts';
 import { hasResumed } from '../records/lineage.ts';
 import { fieldsOf, isProvenMember } from '../peers/hello-fields.ts';
-import { decodeJoined, encodeJoin } from './join-frames.ts';
-import type { Invitation, JoinRole } from './join-frames.ts';
+import { decodeJoined, encodeJoin, type Invitation, type JoinRole } from './join-frames.ts';
 import { stageAgentKey, stageCaughtUpAt, stageContacts, stageSecret } from '../records/join-records.ts';
 
 export interface JoinClientOptions {

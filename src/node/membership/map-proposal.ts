@@ -11,8 +11,7 @@
  */
 import type { Store } from '../../storage/types.ts';
 import type { Hello } from '../../transport/types.ts';
-import { loadProposal, stageProposal } from '../records/cluster-map.ts';
-import type { ClusterMap } from '../records/cluster-map.ts';
+import { loadProposal, stageProposal, type ClusterMap } from '../records/cluster-map.ts';
 import { commit } from '../identity/identity.ts';
 
 export class MapProposal {

@@ -1,7 +1,6 @@
 /** Spans of the requests of one connection whose caller is traced. */
 import { parseTraceparent, startRemoteChild } from '../../base/remote-parent.ts';
-import { endWithError } from '../../base/tracing.ts';
-import type { Span, SpanContext, Tracer } from '../../base/tracing.ts';
+import { endWithError, type Span, type SpanContext, type Tracer } from '../../base/tracing.ts';
 import { METHOD_NAMES } from './methods.ts';
 import { isId, malformed } from './protocol.ts';
 

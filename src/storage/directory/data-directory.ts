@@ -31,10 +31,9 @@ import {
   syncDirectory,
   usable,
   writeMarker,
+  type Marker,
 } from './directory-marker.ts';
-import type { Marker } from './directory-marker.ts';
-import { lockDirectory } from './directory-lock.ts';
-import type { DirectoryLock } from './directory-lock.ts';
+import { lockDirectory, type DirectoryLock } from './directory-lock.ts';
 import { deleteOwner, readOwner, writeOwner } from './owner-record.ts';
 import { finishReplacement } from './directory-replacement.ts';
 

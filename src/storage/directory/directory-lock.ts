@@ -9,8 +9,7 @@
  */
 import { spawn } from 'node:child_process';
 import { constants } from 'node:fs';
-import { open, stat } from 'node:fs/promises';
-import type { FileHandle } from 'node:fs/promises';
+import { open, stat, type FileHandle } from 'node:fs/promises';
 
 /** Flag that locks a file while opening it, as BSD systems do; it has this value on all of them. */
 const O_EXLOCK = 0x20;

@@ -16,8 +16,7 @@ import { access, mkdir, readdir, rename, rm, rmdir, stat } from 'node:fs/promise
 import { dirname, join, resolve } from 'node:path';
 import { KvorumError } from '../../errors.ts';
 import { corrupt } from '../record.ts';
-import { lockDirectory } from './directory-lock.ts';
-import type { DirectoryLock } from './directory-lock.ts';
+import { lockDirectory, type DirectoryLock } from './directory-lock.ts';
 import { readOwner } from './owner-record.ts';
 import {
   DATABASE,

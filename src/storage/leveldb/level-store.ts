@@ -35,8 +35,7 @@ import { isBlank, type SpareFiles } from '../state-database.ts';
 import { installedGeneration, openStore } from '../store.ts';
 import type { DiskSpace, OpenOptions, Store } from '../types.ts';
 import { openValueEngine, type ValueEngine } from '../value-files/value-engine.ts';
-import { scanWriteAheadFiles } from './wal-scanner.ts';
-import type { ScanResult } from './wal-scanner.ts';
+import { scanWriteAheadFiles, type ScanResult } from './wal-scanner.ts';
 
 /**
  * Opens the store in a data directory, which is created if it does not exist.

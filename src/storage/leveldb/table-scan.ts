@@ -7,8 +7,7 @@
  * record is read, so a compaction may delete them meanwhile. Several tables may have a key: the
  * record with the highest sequence number counts.
  */
-import type { FileHandle } from 'node:fs/promises';
-import { open } from 'node:fs/promises';
+import { open, type FileHandle } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { RecordVisitor } from '../engine.ts';
 import { Damage } from '../file-check/checked-file.ts';

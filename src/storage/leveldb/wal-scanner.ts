@@ -10,11 +10,9 @@
  */
 import { readFile, readdir } from 'node:fs/promises';
 import { join } from 'node:path';
-import { follows, decodeLink } from '../chain.ts';
-import type { ChainLink } from '../chain.ts';
+import { follows, decodeLink, type ChainLink } from '../chain.ts';
 import { KIND } from '../keys.ts';
-import { readLogFile } from './leveldb-log.ts';
-import type { LogFileEnd } from './leveldb-log.ts';
+import { readLogFile, type LogFileEnd } from './leveldb-log.ts';
 import { readLiveFiles } from './leveldb-manifest.ts';
 import { corrupt } from '../record.ts';
 

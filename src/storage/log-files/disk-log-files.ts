@@ -12,8 +12,7 @@ import { mkdir, readdir, rm, stat, truncate } from 'node:fs/promises';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { ShortageGuard } from '../shortage.ts';
-import { LOG_FILES } from './log-files.ts';
-import type { FileKind, LogFileName, LogFiles } from './log-files.ts';
+import { LOG_FILES, type FileKind, type LogFileName, type LogFiles } from './log-files.ts';
 import { PoolCheck } from './pool-check.ts';
 import { WriteThread } from './write-thread.ts';
 

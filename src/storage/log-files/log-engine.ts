@@ -15,10 +15,8 @@ import { byteString } from '../bytes.ts';
 import type { Engine, EngineBatch, EngineIterator, EngineRange, EngineReader, EngineRecord } from '../engine.ts';
 import { CHAIN_KEY, KIND, kindKey } from '../keys.ts';
 import { isShortage, readErrorOf } from '../shortage.ts';
-import { fileName } from './log-files.ts';
-import type { LogFileName, LogFiles } from './log-files.ts';
-import { RECORD_TYPE, encodeRecord } from './log-record.ts';
-import type { Operation } from './log-record.ts';
+import { fileName, type LogFileName, type LogFiles } from './log-files.ts';
+import { RECORD_TYPE, encodeRecord, type Operation } from './log-record.ts';
 
 export interface LogEngineOptions {
   readonly files: LogFiles;

@@ -7,17 +7,13 @@
  *
  * The last record is written again, because it may be in the memory of the system only.
  */
-import { decodeLink, follows } from '../chain.ts';
-import type { ChainLink } from '../chain.ts';
+import { decodeLink, follows, type ChainLink } from '../chain.ts';
 import { KIND } from '../keys.ts';
 import { corrupt } from '../record.ts';
-import { LogContent, LogEngine, newFile } from './log-engine.ts';
-import type { LogEngineOptions, LogFile } from './log-engine.ts';
-import { fileName } from './log-files.ts';
+import { LogContent, LogEngine, newFile, type LogEngineOptions, type LogFile } from './log-engine.ts';
+import { fileName, type LogFileName, type LogFiles } from './log-files.ts';
 import { LogFileReader } from './log-file-reader.ts';
-import type { LogFileName, LogFiles } from './log-files.ts';
-import { RECORD_TYPE, decodeRecord, isZero, nextRecord } from './log-record.ts';
-import type { DecodedRecord } from './log-record.ts';
+import { RECORD_TYPE, decodeRecord, isZero, nextRecord, type DecodedRecord } from './log-record.ts';
 
 interface Found {
   readonly content: LogContent;

@@ -7,10 +7,8 @@
  * again, and from then on the old records are garbage.
  */
 import { decodeLink } from '../chain.ts';
-import { firstOf } from '../engine.ts';
-import type { Engine, EngineRange, EngineRecord } from '../engine.ts';
-import { CHAIN_KEY, KIND, kindKey } from '../keys.ts';
-import type { KeyBounds } from '../keys.ts';
+import { firstOf, type Engine, type EngineRange, type EngineRecord } from '../engine.ts';
+import { CHAIN_KEY, KIND, kindKey, type KeyBounds } from '../keys.ts';
 import { WriteQueue } from '../write-queue.ts';
 
 /** Kinds of keys that move. The small records are deleted last, so that an interruption shows. */

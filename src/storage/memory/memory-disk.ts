@@ -8,8 +8,7 @@
 import sortedBTree from 'sorted-btree';
 import { KvorumError, invariant } from '../../errors.ts';
 import { byteString } from '../bytes.ts';
-import { MemoryLogFiles } from '../log-files/memory-log-files.ts';
-import type { LogWrite } from '../log-files/memory-log-files.ts';
+import { MemoryLogFiles, type LogWrite } from '../log-files/memory-log-files.ts';
 import type { Engine, EngineBatch, EngineIterator, EngineRange, EngineRecord } from '../engine.ts';
 
 // The package is CommonJS: Node imports the class as `default`, vitest imports the class itself.

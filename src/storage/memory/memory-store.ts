@@ -4,12 +4,10 @@
 import { KvorumError } from '../../errors.ts';
 import { DATA_FORMAT, FIRST_DATA_FORMAT } from '../directory/directory-marker.ts';
 import type { Engine } from '../engine.ts';
-import { MemoryDisk } from './memory-disk.ts';
-import type { CrashOptions, MemoryDiskOptions } from './memory-disk.ts';
+import { MemoryDisk, type CrashOptions, type MemoryDiskOptions } from './memory-disk.ts';
 import { openLogEngine } from '../log-files/log-scan.ts';
 import { isBlank, type SpareFiles } from '../state-database.ts';
-import { installedGeneration, openStore } from '../store.ts';
-import type { StoreEngines } from '../store.ts';
+import { installedGeneration, openStore, type StoreEngines } from '../store.ts';
 import type { Store } from '../types.ts';
 import { openValueEngine } from '../value-files/value-engine.ts';
 

@@ -21,8 +21,8 @@ import {
   frameChecksum,
   isHeader,
   parseHeader,
+  type SnapshotHeader,
 } from './snapshot-format.ts';
-import type { SnapshotHeader } from './snapshot-format.ts';
 
 const LF = 10;
 

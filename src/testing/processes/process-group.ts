@@ -4,8 +4,7 @@ import type { DatabaseSync } from 'node:sqlite';
 import { isWrite } from './transport-request.ts';
 import { HttpNetwork } from './http-network.ts';
 import { DatabaseFiles } from './process-database.ts';
-import { SimPostgres } from './process-postgres.ts';
-import type { Pglite } from './process-postgres.ts';
+import { SimPostgres, type Pglite } from './process-postgres.ts';
 import type { ProcessSurroundings } from './process-runtime.ts';
 
 /** Time after which a process that was crashed at a crash point starts again. */

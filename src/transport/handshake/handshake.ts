@@ -48,8 +48,7 @@ import { accessTokenText } from './access-token.ts';
 import { base64url, bytesOfBase64url, checkClaims, checkRole } from './join-token.ts';
 import { MAX_CLAIMS_BYTES, MAX_CONTROL_BYTES } from '../limits.ts';
 import { parseHello, parseRefusal } from './hello.ts';
-import { NO_SECRET, otherBases, proof, proofBasis } from './proof.ts';
-import type { PeerClaim, ProofBasis } from './proof.ts';
+import { NO_SECRET, otherBases, proof, proofBasis, type PeerClaim, type ProofBasis } from './proof.ts';
 import type { AccessClaims, AdmissionResult, Credential, Hello, PeerCredential, PeerRefusal } from '../types.ts';
 
 export interface HandshakeOptions {

@@ -12,8 +12,7 @@ import { clearInterval, clearTimeout, setInterval, setTimeout } from 'node:timer
 import type { Connection, Libp2p, PrivateKey } from '@libp2p/interface';
 import { parseAddress, toMultiaddr } from '../address.ts';
 import type { Handshake } from '../handshake/handshake.ts';
-import { BaseTransport } from '../base-transport.ts';
-import type { Failure, TransportLogger } from '../base-transport.ts';
+import { BaseTransport, type Failure, type TransportLogger } from '../base-transport.ts';
 import { resultOfDialError } from './dial-error.ts';
 import { createHost } from './libp2p-host.ts';
 import {
@@ -22,11 +21,10 @@ import {
   KEEPALIVE_INTERVAL_MS,
   KEEPALIVE_MISSED,
   channelProtocol,
+  type PartialTransportLimits,
 } from '../limits.ts';
-import type { PartialTransportLimits } from '../limits.ts';
 import { lookUpAddress } from '../name-lookup.ts';
-import { Link } from './link.ts';
-import type { LinkOwner } from './link.ts';
+import { Link, type LinkOwner } from './link.ts';
 import { inMicrotask } from './microtask.ts';
 import type { OutStream } from './out-stream.ts';
 import { memberId } from './peer-id.ts';

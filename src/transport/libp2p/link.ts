@@ -6,8 +6,7 @@
 import { clearTimeout, setTimeout } from 'node:timers';
 import type { Connection, Stream } from '@libp2p/interface';
 import type { NodeId } from '../../raft/types.ts';
-import { decodeControl, encodeControl } from '../handshake/handshake.ts';
-import type { Handshake, HandshakeStep } from '../handshake/handshake.ts';
+import { decodeControl, encodeControl, type Handshake, type HandshakeStep } from '../handshake/handshake.ts';
 import type { BaseLink, Failure } from '../base-transport.ts';
 import { FrameReader, encodeFrame } from '../frames.ts';
 import { parseRefusal } from '../handshake/hello.ts';
@@ -21,8 +20,7 @@ import {
 import { DirectPath } from './direct-path.ts';
 import { OutStream } from './out-stream.ts';
 import { isMuxed, type MuxedStream } from './stream-internals.ts';
-import { CHANNELS } from '../types.ts';
-import type { Channel, Hello, PeerCredential, TransportLimits } from '../types.ts';
+import { CHANNELS, type Channel, type Hello, type PeerCredential, type TransportLimits } from '../types.ts';
 
 /** The callbacks of a link to its transport. */
 export interface LinkOwner {

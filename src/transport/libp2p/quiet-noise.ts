@@ -3,8 +3,7 @@
  * throws there. The multiplexer above it writes from microtasks and event listeners (a window
  * update, a goodbye), so the error would be uncaught and end the process.
  */
-import { noise } from '@libp2p/noise';
-import type { NoiseComponents } from '@libp2p/noise';
+import { noise, type NoiseComponents } from '@libp2p/noise';
 import { noiseCrypto } from './noise-crypto.ts';
 import { encodeInPieces, encodeMessages, MessageReader } from './noise-framing.ts';
 import { SendJoiner } from './send-joiner.ts';

@@ -2,12 +2,10 @@
  * Outbox of a service without a database: keys in the cluster. The relay moves an event from there
  * to its topic in one transaction, so no event is lost or doubled.
  */
-import { del, json, put } from '../../../client/index.ts';
-import type { KeyEntry, Operation } from '../../../client/index.ts';
+import { del, json, put, type KeyEntry, type Operation } from '../../../client/index.ts';
 import { currentContext } from '../../calls/call-context.ts';
 import { getMarks, notMoved, throwIfMoved } from '../../cells/moved-mark.ts';
-import { followPrefix } from '../../follow-prefix.ts';
-import type { PrefixWatch } from '../../follow-prefix.ts';
+import { followPrefix, type PrefixWatch } from '../../follow-prefix.ts';
 import { shardOf, sortable } from '../../keys.ts';
 import { parseRecord } from '../../text-client.ts';
 import type { Move, OutboxRow } from '../../tx/outbox.ts';

@@ -2,8 +2,7 @@
  * Splits the deletion of processed events into small transactions. A node applies a transaction
  * without a pause, and new events wait meanwhile.
  */
-import { delRange } from '../../../client/index.ts';
-import type { Client, Operation } from '../../../client/index.ts';
+import { delRange, type Client, type Operation } from '../../../client/index.ts';
 import type { TopicKeys } from '../../keys.ts';
 
 /** Operations of a transaction. */

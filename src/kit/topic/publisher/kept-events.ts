@@ -2,8 +2,7 @@
  * A topic keeps processed events for subscribers whose databases may still lose their last commits:
  * see database-check.ts. They give way if they take too much room.
  */
-import { bytes } from '../../../client/index.ts';
-import type { Client } from '../../../client/index.ts';
+import { bytes, type Client } from '../../../client/index.ts';
 import type { TopicKeys } from '../../keys.ts';
 import { MAX_TOPIC_ENTRIES } from './waiting-entries.ts';
 

@@ -6,8 +6,7 @@
  * A key in the cluster lists the stored subscribers. If a listed subscriber has no positions, an
  * operator has removed it. If it is not listed either, the cluster has lost it.
  */
-import { json, missing, modRevision, put } from '../../../client/index.ts';
-import type { Shard } from '../../../client/index.ts';
+import { json, missing, modRevision, put, type Shard } from '../../../client/index.ts';
 import { nameInCell, shardsOf } from '../../cells/cell-place.ts';
 import { ownedShard } from '../../cells/cell-shard.ts';
 import type { Database } from '../../database/types.ts';

@@ -3,15 +3,13 @@
  * owner of shard 0 of the publishing service.
  */
 import { pause } from '../../../base/environment.ts';
-import { del, json, put } from '../../../client/index.ts';
-import type { Operation, Shard } from '../../../client/index.ts';
+import { del, json, put, type Operation, type Shard } from '../../../client/index.ts';
 import { hasShard } from '../../cells/cell-place.ts';
 import { ownedShard } from '../../cells/cell-shard.ts';
 import { TopicKeys } from '../../keys.ts';
 import type { KitContext, ShardWork, StoredEvent } from '../../types.ts';
 import { commonPositions, readSubscribers } from '../subscriber-positions.ts';
-import type { LastEvent } from '../topic-list.ts';
-import { readTopic, registrationOf } from '../topic-list.ts';
+import { readTopic, registrationOf, type LastEvent } from '../topic-list.ts';
 import { deletions, MAX_ENTRIES, MAX_OPERATIONS, rangesOf, USUAL_ENTRIES } from './event-deletion.ts';
 import type { EventRange, ProcessedEvents } from './event-deletion.ts';
 import { deletionLimits } from './kept-events.ts';

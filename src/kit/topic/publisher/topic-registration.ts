@@ -5,8 +5,7 @@
  * `publishes` registers a topic with its schemas. The relay registers any other topic before its
  * first event, at a key of its own, since it does not know the schemas.
  */
-import { REAL_ENVIRONMENT, sleep } from '../../../base/environment.ts';
-import type { ClientEnvironment } from '../../../base/environment.ts';
+import { REAL_ENVIRONMENT, sleep, type ClientEnvironment } from '../../../base/environment.ts';
 import { json, missing, modRevision, put } from '../../../client/index.ts';
 import type { Client, Guard, KeyEntry, Operation } from '../../../client/index.ts';
 import { ServiceKeys, TopicKeys } from '../../keys.ts';

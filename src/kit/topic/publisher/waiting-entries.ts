@@ -2,14 +2,11 @@
  * Entries of a topic that wait for its subscribers: their number, which the topic limits, and the
  * oldest one for each subscriber.
  */
-import { json } from '../../../client/index.ts';
-import type { Client } from '../../../client/index.ts';
+import { json, type Client } from '../../../client/index.ts';
 import { endOf, TopicKeys } from '../../keys.ts';
 import type { StoredEvent } from '../../types.ts';
-import { parseEntryKey } from '../event-entry.ts';
-import type { EntryKey } from '../event-entry.ts';
-import { commonPositions, readSubscriberPositions } from '../subscriber-positions.ts';
-import type { SubscriberPositions } from '../subscriber-positions.ts';
+import { parseEntryKey, type EntryKey } from '../event-entry.ts';
+import { commonPositions, readSubscriberPositions, type SubscriberPositions } from '../subscriber-positions.ts';
 import type { Retention } from '../topic.ts';
 
 /** Entries of a topic with events that some subscriber has not processed. */

@@ -4,8 +4,7 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 
-import { del, put } from '../../../client/index.ts';
-import type { Shard } from '../../../client/index.ts';
+import { del, put, type Shard } from '../../../client/index.ts';
 import { TopicKeys } from '../../keys.ts';
 import type { KitContext } from '../../types.ts';
 import { KvorumError } from '../../../errors.ts';
@@ -13,8 +12,7 @@ import type { OwnedWriter } from './owned-writer.ts';
 import type { ParkedQueues } from './parked-queues.ts';
 import type { ParkedEvent, Progress, Step, Work } from './progress.ts';
 import type { ProgressStore } from './progress-store.ts';
-import { reportedEvents } from './stored-progress.ts';
-import type { StoredPosition, StoredProgress } from './stored-progress.ts';
+import { reportedEvents, type StoredPosition, type StoredProgress } from './stored-progress.ts';
 import type { Transaction } from '../../tx/types.ts';
 
 /** Events that a crash repeats at most, for each shard. */

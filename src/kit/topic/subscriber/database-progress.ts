@@ -2,8 +2,7 @@
  * Progress of a service with a database. The transaction of the handlers also advances the
  * position, so each event takes effect exactly once.
  */
-import { put } from '../../../client/index.ts';
-import type { Shard } from '../../../client/index.ts';
+import { put, type Shard } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
 import type { Database, Sql } from '../../database/types.ts';
 import { TopicKeys } from '../../keys.ts';
@@ -13,8 +12,7 @@ import type { KitContext, StoredEvent } from '../../types.ts';
 import { storable } from './attempts.ts';
 import type { ClusterAccess, SubscribedTopic } from './cluster-progress.ts';
 import { CONFIRMATIONS, reportSetback } from './database-check.ts';
-import { reportedEvents } from './stored-progress.ts';
-import type { StoredPosition, StoredProgress } from './stored-progress.ts';
+import { reportedEvents, type StoredPosition, type StoredProgress } from './stored-progress.ts';
 import type { OwnedWriter } from './owned-writer.ts';
 import { ParkedCopies } from './parked-copies.ts';
 import { ParkedQueues } from './parked-queues.ts';

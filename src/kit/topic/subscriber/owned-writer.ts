@@ -4,8 +4,7 @@
  */
 import { Backoff } from '../../../base/backoff.ts';
 import { sleep } from '../../../base/environment.ts';
-import { json } from '../../../client/index.ts';
-import type { Operation, Shard } from '../../../client/index.ts';
+import { json, type Operation, type Shard } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
 import { ownedShard } from '../../cells/cell-shard.ts';
 import type { KitContext } from '../../types.ts';

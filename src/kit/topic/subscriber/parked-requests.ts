@@ -3,10 +3,8 @@
  * key in the cluster, so it also reaches a service that is down. The owner of the shard deletes it.
  */
 import { textOf } from '../../../base/utf8.ts';
-import { del } from '../../../client/index.ts';
-import type { Shard } from '../../../client/index.ts';
-import { followPrefix } from '../../follow-prefix.ts';
-import type { KeyBatch, PrefixWatch } from '../../follow-prefix.ts';
+import { del, type Shard } from '../../../client/index.ts';
+import { followPrefix, type KeyBatch, type PrefixWatch } from '../../follow-prefix.ts';
 import { joined } from '../../keys.ts';
 import type { KitContext } from '../../types.ts';
 import type { OwnedWriter } from './owned-writer.ts';

@@ -9,8 +9,7 @@ import { afterAskedWait, beginAttempt, dueOf, nextAttempt, postpone } from './at
 import { attemptParked } from './parked-attempt.ts';
 import type { ParkedQueues } from './parked-queues.ts';
 import type { ParkedEvent } from './progress.ts';
-import { isSkipped } from './subscriber-options.ts';
-import type { SubscriberOptions } from './subscriber-options.ts';
+import { isSkipped, type SubscriberOptions } from './subscriber-options.ts';
 
 /** Delay after an error of the cluster or the database. */
 const OUTAGE_DELAY_MS = 1000;

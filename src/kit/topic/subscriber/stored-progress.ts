@@ -1,9 +1,7 @@
 /** StoredProgress reads the progress of a service from the cluster, for many shards at once. */
-import { bytes } from '../../../client/index.ts';
-import type { Entry } from '../../../client/index.ts';
+import { bytes, type Entry } from '../../../client/index.ts';
 import { firstShardOf } from '../../cells/cell-place.ts';
-import { JointReader } from '../../joint-reader.ts';
-import type { ShardEntries } from '../../joint-reader.ts';
+import { JointReader, type ShardEntries } from '../../joint-reader.ts';
 import { joined, TopicKeys } from '../../keys.ts';
 import type { KitContext } from '../../types.ts';
 

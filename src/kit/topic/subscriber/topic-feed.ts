@@ -2,17 +2,13 @@
  * TopicFeed watches the new events of a topic, with one stream for the shards of this process. It
  * hands them to the queues of the shards.
  */
-import { bytes } from '../../../client/index.ts';
-import type { Entry } from '../../../client/index.ts';
-import { followPrefix } from '../../follow-prefix.ts';
-import type { IsMissing, PrefixWatch } from '../../follow-prefix.ts';
+import { bytes, type Entry } from '../../../client/index.ts';
+import { followPrefix, type IsMissing, type PrefixWatch } from '../../follow-prefix.ts';
 import { JointReader } from '../../joint-reader.ts';
 import { endOf, TopicKeys } from '../../keys.ts';
-import { eventsOf, parseEntryKey } from '../event-entry.ts';
-import type { RawEvent } from '../event-entry.ts';
+import { eventsOf, parseEntryKey, type RawEvent } from '../event-entry.ts';
 import type { KitContext } from '../../types.ts';
-import { ShardQueue } from './shard-queue.ts';
-import type { EventPage } from './shard-queue.ts';
+import { ShardQueue, type EventPage } from './shard-queue.ts';
 
 /** Events that a queue lists at a time. */
 const PAGE = 100;

@@ -5,12 +5,10 @@
  * The delegate removes the parked event with the token of the owner. With a database, the handler
  * shares that transaction, so the event takes effect once, whichever instance ends.
  */
-import { exists, json, put } from '../../../client/index.ts';
-import type { Shard } from '../../../client/index.ts';
+import { exists, json, put, type Shard } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
 import type { CellShard } from '../../cells/cell-shard.ts';
-import { followPrefix } from '../../follow-prefix.ts';
-import type { KeyBatch, PrefixWatch } from '../../follow-prefix.ts';
+import { followPrefix, type KeyBatch, type PrefixWatch } from '../../follow-prefix.ts';
 import { isOutage, keepTrying } from '../../keep-trying.ts';
 import type { KitContext } from '../../types.ts';
 import type { AttemptOutcome } from '../subscriber/parked-attempt.ts';

@@ -8,13 +8,11 @@ import { isDeepStrictEqual } from 'node:util';
 import { isTransient } from '../../../base/retry.ts';
 import { KvorumError } from '../../../errors.ts';
 import { keepTrying } from '../../keep-trying.ts';
-import { followPrefix } from '../../follow-prefix.ts';
-import type { KeyBatch, PrefixWatch } from '../../follow-prefix.ts';
+import { followPrefix, type KeyBatch, type PrefixWatch } from '../../follow-prefix.ts';
 import { parseRecord } from '../../text-client.ts';
 import type { KitContext } from '../../types.ts';
 import type { RetryPolicy } from '../handler-options.ts';
-import { changeHistory } from './stored-versions.ts';
-import type { HandlerOffer, InstanceEvents } from './stored-versions.ts';
+import { changeHistory, type HandlerOffer, type InstanceEvents } from './stored-versions.ts';
 import {
   EMPTY_HISTORY,
   handles,

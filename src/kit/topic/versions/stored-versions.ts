@@ -1,12 +1,10 @@
 /** Versions of a service in the cluster: the key of each live instance, and the version history. */
 import { isDeepStrictEqual } from 'node:util';
 
-import { json, missing, modRevision, put } from '../../../client/index.ts';
-import type { Client } from '../../../client/index.ts';
+import { json, missing, modRevision, put, type Client } from '../../../client/index.ts';
 import type { ServiceKeys } from '../../keys.ts';
 import type { RetryPolicy } from '../handler-options.ts';
-import { EMPTY_HISTORY } from './version-history.ts';
-import type { HandledTopics, VersionHistory } from './version-history.ts';
+import { EMPTY_HISTORY, type HandledTopics, type VersionHistory } from './version-history.ts';
 
 /** Handlers that an instance runs for the owners of other shards. */
 export interface HandlerOffer {
