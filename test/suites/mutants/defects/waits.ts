@@ -1,7 +1,7 @@
 /** Defects in waits for locks and barriers across restarts and broken connections. */
 import { inArea } from '../types.ts';
 
-const CLIENT = 'src/client/locks/acquire.ts';
+const CLIENT = 'src/client/locks/grant-wait.ts';
 const ACQUIRER = 'src/node/api/lock-acquirer.ts';
 
 export const waits = inArea('replica', [
@@ -13,11 +13,11 @@ export const waits = inArea('replica', [
     replace: 'request',
   },
   {
-    name: 'barrier-opens-between-turns',
+    name: 'barrier-opens-between-rounds',
     file: CLIENT,
-    about: 'All turns of a party have one key, so it does not enter a barrier that it has passed.',
+    about: 'All rounds of a party have one key, so it does not enter a barrier that it has passed.',
     find: '`kvorum-barrier-${ownLease.id}`',
-    replace: '`kvorum-barrier-${ownLease.id}-${turn}`',
+    replace: '`kvorum-barrier-${ownLease.id}-${round.number}`',
   },
   {
     name: 'cut-wait-queues-twice',
