@@ -1,38 +1,25 @@
 /**
- * Runs the calls of a client: chooses the endpoint, numbers writes, races late attempts, retries,
- * and stops at the deadline.
+ * Caller runs the calls of a client. A call repeats four steps until it has an answer or no time:
+ *
+ * 1. Session: a write takes a sequence number, which makes it safe to retry (`SessionPool`).
+ * 2. Admission: the call takes a seat at an endpoint (`Seats`), and heeds its `Retry-After`.
+ * 3. Hedging: if the attempt is late, a second attempt goes to another endpoint (`Race`).
+ * 4. Retry: after an error, `OpenCall` decides whether and when the call begins again.
  */
 import { maxLeaseHeldMs } from '../../api/call-timing.ts';
-import { Backoff } from '../../base/backoff.ts';
-import type { BackoffOptions } from '../../base/backoff.ts';
-import { reasonOf, sleep, within } from '../../base/environment.ts';
-import type { ClientEnvironment } from '../../base/environment.ts';
-import {
-  finalOutcome,
-  hasNewLeader,
-  isEndpointFault,
-  isTransient,
-  mayRepeat,
-  retryAfterMs,
-  withOutcome,
-} from '../../base/retry.ts';
-import type { CallKind } from '../../base/retry.ts';
-import { KvorumError, messageOf } from '../../errors.ts';
-import type { Outcome } from '../../errors.ts';
-import { Hedging, Race, type After, type Inflow, type RaceTiming } from '../../base/race.ts';
+import { reasonOf, sleep, within, type ClientEnvironment } from '../../base/environment.ts';
+import { Hedging, Race, type After, type Inflow, type RacedAttempt } from '../../base/race.ts';
+import { hasNewLeader, isTransient, retryAfterMs, withOutcome, type CallKind } from '../../base/retry.ts';
+import { KvorumError, messageOf, type Outcome } from '../../errors.ts';
 import type { Attempt, ClientTransport, ClusterInfo, Once } from '../transport/api.ts';
-import type { Endpoints } from '../transport/endpoints.ts';
-import type { Endpoint } from '../transport/endpoints.ts';
-import { SessionPool } from './session-pool.ts';
-import type { SessionCalls, SequenceSlot } from './session-pool.ts';
+import type { Endpoint, Endpoints } from '../transport/endpoints.ts';
+import { GRACE_MS, isAnswer, OpenCall, tooLate, type RetryOptions, type RunOptions } from './open-call.ts';
 import { FIRST_SEATS, needsSeats, Seats } from './seats.ts';
+import { SessionPool, type SequenceSlot, type SessionCalls } from './session-pool.ts';
 
-export interface CallerOptions {
-  /** Time limit of a call, including all retries. */
-  readonly timeoutMs: number;
-  /** Time limit of one attempt, as sent to the node. */
-  readonly attemptTimeoutMs: number;
-  readonly backoff: BackoffOptions;
+export type { RunOptions };
+
+export interface CallerOptions extends RetryOptions {
   readonly preferLeader: boolean;
   /** The token comes from a file or a function. */
   readonly renewsToken: boolean;
@@ -46,43 +33,6 @@ export interface CallerOptions {
   readonly closeTimeoutMs: number;
 }
 
-/** Options of one call. */
-export interface RunOptions extends RaceTiming {
-  readonly timeoutMs?: number | undefined;
-  /** Additional time from the start of the call, because it waits in a queue of the node. */
-  readonly waitMs?: number;
-  readonly signal?: AbortSignal | undefined;
-  /**
-   * Idempotency key of the user; false: the write has no protection against being applied twice.
-   * Default: the write is numbered by the session.
-   */
-  readonly once?: { readonly key: string } | false | undefined;
-  /** A call of the client itself, which continues while the client closes. */
-  readonly internal?: boolean;
-  /** A renewal or release. Nodes take these under any load, so it ignores their `Retry-After`. */
-  readonly isPriority?: boolean;
-  /** A renewal waits for no seat: its lease could expire meanwhile. */
-  readonly isRenewal?: boolean;
-  /** See `Attempt.prefersBatch`. */
-  readonly prefersBatch?: boolean;
-  /** The call opens a stream. */
-  readonly isStream?: boolean;
-  /** Takes the answer of an attempt that has lost its race, if that holds a resource. */
-  discard?(this: void, answer: unknown): void;
-  /** Called for each failed attempt that may be repeated. */
-  readonly onFailure?: (error: KvorumError) => void;
-  /** Called with the endpoint that has answered. */
-  readonly onAnswer?: (endpoint: Endpoint) => void;
-  /** Repeats a write with its original sequence number; see `unanswered`. */
-  readonly slot?: SequenceSlot;
-  /**
-   * Called when a write failed that may have been applied. Its number stays reserved until the
-   * promise settles, so that a repetition with `slot` gets the answer. Not called for a write with
-   * an idempotency key, which its caller can repeat.
-   */
-  readonly unanswered?: (slot: SequenceSlot) => Promise<unknown>;
-}
-
 /** Makes one attempt. Several attempts of a call may be pending at once. */
 export type Send<T> = (transport: ClientTransport, attempt: Attempt) => Promise<T>;
 
@@ -91,10 +41,6 @@ export interface WriteObserver {
   observe<T>(send: Send<T>, run: (send: Send<T>) => Promise<T>): Promise<T>;
 }
 
-/** Time that an answer may take in addition to the limit of the node. */
-const GRACE_MS = 500;
-/** Number of sessions that one write may lose before it fails. */
-const MAX_SESSIONS_A_WRITE = 3;
 /** Longest time for which a retry waits for the other addresses of a name. */
 const LOOKUP_WAIT_MS = 500;
 const CLUSTER_REFRESH_MS = 5000;
@@ -198,175 +144,126 @@ export class Caller {
   async #run<T>(kind: CallKind, options: RunOptions, send: Send<T>): Promise<T> {
     this.#throwIfClosed(options);
     throwIfAborted(options.signal);
-    const { waitMs = 0, timeoutMs = this.options.timeoutMs } = options;
-    const started = this.environment.now();
-    const deadline = started + timeoutMs + waitMs;
-    // The same in each attempt, because it is a part of the request.
-    const attemptMs = Math.max(1, Math.ceil(Math.min(this.options.attemptTimeoutMs, timeoutMs)));
-    const bySession = kind === 'write' && options.once === undefined;
-    const key = kind === 'write' && typeof options.once === 'object' ? options.once : null;
-
-    let slot: SequenceSlot | null = options.slot ?? null;
-    let uncertain = false;
-    /** The write may have been applied, and its answer is unknown. */
-    let isOpen = false;
-    let sessions = 0;
-    let attempts = 0;
-    let backoff: Backoff | null = null;
-    let last: KvorumError | null = null;
-    /** The deadline may cut the last attempt short, whose timeout then hides the real obstacle. */
-    let obstacle: KvorumError | null = null;
-    let failed: Endpoint | null = null;
-    /** Returns the seat that the call holds for its next attempt. */
-    let leave: (() => void) | null = null;
-    const giveUp = (error: KvorumError): KvorumError => {
-      const count = attempts > 1 ? ` (attempt ${attempts} in ${Math.round(this.environment.now() - started)} ms)` : '';
-      const earlier = error.code === 'ERR_TIMEOUT' && obstacle !== null ? `; earlier: ${obstacle.message}` : '';
-      return withOutcome(error, finalOutcome(error, kind, uncertain), count + earlier);
-    };
+    const call = new OpenCall(this, kind, options);
     try {
       for (;;) {
-        if (bySession && slot === null) {
-          const pool = waitMs > 0 ? this.#waiting : this.#quick;
-          slot = pool.take() ?? (await this.#waitForSlot(pool, deadline, options));
+        if (call.needsSlot) {
+          const pool = call.waitMs > 0 ? this.#waiting : this.#quick;
+          call.slot = pool.take() ?? (await this.#waitForSlot(pool, call));
         }
-        let endpoint = this.endpoints.pick(this.environment.now(), failed);
+
+        let endpoint = this.endpoints.pick(this.environment.now(), call.failed);
         const seats = needsSeats(endpoint) ? this.#seatsOf(options) : null;
-        if (seats?.isFree(endpoint) === true) {
-          const taken = endpoint;
-          seats.take(taken);
-          leave = () => seats.end(taken, null);
-        } else if (seats !== null) {
-          const waiter = seats.wait(failed, deadline);
-          leave = waiter.leave;
-          const leftMs = deadline - this.environment.now();
-          const attempt = new PendingAttempt(leftMs, null, options.internal === true);
-          const late = (): KvorumError => last ?? tooLate(timeoutMs + waitMs);
-          endpoint = await this.#within(attempt, leftMs, options.signal, late, () => waiter.seat);
+        if (seats?.isFree(endpoint) === true) call.leaveSeat = seats.reserve(endpoint);
+        else if (seats !== null) {
+          endpoint = await this.#waitForSeat(seats, call);
           throwIfAborted(options.signal);
           this.#throwIfClosed(options);
         }
-        const restMs = endpoint.restUntil - this.environment.now();
-        if (restMs > 0 && options.isPriority !== true) {
-          if (this.environment.now() + restMs >= deadline) {
-            throw last === null ? overloaded(endpoint) : giveUp(last);
-          }
-          await this.#pause(restMs, options);
-        }
-        if (this.environment.now() >= deadline) throw last === null ? tooLate(timeoutMs + waitMs) : giveUp(last);
-        isOpen = true;
-        const numbered = slot;
-        const race: Race<Endpoint, T> = new Race(
-          this.#hedging,
-          {
-            // A wait in a queue is not late, and the node that ends it would end its twin, too.
-            isRepeatable: waitMs === 0 && (kind !== 'write' || bySession || key !== null),
-            extraMs: options.extraMs,
-            overdueMs: options.overdueMs,
-            discard: options.discard,
-            send: (raced) => {
-              attempts++;
-              const to = raced.target;
-              if (leave === null) seats?.take(to);
-              leave = null;
-              const waitLeftMs = waitMs === 0 ? 0 : Math.max(0, started + waitMs - this.environment.now());
-              // A slow cluster still works on the attempt, and a retry would only queue behind it.
-              const leftMs = deadline - this.environment.now();
-              const limitMs = (isSlow: boolean): number =>
-                Math.min(attemptMs + (isSlow ? attemptMs : 0) + GRACE_MS + waitLeftMs, leftMs);
-              const budgetMs = limitMs(this.#hedging.isSlow(to));
-              const attempt = new PendingAttempt(
-                attemptMs,
-                key ?? numbered?.once() ?? null,
-                options.internal === true,
-                race,
-              );
-              attempt.deadline = deadline;
-              attempt.prefersBatch = options.prefersBatch === true;
-              attempt.onResend = () => (uncertain = true);
-              // The late answer to another call may come after this attempt was sent.
-              attempt.extraMs = () => limitMs(this.#hedging.slow === to) - budgetMs;
-              raced.progress = attempt;
-              if (kind === 'read') {
-                raced.cancel = () => {
-                  attempt.abort(new Error('another node has answered'));
-                  seats?.end(to, null);
-                };
-              }
-              return this.#within(
-                attempt,
-                budgetMs,
-                options.signal,
-                () => noAnswer(to, budgetMs),
-                () => send(to.transport, attempt),
-                raced.after,
-              );
-            },
-            choose: (tried) => this.#chooseOther(tried, deadline, options),
-            ended: (at, error, sentAt) => {
-              this.#attemptEnded(at, error, options, race.isOver);
-              seats?.end(at, error === null || (KvorumError.is(error) && isAnswer(error)) ? sentAt : null);
-            },
-            overtaken: (slow, _, sentAt) => this.#overtaken(slow, kind, sentAt),
-          },
-          endpoint,
-        );
+        const restMs = call.restMs(endpoint);
+        if (restMs > 0) await this.#pause(restMs, options);
+
+        call.beginRace();
+        const race = this.#race(call, endpoint, seats, send);
         try {
           const result = await race.run();
-          isOpen = false;
-          this.hasAnswered = true;
-          options.onAnswer?.(race.last);
-          if (this.options.preferLeader || this.endpoints.discovers) this.#refreshCluster(race.last);
+          this.#answered(call, race.last);
           return result;
         } catch (thrown) {
           throwIfAborted(options.signal);
           const error = asKvorumError(thrown);
           if (isTransient(error)) this.#throwIfClosed(options, kind === 'read' ? 'none' : 'unknown');
-          isOpen = finalOutcome(error, kind, uncertain) === 'unknown';
-          if (error.code === 'ERR_SESSION_EXPIRED' && slot !== null) {
-            // The cluster executes no more writes of that session. A write that was not sent before
-            // was not executed.
-            slot.expired();
-            slot.end();
-            slot = null;
-            if (uncertain || options.slot !== undefined || ++sessions >= MAX_SESSIONS_A_WRITE) {
-              throw withOutcome(error, uncertain ? 'unknown' : 'none');
-            }
-            continue;
-          }
-          if (!isTransient(error) || error.details['isLasting'] === true) throw giveUp(error);
-          failed = hasNewLeader(error) ? null : race.last;
-          last = error;
-          if (error.code !== 'ERR_TIMEOUT') obstacle = error;
-          options.onFailure?.(error);
-          if (!mayRepeat(error, kind, bySession || key !== null)) throw giveUp(error);
-          if (error.outcome === 'unknown') uncertain = true;
-          if (isAnswer(error) && !uncertain && options.slot === undefined) {
-            // Its number would hold back the window of the session while the table is full.
-            slot?.end();
-            slot = null;
-          }
+          if (call.afterFailure(error, race.last) === 'newSession') continue;
           const { lookup } = this.endpoints;
-          if (lookup !== null) {
-            await this.#pause(Math.min(LOOKUP_WAIT_MS, (deadline - this.environment.now()) / 2), options, lookup);
-          }
-          backoff ??= new Backoff(this.environment, this.options.backoff);
-          const delayMs = isEndpointFault(error) && attempts < this.endpoints.size ? 0 : backoff.next();
-          if (this.environment.now() + delayMs >= deadline) throw giveUp(error);
+          if (lookup !== null) await this.#pause(Math.min(LOOKUP_WAIT_MS, call.leftMs / 2), options, lookup);
+          const delayMs = call.retryDelayMs(error);
           if (delayMs > 0) await this.#pause(delayMs, options);
         }
       }
     } catch (error) {
-      // The call may have ended in a wait, after an attempt with an unknown outcome.
-      const isInWait = uncertain && KvorumError.is(error) && isTransient(error) && error !== options.signal?.reason;
-      throw isInWait ? withOutcome(error, finalOutcome(error, kind, uncertain)) : error;
+      throw call.finalError(error);
     } finally {
-      leave?.();
-      const given = slot;
-      if (isOpen && given !== null && options.unanswered !== undefined) {
-        void options.unanswered(given).finally(() => given.end());
-      } else if (options.slot === undefined) given?.end();
+      call.end();
     }
+  }
+
+  #waitForSeat(seats: Seats, call: OpenCall): Promise<Endpoint> {
+    const { seat, leave } = seats.wait(call.failed, call.deadline);
+    call.leaveSeat = leave;
+    return this.#waitInQueue(
+      call,
+      () => call.noSeat(),
+      () => seat,
+    );
+  }
+
+  #waitInQueue<T>(
+    { leftMs, options }: OpenCall,
+    onTimeout: () => Error,
+    start: (attempt: Attempt) => Promise<T>,
+  ): Promise<T> {
+    const attempt = new PendingAttempt(leftMs, null, options.internal === true);
+    return this.#within(attempt, leftMs, options.signal, onTimeout, start);
+  }
+
+  /** Returns the race of an attempt at `first` with its hedges, which share its sequence number. */
+  #race<T>(call: OpenCall, first: Endpoint, seats: Seats | null, send: Send<T>): Race<Endpoint, T> {
+    const { kind, options, slot } = call;
+    const sendAttempt = (raced: RacedAttempt<Endpoint>): Promise<T> => {
+      call.attempts++;
+      const to = raced.target;
+      // The first attempt takes over the seat of the call. A hedge waits for none.
+      if (call.leaveSeat === null) seats?.take(to);
+      call.leaveSeat = null;
+      const limitMs = call.attemptLimit();
+      const budgetMs = limitMs(this.#hedging.isSlow(to));
+      const attempt = new PendingAttempt(
+        call.attemptMs,
+        call.key ?? slot?.once() ?? null,
+        options.internal === true,
+        race,
+      );
+      attempt.deadline = call.deadline;
+      attempt.prefersBatch = options.prefersBatch === true;
+      attempt.onResend = () => (call.isUncertain = true);
+      // The late answer to another call may come after this attempt was sent.
+      attempt.extraMs = () => limitMs(this.#hedging.slow === to) - budgetMs;
+      raced.progress = attempt;
+      if (kind === 'read') {
+        raced.cancel = () => {
+          attempt.abort(new Error('another node has answered'));
+          seats?.end(to, null);
+        };
+      }
+      const onTimeout = (): KvorumError => noAnswer(to, budgetMs);
+      return this.#within(attempt, budgetMs, options.signal, onTimeout, () => send(to.transport, attempt), raced.after);
+    };
+    const race: Race<Endpoint, T> = new Race(
+      this.#hedging,
+      {
+        // A wait in a queue is not late, and the node that ends it would end its twin, too.
+        isRepeatable: call.waitMs === 0 && call.isRepeatable,
+        extraMs: options.extraMs,
+        overdueMs: options.overdueMs,
+        discard: options.discard,
+        send: sendAttempt,
+        choose: (tried) => this.#chooseOther(tried, call),
+        ended: (at, error, sentAt) => {
+          this.#attemptEnded(at, error, options, race.isOver);
+          seats?.end(at, error === null || (KvorumError.is(error) && isAnswer(error)) ? sentAt : null);
+        },
+        overtaken: (slow, _, sentAt) => this.#overtaken(slow, kind, sentAt),
+      },
+      first,
+    );
+    return race;
+  }
+
+  #answered(call: OpenCall, endpoint: Endpoint): void {
+    call.isOpen = false;
+    this.hasAnswered = true;
+    call.options.onAnswer?.(endpoint);
+    if (this.options.preferLeader || this.endpoints.discovers) this.#refreshCluster(endpoint);
   }
 
   /** Returns null for a call that waits for no seat. A wait for a lock would keep it for long. */
@@ -376,7 +273,7 @@ export class Caller {
   }
 
   /** Returns an endpoint for the second attempt of a late call, or null. */
-  #chooseOther(tried: readonly Endpoint[], deadline: number, options: RunOptions): Endpoint | null {
+  #chooseOther(tried: readonly Endpoint[], { deadline, options }: OpenCall): Endpoint | null {
     const now = this.environment.now();
     if (now >= deadline) return null;
     if (this.endpoints.size === 1) this.endpoints.lookUp(now);
@@ -527,13 +424,11 @@ export class Caller {
     }
   }
 
-  #waitForSlot(pool: SessionPool, deadline: number, options: RunOptions): Promise<SequenceSlot> {
-    const budgetMs = deadline - this.environment.now();
-    return this.#within(
-      new PendingAttempt(budgetMs, null, options.internal === true),
-      budgetMs,
-      options.signal,
-      () => this.#noSession(budgetMs),
+  #waitForSlot(pool: SessionPool, call: OpenCall): Promise<SequenceSlot> {
+    const { leftMs, deadline } = call;
+    return this.#waitInQueue(
+      call,
+      () => this.#noSession(leftMs),
       (attempt) => pool.wait(deadline, attempt.signal),
     );
   }
@@ -677,11 +572,6 @@ export type Calls = Pick<
   'run' | 'pause' | 'waitFor' | 'reportBroken' | 'closing' | 'environment' | 'options' | 'stop' | 'close'
 > & { readonly hasAnswered?: boolean; writeObserver?: WriteObserver | undefined };
 
-/** True if an error says nothing against its endpoint. A full table is the same on all nodes. */
-function isAnswer(error: KvorumError): boolean {
-  return !isTransient(error) || error.details['isFull'] === true;
-}
-
 function noAnswer({ transport }: Endpoint, budgetMs: number): KvorumError {
   return new KvorumError('ERR_TIMEOUT', `no answer from ${transport.endpoint} within ${Math.round(budgetMs)} ms`, {
     outcome: 'unknown',
@@ -692,20 +582,8 @@ function asError(error: unknown): Error {
   return error instanceof Error ? error : new Error(String(error));
 }
 
-/** Error of a call whose time was over before the first attempt. */
-function tooLate(budgetMs: number): KvorumError {
-  return new KvorumError('ERR_TIMEOUT', `nothing could be sent within ${Math.round(budgetMs)} ms`);
-}
-
 function throwIfAborted(signal: AbortSignal | undefined): void {
   if (signal?.aborted === true) throw reasonOf(signal);
-}
-
-function overloaded({ transport }: Endpoint): KvorumError {
-  return new KvorumError(
-    'ERR_OVERLOADED',
-    `${transport.endpoint} is overloaded, and refuses calls for longer than this call may take`,
-  );
 }
 
 /** Any other error is a bug of a transport. A write that meets it may have been applied. */

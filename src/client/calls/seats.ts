@@ -101,6 +101,12 @@ export class Seats {
     if (2 * window.busy >= window.limit) window.usedAt = now;
   }
 
+  /** Takes a seat for an attempt that may never be sent. The result returns the unused seat. */
+  reserve(endpoint: Endpoint): () => void {
+    this.take(endpoint);
+    return () => this.end(endpoint, null);
+  }
+
   /**
    * Returns a seat. `askedAt` is the time at which the attempt was sent, or null if it has got no
    * answer. Then it has probably cost its connection.
