@@ -9,10 +9,8 @@
  */
 import { KvorumError } from '../errors.ts';
 import type { GroupId } from '../raft/types.ts';
-import { decodeLink } from './chain.ts';
-import type { ChainLink } from './chain.ts';
-import { collect } from './engine.ts';
-import type { Engine, EngineRecord } from './engine.ts';
+import { decodeLink, type ChainLink } from './chain.ts';
+import { collect, type Engine, type EngineRecord } from './engine.ts';
 import { FIRST_BULK_KIND, KIND, keyGroup, kindKey } from './keys.ts';
 import { GroupLog } from './log-store.ts';
 import { StoredNodeRecords } from './node-records.ts';

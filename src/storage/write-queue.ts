@@ -7,8 +7,7 @@
  * queue for good.
  */
 import { KvorumError, messageOf } from '../errors.ts';
-import { nextLink } from './chain.ts';
-import type { ChainLink } from './chain.ts';
+import { nextLink, type ChainLink } from './chain.ts';
 import type { Engine, EngineBatch } from './engine.ts';
 import { CHAIN_KEY } from './keys.ts';
 import type { StoreStats } from './types.ts';

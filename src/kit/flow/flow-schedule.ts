@@ -8,8 +8,7 @@
  * next time takes its place.
  */
 import { pause } from '../../base/environment.ts';
-import { put } from '../../client/index.ts';
-import type { Shard } from '../../client/index.ts';
+import { put, type Shard } from '../../client/index.ts';
 import { keepTrying } from '../keep-trying.ts';
 import type { KitContext } from '../types.ts';
 import { writeOwned } from './owned-writes.ts';

@@ -1,8 +1,7 @@
 /** Callers that wait for the results of runs. They share one watch. */
 import type { Entry } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
-import { followPrefix } from '../follow-prefix.ts';
-import type { IsMissing, PrefixWatch } from '../follow-prefix.ts';
+import { followPrefix, type IsMissing, type PrefixWatch } from '../follow-prefix.ts';
 import { parseRecord } from '../text-client.ts';
 import type { KitContext } from '../types.ts';
 import type { FinishedRun } from './records.ts';

@@ -14,8 +14,7 @@
  * A run that only waits stays in memory as long as there is room, which saves its next replay.
  * Otherwise it is "evicted": dropped from the memory, until a timer loads it again.
  */
-import { createRevision, del, put } from '../../client/index.ts';
-import type { Guard, Operation, Shard } from '../../client/index.ts';
+import { createRevision, del, put, type Guard, type Operation, type Shard } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Bulkhead } from '../../base/bulkhead.ts';
 import { ownedShard } from '../cells/cell-shard.ts';

@@ -2,8 +2,7 @@
  * Errors as JSON. A flow gets the stored error, also if it has not crashed: otherwise a replay
  * could take another path.
  */
-import { ERRORS, KvorumError, messageOf } from '../../errors.ts';
-import type { ErrorCode } from '../../errors.ts';
+import { ERRORS, KvorumError, messageOf, type ErrorCode } from '../../errors.ts';
 import { ownCopy } from '../own-copy.ts';
 import { NonRetryableError } from '../calls/non-retryable-error.ts';
 import { CancelledError } from './repair/cancelled-error.ts';

@@ -1,6 +1,5 @@
 /** Watch for the timers of the shards that this instance owns. */
-import { followPrefix } from '../follow-prefix.ts';
-import type { IsMissing, PrefixWatch } from '../follow-prefix.ts';
+import { followPrefix, type IsMissing, type PrefixWatch } from '../follow-prefix.ts';
 import { JointReader } from '../joint-reader.ts';
 import { endOf, SHARDS } from '../keys.ts';
 import type { KitContext } from '../types.ts';

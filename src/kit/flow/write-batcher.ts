@@ -7,8 +7,7 @@ import type { Operation, Shard } from '../../client/index.ts';
 import { ownedShard } from '../cells/cell-shard.ts';
 import type { KitContext } from '../types.ts';
 import type { JournalCopies } from './copies/journal-copies.ts';
-import { writeOwned } from './owned-writes.ts';
-import type { OwnedWriteOptions } from './owned-writes.ts';
+import { writeOwned, type OwnedWriteOptions } from './owned-writes.ts';
 
 /** Makes the operations of a write. It is called again if they have to be sent again. */
 type MakeOperations = () => readonly Operation[] | Promise<readonly Operation[]>;

@@ -2,13 +2,11 @@
 import { invalidOption, KvorumError } from '../../../errors.ts';
 import { checkPart } from '../../keys.ts';
 import { checkOptions } from '../../options.ts';
-import { asJson, bytesOf } from '../records.ts';
-import type { ChildOutcome, JournalEntry, StoredValue } from '../records.ts';
+import { asJson, bytesOf, type ChildOutcome, type JournalEntry, type StoredValue } from '../records.ts';
 import { digestOfIds } from '../run-id.ts';
 import { valueOf } from '../run/calls/call-results.ts';
 import type { ChildUndoAttempt, StepChanges } from '../types.ts';
-import { MAX_CHILD_BYTES, MAX_CHILDREN } from './child-keys.ts';
-import type { ChildSlot } from './child-keys.ts';
+import { MAX_CHILD_BYTES, MAX_CHILDREN, type ChildSlot } from './child-keys.ts';
 
 export interface ChildCall extends StepChanges {
   /** As the code has it. A single child has the name `child/FLOW/ID`. */

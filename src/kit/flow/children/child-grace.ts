@@ -13,8 +13,7 @@ import { recoveredShards } from '../copies/marks.ts';
 import { NOW } from '../requests.ts';
 import { Journal } from '../run/journal/journal.ts';
 import type { OwnedRun } from '../run/run-types.ts';
-import { CallKeys, indexOfKey } from './child-keys.ts';
-import type { ChildSlot } from './child-keys.ts';
+import { CallKeys, indexOfKey, type ChildSlot } from './child-keys.ts';
 import { contextOf } from './child-requests.ts';
 
 interface GracingRun extends OwnedRun {

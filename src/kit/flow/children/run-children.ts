@@ -29,10 +29,8 @@ import type { StoredRun } from '../record/recorded-end.ts';
 import type { Journal } from '../run/journal/journal.ts';
 import { runInvariant, RunInvariantError } from '../run/run-invariants.ts';
 import type { OwnedRun, RunOwner } from '../run/run-types.ts';
-import { checkChildCount } from './child-call.ts';
-import type { ChildCall } from './child-call.ts';
-import { bytesOfList, CallKeys, CHILD_CAUSE, indexOfKey, SHOWN_CHILDREN } from './child-keys.ts';
-import type { ChildSlot } from './child-keys.ts';
+import { checkChildCount, type ChildCall } from './child-call.ts';
+import { bytesOfList, CallKeys, CHILD_CAUSE, indexOfKey, SHOWN_CHILDREN, type ChildSlot } from './child-keys.ts';
 import { checkChild, contextOf, ensureChild, hasSlots, readOutcomes, startChildren, wakeUp } from './child-requests.ts';
 import type { ChildStart } from './child-requests.ts';
 

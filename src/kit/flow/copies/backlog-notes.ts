@@ -8,8 +8,7 @@
  */
 import { pause } from '../../../base/environment.ts';
 import { randomId } from '../../../base/random-id.ts';
-import { del, modRevision } from '../../../client/index.ts';
-import type { Entry } from '../../../client/index.ts';
+import { del, modRevision, type Entry } from '../../../client/index.ts';
 import type { KitContext } from '../../types.ts';
 
 export interface NoteOptions {

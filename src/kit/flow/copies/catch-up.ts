@@ -16,10 +16,8 @@ import type { RunHistory } from '../record/run-history.ts';
 import { refusalOf } from '../record/runs-table.ts';
 import type { RunRecord } from '../records.ts';
 import type { Journal } from '../run/journal/journal.ts';
-import { selectCopies, selectParts } from './copies-table.ts';
-import type { StoredCopy } from './copies-table.ts';
-import { putBack, write } from './put-back.ts';
-import type { CopyOwner } from './put-back.ts';
+import { selectCopies, selectParts, type StoredCopy } from './copies-table.ts';
+import { putBack, write, type CopyOwner } from './put-back.ts';
 import { isAhead, isCopyOfRound } from './version-stamp.ts';
 
 /**

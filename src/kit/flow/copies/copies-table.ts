@@ -9,8 +9,7 @@ import type { Database, Sql } from '../../database/types.ts';
 import { shardOf } from '../../keys.ts';
 import { takenKey } from '../../tx/done.ts';
 import type { RunName } from '../record/describe-run.ts';
-import { executeForRows } from '../record/row-statements.ts';
-import type { Row, RowStatement } from '../record/row-statements.ts';
+import { executeForRows, type Row, type RowStatement } from '../record/row-statements.ts';
 import type { CopiedCommit, Parts, VersionStamp } from './version-stamp.ts';
 
 /** Changes to the copies of one id. */

@@ -11,12 +11,10 @@
  * restored. The snapshot may still have been taken between the transaction and the commit of the
  * journal. The record of `once` shows that. Without `once`, the write counts as lost.
  */
-import { put } from '../../../client/index.ts';
-import type { Operation } from '../../../client/index.ts';
+import { put, type Operation } from '../../../client/index.ts';
 import type { KitContext } from '../../types.ts';
 import type { WrittenRow } from '../record/runs-table.ts';
-import { RUN_FORMAT } from '../records.ts';
-import type { RunRecord, RunWrite } from '../records.ts';
+import { RUN_FORMAT, type RunRecord, type RunWrite } from '../records.ts';
 import { Journal } from '../run/journal/journal.ts';
 
 /** Whether the cluster may lack a write of the database. `present`: the journal in the cluster. */

@@ -12,8 +12,7 @@
  * shard (shard-ends.ts), and neither store has its end. A copy whose run has provably ended is
  * deleted. In doubt, the copy stays in the database, and is reported.
  */
-import { del, delPrefix, put } from '../../../client/index.ts';
-import type { Entry, Operation } from '../../../client/index.ts';
+import { del, delPrefix, put, type Entry, type Operation } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
 import { inParallel } from '../../in-parallel.ts';
 import { shardOf } from '../../keys.ts';
@@ -28,13 +27,11 @@ import { originOf } from '../run-id.ts';
 import { decisionsKey, Journal, readAll } from '../run/journal/journal.ts';
 import type { RunOwner } from '../run/run-types.ts';
 import { messageKey } from '../run/waits/early-messages.ts';
-import { selectCopies, selectParts } from './copies-table.ts';
-import type { StoredCopy } from './copies-table.ts';
+import { selectCopies, selectParts, type StoredCopy } from './copies-table.ts';
 import { markCopy, markEnded } from './find-lost-writes.ts';
 import { confirmGrant, hasBegunEmpty } from './marks.ts';
 import { copiesByRun, listRuns } from './shard-list.ts';
-import { isAhead, isOfEarlierRelease, parseStamp, STAMP_PART, stampText } from './version-stamp.ts';
-import type { Parts } from './version-stamp.ts';
+import { isAhead, isOfEarlierRelease, parseStamp, STAMP_PART, stampText, type Parts } from './version-stamp.ts';
 
 export type CopyOwner = Pick<RunOwner, 'context' | 'shard' | 'stopping' | 'write' | 'distrust' | 'ends'>;
 

@@ -24,10 +24,8 @@ import { refusalOf, selectWrittenRows } from '../record/runs-table.ts';
 import type { ResultLease } from '../result-lease.ts';
 import { readAll } from '../run/journal/journal.ts';
 import { hasCopies } from './copies-table.ts';
-import { readMarks } from './marks.ts';
-import type { Mark } from './marks.ts';
-import { putBackEnded, putBackShard } from './put-back.ts';
-import type { CopyOwner } from './put-back.ts';
+import { readMarks, type Mark } from './marks.ts';
+import { putBackEnded, putBackShard, type CopyOwner } from './put-back.ts';
 
 /** Age at which a mark is written again. Its lease lasts for at least 20 hours. */
 const RENEW_MS = 6 * 3_600_000;

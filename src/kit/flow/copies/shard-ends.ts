@@ -14,8 +14,7 @@
  * cluster lacks such a run, the run has ended. For the exception, see `isInDoubt`. A new
  * cluster also stores an end number for the runs that have ended before it: see `putBackEnded`.
  */
-import { put } from '../../../client/index.ts';
-import type { Entry, Operation } from '../../../client/index.ts';
+import { put, type Entry, type Operation } from '../../../client/index.ts';
 import type { KitContext } from '../../types.ts';
 import type { VersionStamp } from './version-stamp.ts';
 

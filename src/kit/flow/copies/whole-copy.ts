@@ -3,8 +3,7 @@ import type { KitContext } from '../../types.ts';
 import type { RunName } from '../record/describe-run.ts';
 import type { RunRecord } from '../records.ts';
 import { readAll } from '../run/journal/journal.ts';
-import { isCopied, isCopyOfRound, parseStamp, STAMP_PART } from './version-stamp.ts';
-import type { CopiedCommit } from './version-stamp.ts';
+import { isCopied, isCopyOfRound, parseStamp, STAMP_PART, type CopiedCommit } from './version-stamp.ts';
 
 /**
  * Resolves with null if the run has no stamp, or if an owner without copies has begun another

@@ -2,8 +2,7 @@
  * KeptIds keeps the last ids of the keys of a shard whose idle loops were deleted. A webhook may
  * repeat a payout days later, when neither the loop nor the result of that payout exists.
  */
-import { del, modRevision, put } from '../../../client/index.ts';
-import type { Entry, Operation, Shard } from '../../../client/index.ts';
+import { del, modRevision, put, type Entry, type Operation, type Shard } from '../../../client/index.ts';
 import type { KitContext } from '../../types.ts';
 import type { RunName } from '../record/describe-run.ts';
 import { bytesOf } from '../records.ts';

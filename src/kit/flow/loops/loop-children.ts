@@ -2,11 +2,9 @@
  * A loop starts an id only if the service knows no earlier run of it. The loop itself cannot tell:
  * it is deleted when its key has no work.
  */
-import { del } from '../../../client/index.ts';
-import type { Operation } from '../../../client/index.ts';
+import { del, type Operation } from '../../../client/index.ts';
 import type { KitContext } from '../../types.ts';
-import type { ChildStart } from '../children/child-requests.ts';
-import { contextOf, ensureChild } from '../children/child-requests.ts';
+import { contextOf, ensureChild, type ChildStart } from '../children/child-requests.ts';
 import { recoveredShards } from '../copies/marks.ts';
 import type { RunName } from '../record/describe-run.ts';
 import { refusalOf, selectRows } from '../record/runs-table.ts';
@@ -15,8 +13,7 @@ import type { RunOwner } from '../run/run-types.ts';
 import { earlyPuts, expiryTimer } from '../run/waits/early-messages.ts';
 import { shardOf } from '../../keys.ts';
 import { isSameRun, NO_CALL, QUEUED_MESSAGE, RESTARTED } from './loop-messages.ts';
-import { markerOf, readMarkers } from './queue-markers.ts';
-import type { QueueMarker, StoredMarker } from './queue-markers.ts';
+import { markerOf, readMarkers, type QueueMarker, type StoredMarker } from './queue-markers.ts';
 
 /** Number of the newest rows of an id in which the loop looks for itself. */
 const MAX_ROWS = 50;

@@ -7,19 +7,16 @@
  * gets its result and its row, and can be restarted. The loop finds that result and passes on.
  */
 import { REAL_ENVIRONMENT } from '../../../base/environment.ts';
-import { missing } from '../../../client/index.ts';
-import type { Client } from '../../../client/index.ts';
+import { missing, type Client } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
 import { endOf, joined, ServiceKeys } from '../../keys.ts';
 import { BATCH_ROWS } from '../../tx/outbox.ts';
 import type { KitContext } from '../../types.ts';
 import { contextOf } from '../children/child-requests.ts';
 import { describeOpenRun } from '../record/describe-run.ts';
-import { readRun } from '../record/read-run.ts';
-import type { ServiceRun } from '../record/read-run.ts';
+import { readRun, type ServiceRun } from '../record/read-run.ts';
 import type { RunDescription } from '../record/run-description.ts';
-import { RUN_FORMAT, startFields } from '../records.ts';
-import type { RunRecord } from '../records.ts';
+import { RUN_FORMAT, startFields, type RunRecord } from '../records.ts';
 import { awaitAnswer, newRequest, NO_SUCH_RUN, putJson, refusalError, repairRun } from '../repair/repair-calls.ts';
 import type { RepairResult, RepairSettings } from '../repair/repair-calls.ts';
 import type { Repair } from '../repair/repair-request.ts';
@@ -27,10 +24,8 @@ import { conflict } from '../repair/repair-rules.ts';
 import { idOfMessage, NOW } from '../requests.ts';
 import { childRunId } from '../run-id.ts';
 import { putText } from '../run/waits/early-messages.ts';
-import { NEXT_MESSAGE, NO_CALL } from './loop-messages.ts';
-import type { NextRun } from './loop-messages.ts';
-import { mayStart, nextRunOf, readMarkers, readQueued } from './queue-markers.ts';
-import type { ServiceCell, StoredMarker } from './queue-markers.ts';
+import { NEXT_MESSAGE, NO_CALL, type NextRun } from './loop-messages.ts';
+import { mayStart, nextRunOf, readMarkers, readQueued, type ServiceCell, type StoredMarker } from './queue-markers.ts';
 
 /** Number of messages that a search for an input reads at a time. Each may be large. */
 const SEARCH_PAGE = 16;

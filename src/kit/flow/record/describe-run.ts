@@ -1,6 +1,5 @@
 /** Makes the description of a run from its journal or its record. Also runs in a browser. */
-import { haltOf } from '../records.ts';
-import type { FinishedRun, JournalEntry, RecordedStep, RunRecord } from '../records.ts';
+import { haltOf, type FinishedRun, type JournalEntry, type RecordedStep, type RunRecord } from '../records.ts';
 import type { ChildrenDescription, RunDescription, RunState, StepDescription } from './run-description.ts';
 
 export interface RunName {

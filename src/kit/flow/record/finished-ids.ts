@@ -11,13 +11,10 @@ import type { KitContext } from '../../types.ts';
 import { idInUse } from '../children/child-requests.ts';
 import { reportDoubt } from '../doubts.ts';
 import { isSameRun } from '../loops/loop-messages.ts';
-import { restartsOf } from '../records.ts';
-import type { FinishedRun, ParentLink } from '../records.ts';
+import { restartsOf, type FinishedRun, type ParentLink } from '../records.ts';
 import type { RunName } from './describe-run.ts';
-import { finishedRunOf } from './recorded-end.ts';
-import type { StoredRun } from './recorded-end.ts';
-import { selectRevisions, selectRows } from './runs-table.ts';
-import type { EndedRow } from './runs-table.ts';
+import { finishedRunOf, type StoredRun } from './recorded-end.ts';
+import { selectRevisions, selectRows, type EndedRow } from './runs-table.ts';
 
 type Read = <T>(select: (sql: Sql) => Promise<T>) => Promise<T>;
 /** Resolves with the revisions of the rows of an id. */

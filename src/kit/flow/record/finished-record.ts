@@ -12,8 +12,7 @@ import type {
   StoredValue,
 } from '../records.ts';
 import type { StoredError } from '../stored-error.ts';
-import { describeChildren, inOrder } from './describe-run.ts';
-import type { NamedEntry } from './describe-run.ts';
+import { describeChildren, inOrder, type NamedEntry } from './describe-run.ts';
 import type { RunRepair, UnreadMessages } from './run-description.ts';
 
 export interface EndedRun {

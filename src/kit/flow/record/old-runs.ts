@@ -8,8 +8,7 @@ import { DONE_RETENTION_MS, inBatches } from '../../tx/cleaner.ts';
 import type { KitContext } from '../../types.ts';
 import { dropEnded, selectCopies } from '../copies/copies-table.ts';
 import { isCopyOfRound } from '../copies/version-stamp.ts';
-import { deleteRuns, refusalOf, selectOldRows } from './runs-table.ts';
-import type { EndedRow } from './runs-table.ts';
+import { deleteRuns, refusalOf, selectOldRows, type EndedRow } from './runs-table.ts';
 
 export async function deleteOldRuns(
   { environment, service }: Pick<KitContext, 'environment' | 'service'>,

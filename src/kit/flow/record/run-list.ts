@@ -5,8 +5,7 @@ import { describeFinishedRun, isOpenWait, reasonOf, stateOf } from './describe-r
 import type { NamedEntry, OpenRun, RunName } from './describe-run.ts';
 import { openRunOf } from './read-run.ts';
 import type { RunState } from './run-description.ts';
-import { RunScan } from './run-scan.ts';
-import type { ScannedRun, SpanReader } from './run-scan.ts';
+import { RunScan, type ScannedRun, type SpanReader } from './run-scan.ts';
 
 export interface RunInfo extends RunName {
   readonly state: RunState;

@@ -5,10 +5,8 @@ import type { Database, Sql } from '../../database/types.ts';
 import { sortable } from '../../keys.ts';
 import { doneKey, storedAmong } from '../../tx/done.ts';
 import type { CallingRun, FinishedRun, ParentLink, RunWrite } from '../records.ts';
-import { describeFinishedRun } from './describe-run.ts';
-import type { RunName } from './describe-run.ts';
-import { executeForRows } from './row-statements.ts';
-import type { RowStatement } from './row-statements.ts';
+import { describeFinishedRun, type RunName } from './describe-run.ts';
+import { executeForRows, type RowStatement } from './row-statements.ts';
 import type { RunDescription, RunState, StepDescription } from './run-description.ts';
 
 export interface RunRow extends RunName {

@@ -3,8 +3,7 @@
  * of their run. A repair can hasten or end them.
  */
 import type { Shard } from '../../../client/index.ts';
-import { mergeWrites } from '../../calls/step-scope.ts';
-import type { StepScope, StepWrite } from '../../calls/step-scope.ts';
+import { mergeWrites, type StepScope, type StepWrite } from '../../calls/step-scope.ts';
 import type { KitEnvironment } from '../../types.ts';
 import type { RunWrite } from '../records.ts';
 import type { AttemptOptions, AttemptResult, OpenBackOff } from '../run/attempts/attempt-types.ts';

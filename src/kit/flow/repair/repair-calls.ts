@@ -3,8 +3,7 @@
  * is a key below the prefix of the service, so it needs `write` for that, and reaches a service
  * that is down.
  */
-import { REAL_ENVIRONMENT, sleep } from '../../../base/environment.ts';
-import type { ClientEnvironment } from '../../../base/environment.ts';
+import { REAL_ENVIRONMENT, sleep, type ClientEnvironment } from '../../../base/environment.ts';
 import { shardOfKey } from '../../../base/key-hash.ts';
 import { randomId } from '../../../base/random-id.ts';
 import { text } from '../../../client/codec.ts';
@@ -12,12 +11,10 @@ import { createRevision, missing, modRevision } from '../../../client/txn.ts';
 import type { DeleteOperation, Guard, PutOperation } from '../../../client/txn.ts';
 import { KvorumError } from '../../../errors.ts';
 import { checkPart, ServiceKeys, shardOf } from '../../keys.ts';
-import { readRun, readWholeInput } from '../record/read-run.ts';
-import type { RunReader, ServiceRun } from '../record/read-run.ts';
+import { readRun, readWholeInput, type RunReader, type ServiceRun } from '../record/read-run.ts';
 import { asJson, bytesOf, isKeylessDoubtOf, lostSteps, restartsOf, RUN_FORMAT, startFields } from '../records.ts';
 import type { FinishedRun, RunRecord } from '../records.ts';
-import { refusalKey, requestsKey } from './repair-request.ts';
-import type { Repair, RepairRefusal, RepairRequest } from './repair-request.ts';
+import { refusalKey, requestsKey, type Repair, type RepairRefusal, type RepairRequest } from './repair-request.ts';
 import { conflict, HAS_FAILED, refusalOf } from './repair-rules.ts';
 
 interface StoredEntry {

@@ -1,14 +1,12 @@
 /** RepairInbox has the requests for the runs of one owned shard, until they are answered. */
 import { isTransient } from '../../../base/retry.ts';
-import { del, put } from '../../../client/index.ts';
-import type { Operation } from '../../../client/index.ts';
+import { del, put, type Operation } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
 import type { KitContext } from '../../types.ts';
 import type { RunName } from '../record/describe-run.ts';
 import type { ResultLease } from '../result-lease.ts';
 import { refusalError } from './repair-calls.ts';
-import { actionOf, refusalKey } from './repair-request.ts';
-import type { RepairRefusal, RepairRequest } from './repair-request.ts';
+import { actionOf, refusalKey, type RepairRefusal, type RepairRequest } from './repair-request.ts';
 
 export interface ReceivedRequest extends RepairRequest {
   readonly key: string;

@@ -1,6 +1,5 @@
 /** Options and results of the repairs of a `Service`, and their common implementation. */
-import { checkOptions } from '../../options.ts';
-import type { OptionNames } from '../../options.ts';
+import { checkOptions, type OptionNames } from '../../options.ts';
 import type { KitContext } from '../../types.ts';
 import { clientsOf, repairAcceptedRun } from '../loops/queued-runs.ts';
 import type { RunName } from '../record/describe-run.ts';

@@ -5,8 +5,7 @@
  * deliver it at no cost, before all other timers of the shard. Older versions neither perform nor
  * delete it, also not at the end of the run. See ADR 0033.
  */
-import { joined, shardOf } from '../../keys.ts';
-import type { ServiceKeys } from '../../keys.ts';
+import { joined, shardOf, type ServiceKeys } from '../../keys.ts';
 import type { RunName } from '../record/describe-run.ts';
 import type { RunRepair } from '../record/run-description.ts';
 

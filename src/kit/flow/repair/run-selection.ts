@@ -2,12 +2,10 @@
 import type { Client } from '../../../client/index.ts';
 import { inParallel } from '../../in-parallel.ts';
 import { ServiceKeys } from '../../keys.ts';
-import { finalState } from '../record/describe-run.ts';
-import type { RunName } from '../record/describe-run.ts';
+import { finalState, type RunName } from '../record/describe-run.ts';
 import type { RunState } from '../record/run-description.ts';
 import { listRuns } from '../record/run-list.ts';
-import { isKeylessDoubtOf } from '../records.ts';
-import type { FinishedRun, RunRecord } from '../records.ts';
+import { isKeylessDoubtOf, type FinishedRun, type RunRecord } from '../records.ts';
 
 export interface RunFilter {
   readonly flow?: string | undefined;

@@ -2,8 +2,7 @@
 import { KvorumError } from '../../../../errors.ts';
 import { ownCopy } from '../../../own-copy.ts';
 import { withPlaceholders } from '../../../placeholders.ts';
-import { resultName } from '../../records.ts';
-import type { JournalEntry } from '../../records.ts';
+import { resultName, type JournalEntry } from '../../records.ts';
 import { restoredError } from '../../stored-error.ts';
 
 /** Returns the result of a step or wait as the function gets it, or throws its error. */

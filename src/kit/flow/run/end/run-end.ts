@@ -1,10 +1,8 @@
 /** The last commit of a run: its result, or the record with which it continues as new. */
-import { del, put } from '../../../../client/index.ts';
-import type { Operation } from '../../../../client/index.ts';
+import { del, put, type Operation } from '../../../../client/index.ts';
 import { traceOf } from '../../../calls/call-context.ts';
 import { checkChildBytes } from '../../children/child-call.ts';
-import { tellParent } from '../../children/child-end.ts';
-import type { EndingChild } from '../../children/child-end.ts';
+import { tellParent, type EndingChild } from '../../children/child-end.ts';
 import { END_PART } from '../../children/child-keys.ts';
 import { reportDoubt } from '../../doubts.ts';
 import { startForMessages } from '../../loops/idle-loops.ts';

@@ -8,8 +8,7 @@
 import { Backoff } from '../../../../base/backoff.ts';
 import { pause } from '../../../../base/environment.ts';
 import { isTransient } from '../../../../base/retry.ts';
-import { del, delRange } from '../../../../client/index.ts';
-import type { Operation } from '../../../../client/index.ts';
+import { del, delRange, type Operation } from '../../../../client/index.ts';
 import { KvorumError } from '../../../../errors.ts';
 import { endOf } from '../../../keys.ts';
 import { isLoopMessage } from '../../loops/loop-messages.ts';

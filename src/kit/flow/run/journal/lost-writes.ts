@@ -22,8 +22,7 @@
 import { isDeepStrictEqual } from 'node:util';
 
 import type { StepWrite } from '../../../calls/step-scope.ts';
-import { lossReason } from '../../records.ts';
-import type { JournalEntry, LostWrite, RunWrite } from '../../records.ts';
+import { lossReason, type JournalEntry, type LostWrite, type RunWrite } from '../../records.ts';
 import { storedMessage } from '../../stored-error.ts';
 import type { StepOutcome } from '../attempts/attempt-types.ts';
 import type { Replay } from '../replay/replay.ts';

@@ -1,12 +1,10 @@
 /** Decisions of an operator for one held run. They have the effect of the options in the code. */
 import { REAL_ENVIRONMENT } from '../../../../base/environment.ts';
 import { randomId } from '../../../../base/random-id.ts';
-import { missing, modRevision } from '../../../../client/index.ts';
-import type { Client } from '../../../../client/index.ts';
+import { missing, modRevision, type Client } from '../../../../client/index.ts';
 import { KvorumError } from '../../../../errors.ts';
 import { checkPart, ServiceKeys } from '../../../keys.ts';
-import { haltOf } from '../../records.ts';
-import type { RunDecisions, RunRecord } from '../../records.ts';
+import { haltOf, type RunDecisions, type RunRecord } from '../../records.ts';
 import { putJson } from '../../repair/repair-calls.ts';
 import { requestsKey } from '../../repair/repair-request.ts';
 import { DECISION_CAUSE, NOW } from '../../requests.ts';

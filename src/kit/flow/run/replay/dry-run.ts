@@ -21,8 +21,7 @@ import { Journal } from '../journal/journal.ts';
 import { KeptAttempts } from '../attempts/kept-attempts.ts';
 import { LiveRun } from '../live-run.ts';
 import { ResidentRun } from '../resident-run.ts';
-import { NO_DELIVERIES } from '../run-types.ts';
-import type { DeclaredFlow, RunOwner } from '../run-types.ts';
+import { NO_DELIVERIES, type DeclaredFlow, type RunOwner } from '../run-types.ts';
 import { StallWatch } from '../attempts/stall-watch.ts';
 
 /** Interval at which a replay is looked at. */

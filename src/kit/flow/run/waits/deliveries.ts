@@ -12,8 +12,7 @@ import { isTransient } from '../../../../base/retry.ts';
 import { KvorumError } from '../../../../errors.ts';
 import { nameInCell } from '../../../cells/cell-place.ts';
 import { formerOutboxes } from '../../../cells/late-rows.ts';
-import { unpublishedMessages } from '../../../tx/outbox.ts';
-import type { MessageIds } from '../../../tx/outbox.ts';
+import { unpublishedMessages, type MessageIds } from '../../../tx/outbox.ts';
 import type { KitContext } from '../../../types.ts';
 
 /** Subscriptions of the service, whose handlers may send messages. */

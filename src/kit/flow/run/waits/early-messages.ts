@@ -3,8 +3,7 @@
  * all leases. A timer removes a message whose run never starts. A late timer does not: after an
  * outage or a restore, the start may still come.
  */
-import { del, missing, put, text } from '../../../../client/index.ts';
-import type { Operation, PutOperation, Shard } from '../../../../client/index.ts';
+import { del, missing, put, text, type Operation, type PutOperation, type Shard } from '../../../../client/index.ts';
 import { KvorumError } from '../../../../errors.ts';
 import { ownedShard } from '../../../cells/cell-shard.ts';
 import { notMoved } from '../../../cells/moved-mark.ts';

@@ -8,8 +8,7 @@
  * So the commit of a wait also writes a timer that is due in 10 to 20 s. An owner that outlives its
  * guard deletes it without a replay. A promise that takes longer than 10 s is not covered.
  */
-import { del, put } from '../../../../client/index.ts';
-import type { Operation, Shard } from '../../../../client/index.ts';
+import { del, put, type Operation, type Shard } from '../../../../client/index.ts';
 import { REPLAY_MS } from '../replay/replay.ts';
 import type { OwnedRun, RunOwner } from '../run-types.ts';
 
