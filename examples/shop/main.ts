@@ -7,7 +7,7 @@
  */
 import { PatroniCluster } from '../../test/etcd/patroni/patroni-cluster.ts';
 import { whyNoPatroni } from '../../test/etcd/patroni/patroni-member.ts';
-import { PostgresServer } from '../../test/integration/postgres.ts';
+import { PostgresServer } from '../../test/support/processes/postgres.ts';
 import type { CheckResult } from './check.ts';
 import { orderAll, PRICES, Regulars } from './customers.ts';
 import { openOrders } from './operations.ts';

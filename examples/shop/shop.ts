@@ -9,7 +9,7 @@ import { join } from 'node:path';
 
 import { formatCells } from '../../src/client/cells/cell-list.ts';
 import type { PatroniCluster } from '../../test/etcd/patroni/patroni-cluster.ts';
-import { Authority } from '../../test/suites/operations/authority.ts';
+import { Authority } from '../../test/support/authority.ts';
 import { Bank } from './bank.ts';
 import { checkShop } from './check.ts';
 import type { CheckResult } from './check.ts';

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { check, type ModelName, type Operation } from '../../src/checker/index.ts';
-import { seededRandom } from '../integration/random.ts';
+import { seededRandom } from '../support/random.ts';
 import { bruteForce, STEPS, type Step } from './brute-force.ts';
 import * as random from './random.ts';
 

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { check, drawHistory, type Operation } from '../../src/checker/index.ts';
-import { seededRandom } from '../integration/random.ts';
+import { seededRandom } from '../support/random.ts';
 import { did } from './history.ts';
 import * as random from './random.ts';
 

@@ -1,7 +1,7 @@
 /** Larger histories: correct ones always pass, and certain changes never do. */
 import { describe, expect, test } from 'vitest';
 import { check, type ModelName, type Operation } from '../../src/checker/index.ts';
-import { seededRandom } from '../integration/random.ts';
+import { seededRandom } from '../support/random.ts';
 import * as random from './random.ts';
 
 interface Case {

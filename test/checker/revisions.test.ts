@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { seededRandom } from '../integration/random.ts';
+import { seededRandom } from '../support/random.ts';
 import * as random from './random.ts';
 import { check } from '../../src/checker/index.ts';
 import { did, verdictOf } from './history.ts';

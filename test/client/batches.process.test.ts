@@ -15,9 +15,9 @@ import {
   type KvorumError,
 } from '../../src/client/index.ts';
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
-import { Cluster } from '../integration/cluster.ts';
-import { seededRandom } from '../integration/random.ts';
-import { Authority } from '../suites/operations/authority.ts';
+import { Cluster } from '../support/processes/node-cluster.ts';
+import { seededRandom } from '../support/random.ts';
+import { Authority } from '../support/authority.ts';
 import { MemoryTracer } from '../support/memory-tracer.ts';
 import { needs, program } from '../support/needs.ts';
 import { NGINX, Nginx } from '../support/processes/nginx.ts';

@@ -13,7 +13,7 @@ import { MemoryTracer } from '../support/memory-tracer.ts';
 import { bundleLibrary } from '../../scripts/library-bundle.ts';
 import type * as Client from '../../src/client/index.ts';
 import { KvorumError } from '../../src/errors.ts';
-import { eventually, serve } from '../http/wire.ts';
+import { eventually, serve } from '../support/http/wire.ts';
 import { suiteDirectory } from '../support/temporary-directory.ts';
 import { fetchOfPage } from './page.ts';
 

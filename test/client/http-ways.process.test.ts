@@ -17,7 +17,7 @@ import { afterEach, expect, onTestFinished, test, vi } from 'vitest';
 
 import { openEndpoints } from '../../src/client/connect.ts';
 import { connect, type ConnectOptions } from '../../src/client/index.ts';
-import { Authority } from '../suites/operations/authority.ts';
+import { Authority } from '../support/authority.ts';
 import { MemoryTracer } from '../support/memory-tracer.ts';
 import { needs, program } from '../support/needs.ts';
 import { testDirectory } from '../support/temporary-directory.ts';

@@ -19,7 +19,7 @@ import { connect, connectCells } from '../../src/client/index.ts';
 import type { ClientTransport } from '../../src/client/transport/api.ts';
 import type { GivenTransport } from '../../src/client/transport/endpoints.ts';
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
-import { inProcess } from '../cmd/in-process.ts';
+import { inProcess } from '../support/in-process-cli.ts';
 import { needs, program } from '../support/needs.ts';
 import { freePorts } from '../support/processes/ports.ts';
 import { suiteDirectory } from '../support/temporary-directory.ts';

@@ -5,9 +5,9 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 
 import { connect, type Client } from '../../src/client/index.ts';
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
-import { inProcess } from '../cmd/in-process.ts';
-import { seededRandom } from '../integration/random.ts';
-import { until } from '../integration/until.ts';
+import { inProcess } from '../support/in-process-cli.ts';
+import { seededRandom } from '../support/random.ts';
+import { until } from '../../src/lab/until.ts';
 import { needs } from '../support/needs.ts';
 import { NGINX, Nginx } from '../support/processes/nginx.ts';
 import { TEST_SEED } from '../support/seed.ts';

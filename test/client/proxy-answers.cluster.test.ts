@@ -9,9 +9,9 @@ import { afterAll, afterEach, beforeAll, expect, test, vi } from 'vitest';
 
 import { connect, type Client } from '../../src/client/index.ts';
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
-import { inProcess } from '../cmd/in-process.ts';
-import { seededRandom } from '../integration/random.ts';
-import { until } from '../integration/until.ts';
+import { inProcess } from '../support/in-process-cli.ts';
+import { seededRandom } from '../support/random.ts';
+import { until } from '../../src/lab/until.ts';
 import { TEST_SEED } from '../support/seed.ts';
 import { suiteDirectory } from '../support/temporary-directory.ts';
 import { goThroughOutage } from './through-outage.ts';

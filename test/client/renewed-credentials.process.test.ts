@@ -12,7 +12,7 @@ import { startNode } from '../../src/index.ts';
 import { newAccessToken } from '../../src/transport/handshake/access-token.ts';
 import { SECRET } from '../etcd/auth/served-node.ts';
 import { needs, program } from '../support/needs.ts';
-import { Authority } from '../suites/operations/authority.ts';
+import { Authority } from '../support/authority.ts';
 import { freePorts } from '../support/processes/ports.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
 

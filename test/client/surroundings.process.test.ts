@@ -14,7 +14,7 @@ import { promisify } from 'node:util';
 import { build } from 'rolldown';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 
-import { Authority } from '../suites/operations/authority.ts';
+import { Authority } from '../support/authority.ts';
 import { needs, program } from '../support/needs.ts';
 
 const PACKAGES = join(import.meta.dirname, '../../node_modules/.cache/surroundings');

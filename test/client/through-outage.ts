@@ -2,7 +2,7 @@
 import { expect } from 'vitest';
 
 import { connect, type Client } from '../../src/client/index.ts';
-import { until } from '../integration/until.ts';
+import { until } from '../../src/lab/until.ts';
 
 /**
  * Begins a watch, an observation, a lock, waits, a picker, a registration and shards at the

@@ -9,7 +9,7 @@ import { createAccessToken, parseAccessToken, verifyAccessToken } from '../../sr
 import { startNode } from '../../src/index.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
 import { FakeNode } from './fake-node.ts';
-import { inProcess } from './in-process.ts';
+import { inProcess } from '../support/in-process-cli.ts';
 
 const SECRET = 'correct horse battery';
 const NOBODY = 'http://127.0.0.1:1';

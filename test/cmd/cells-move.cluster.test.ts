@@ -9,7 +9,7 @@ import { startNode } from '../../src/index.ts';
 import { service, sqlite } from '../../src/kit/index.ts';
 import type { Service, ServiceOptions } from '../../src/kit/index.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
-import { inProcess, type Ended } from './in-process.ts';
+import { inProcess, type Ended } from '../support/in-process-cli.ts';
 
 const checkout = { name: 'checkout' };
 const cells = (...args: string[]): Promise<Ended> => inProcess(['cells', ...args], { KVORUM_TIMEOUT: '30s' });

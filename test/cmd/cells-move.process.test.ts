@@ -13,7 +13,7 @@ import { connect, connectCells } from '../../src/client/index.ts';
 import { startNode } from '../../src/index.ts';
 import { postgres, service, topic } from '../../src/kit/index.ts';
 import type { Database } from '../../src/kit/index.ts';
-import { PostgresServer } from '../integration/postgres.ts';
+import { PostgresServer } from '../support/processes/postgres.ts';
 import { canRun, needs } from '../support/needs.ts';
 import { builtCommand } from '../support/processes/built-command.ts';
 import { history, releasedVersion } from '../support/processes/released-version.ts';

@@ -8,7 +8,7 @@ import { accessOf } from '../../src/api/access.ts';
 import { connectCells } from '../../src/client/index.ts';
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
 import { suiteDirectory } from '../support/temporary-directory.ts';
-import { inProcess, type Ended } from './in-process.ts';
+import { inProcess, type Ended } from '../support/in-process-cli.ts';
 
 const SECRET = 'correct horse battery';
 const NOBODY = 'http://127.0.0.1:1';

@@ -4,9 +4,9 @@ import path from 'node:path';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 
 import { testDirectory } from '../support/temporary-directory.ts';
-import { kvorum, type Finished } from './cli.ts';
+import { kvorum, type Finished } from '../support/cli.ts';
 import { FakeNode, problem, proxyPage } from './fake-node.ts';
-import { inProcess, type Ended } from './in-process.ts';
+import { inProcess, type Ended } from '../support/in-process-cli.ts';
 
 // Starts processes, which takes seconds on a busy machine.
 vi.setConfig({ testTimeout: 40_000 });

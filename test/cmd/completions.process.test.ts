@@ -7,7 +7,7 @@ import { beforeAll, describe, expect, test } from 'vitest';
 import { COMMANDS } from '../../cmd/commands.ts';
 import { needs, program } from '../support/needs.ts';
 import { suiteDirectory } from '../support/temporary-directory.ts';
-import { kvorum } from './cli.ts';
+import { kvorum } from '../support/cli.ts';
 
 const SHELLS = ['bash', 'zsh', 'fish'] as const;
 

@@ -1,9 +1,9 @@
 /** Tests the requests of writes with a key, and commands without a reachable node. */
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 
-import { kvorum } from './cli.ts';
+import { kvorum } from '../support/cli.ts';
 import { FakeNode, json, problem } from './fake-node.ts';
-import { inProcess, type Ended } from './in-process.ts';
+import { inProcess, type Ended } from '../support/in-process-cli.ts';
 
 // Starts processes, which takes seconds on a busy machine.
 vi.setConfig({ testTimeout: 40_000 });

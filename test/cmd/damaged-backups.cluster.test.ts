@@ -22,7 +22,7 @@ import { bytesOf, collect, withSha256 } from '../etcd/bolt/memory-files.ts';
 import { TEST_SEED } from '../support/seed.ts';
 import { suiteDirectory } from '../support/temporary-directory.ts';
 import { NODE_HEADERS } from '../support/node-headers.ts';
-import { inProcess } from './in-process.ts';
+import { inProcess } from '../support/in-process-cli.ts';
 
 const directory = suiteDirectory();
 let node: EmbeddedNode;

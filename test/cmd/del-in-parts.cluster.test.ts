@@ -5,7 +5,7 @@ import { put } from '../../src/client/index.ts';
 import { StoreAndClusterRequests } from '../../src/client/transport/store-and-cluster-requests.ts';
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
 import { suiteDirectory } from '../support/temporary-directory.ts';
-import { inProcess, type Ended } from './in-process.ts';
+import { inProcess, type Ended } from '../support/in-process-cli.ts';
 
 const directory = suiteDirectory();
 let node: EmbeddedNode;

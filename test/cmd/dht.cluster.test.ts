@@ -1,8 +1,8 @@
 /** Tests `kvorum dht` with the HTTP API of a node whose DHT has one other peer. */
 import { beforeEach, describe, expect, test } from 'vitest';
 
-import { serve, type Served } from '../http/wire.ts';
-import { inProcess, type Ended } from './in-process.ts';
+import { serve, type Served } from '../support/http/wire.ts';
+import { inProcess, type Ended } from '../support/in-process-cli.ts';
 
 let served: Served;
 beforeEach(async () => {

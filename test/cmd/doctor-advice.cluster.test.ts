@@ -8,9 +8,9 @@ import { withFlags } from '../../cmd/output/advised-command.ts';
 import type { Finding } from '../../src/api/findings.ts';
 import { startNode, type KvorumNode } from '../../src/index.ts';
 import { commandsIn, DOCTOR, messagesIn, wordsOf } from '../docs/advice.ts';
-import { until } from '../integration/until.ts';
+import { until } from '../../src/lab/until.ts';
 import { suiteDirectory } from '../support/temporary-directory.ts';
-import { inProcess } from './in-process.ts';
+import { inProcess } from '../support/in-process-cli.ts';
 
 const SECRET = 'the secret of the test';
 const directory = suiteDirectory();

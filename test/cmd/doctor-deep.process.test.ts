@@ -8,7 +8,7 @@ import { afterEach, beforeEach, expect, test } from 'vitest';
 import { startNode } from '../../src/index.ts';
 import { STATE_DAMAGE } from '../suites/operations/state-damage.ts';
 import { FakeNode, type Failure } from './fake-node.ts';
-import { inProcess } from './in-process.ts';
+import { inProcess } from '../support/in-process-cli.ts';
 
 const cleanups: (() => unknown)[] = [];
 afterEach(async () => {

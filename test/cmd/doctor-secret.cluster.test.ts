@@ -4,9 +4,9 @@ import { expect, onTestFinished, test } from 'vitest';
 
 import type { Finding } from '../../src/api/findings.ts';
 import { startNode, type EmbeddedNode, type NodeOptions } from '../../src/index.ts';
-import { until } from '../integration/until.ts';
+import { until } from '../../src/lab/until.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
-import { inProcess } from './in-process.ts';
+import { inProcess } from '../support/in-process-cli.ts';
 
 const [OLD, NEW] = ['the first secret of the test', 'the second secret of the test'];
 

@@ -11,11 +11,11 @@ import type { Level, NodeReport } from '../../cmd/doctor/checks.ts';
 import { checkModes } from '../../cmd/doctor/file-modes.ts';
 import { Metrics } from '../../src/node/health/metrics-text.ts';
 import { KvorumError, startNode } from '../../src/index.ts';
-import { ROOT } from '../docs/pages.ts';
+import { ROOT } from '../support/pages.ts';
 import { needs } from '../support/needs.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
 import { FakeNode, json, proxyPage } from './fake-node.ts';
-import { inProcess } from './in-process.ts';
+import { inProcess } from '../support/in-process-cli.ts';
 
 const NOW = Date.UTC(2026, 11, 1);
 const member = { role: 'voter', health: 'alive', version: '0.2.0', featureLevel: 3, http: null } as const;

@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
 import { suiteDirectory } from '../support/temporary-directory.ts';
-import { inProcess } from './in-process.ts';
+import { inProcess } from '../support/in-process-cli.ts';
 
 let node: EmbeddedNode;
 const directory = suiteDirectory();

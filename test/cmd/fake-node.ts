@@ -7,7 +7,7 @@ import http from 'node:http';
 import type { AddressInfo } from 'node:net';
 
 import { startHttp, type HttpServer } from '../../src/http/server.ts';
-import { FakeNode as KeyNode } from '../http/fake-node.ts';
+import { FakeNode as KeyNode } from '../support/http/fake-node.ts';
 import { NODE_HEADERS } from '../support/node-headers.ts';
 
 export interface Seen {

@@ -6,7 +6,7 @@ import { text } from 'node:stream/consumers';
 import { describe, expect, test } from 'vitest';
 
 import { MEMORY_LIMIT_BYTES } from '../../src/node/platform/machine/default-budget.ts';
-import { cleanEnvironment, ENTRY } from './cli.ts';
+import { cleanEnvironment, ENTRY } from '../support/cli.ts';
 
 const MIB = 2 ** 20;
 

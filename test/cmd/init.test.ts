@@ -11,7 +11,7 @@ import { secretsIn } from '../../src/node/options/secrets.ts';
 import { verifyAccessToken } from '../../src/transport/handshake/access-token.ts';
 import { needs } from '../support/needs.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
-import { inProcess, type Ended } from './in-process.ts';
+import { inProcess, type Ended } from '../support/in-process-cli.ts';
 
 const THREE = 'n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3';
 const DAY_MS = 86_400_000;

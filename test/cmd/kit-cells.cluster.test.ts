@@ -12,7 +12,7 @@ import { oneAtATime, service, topic } from '../../src/kit/index.ts';
 import type { Service } from '../../src/kit/index.ts';
 import { listParked } from '../../src/kit/topic/inspection.ts';
 import { suiteDirectory } from '../support/temporary-directory.ts';
-import { inProcess, type Ended } from './in-process.ts';
+import { inProcess, type Ended } from '../support/in-process-cli.ts';
 
 const POLL = { timeout: 30_000 };
 /** A key of cell 0, and a key of cell 1. */

@@ -5,7 +5,7 @@ import { startNode } from '../../src/index.ts';
 import { service, type Run } from '../../src/kit/index.ts';
 import { repairRun } from '../../src/kit/tools.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
-import { inProcess } from './in-process.ts';
+import { inProcess } from '../support/in-process-cli.ts';
 
 const ORDERS = Array.from({ length: 20 }, (_, n) => `order-${n}`);
 const POLL = { timeout: 30_000 };

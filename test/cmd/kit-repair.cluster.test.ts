@@ -14,7 +14,7 @@ import { NonRetryableError, service, topic } from '../../src/kit/index.ts';
 import type { Flow, Service } from '../../src/kit/index.ts';
 import { listParked } from '../../src/kit/topic/inspection.ts';
 import { suiteDirectory } from '../support/temporary-directory.ts';
-import { inProcess, type Ended } from './in-process.ts';
+import { inProcess, type Ended } from '../support/in-process-cli.ts';
 
 const PRINCIPALS = {
   orders: { write: ['orders', 'kit/'] },

@@ -6,7 +6,7 @@ import { startNode, type EmbeddedNode } from '../../src/index.ts';
 import { NonRetryableError, service } from '../../src/kit/index.ts';
 import type { Flow, Service } from '../../src/kit/index.ts';
 import { suiteDirectory } from '../support/temporary-directory.ts';
-import { inProcess, type Ended } from './in-process.ts';
+import { inProcess, type Ended } from '../support/in-process-cli.ts';
 
 const directory = suiteDirectory();
 let node: EmbeddedNode;

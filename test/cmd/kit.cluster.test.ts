@@ -8,7 +8,7 @@ import type { Client } from '../../src/client/index.ts';
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
 import { service } from '../../src/kit/index.ts';
 import { suiteDirectory } from '../support/temporary-directory.ts';
-import { inProcess, type Ended } from './in-process.ts';
+import { inProcess, type Ended } from '../support/in-process-cli.ts';
 
 const directory = suiteDirectory();
 let node: EmbeddedNode;

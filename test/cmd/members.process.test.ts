@@ -9,9 +9,9 @@ import { exitCodeOf, exitCodeOfNode } from '../../cmd/exit.ts';
 import { joinOptions } from '../../cmd/start/join-options.ts';
 import { joinCommand } from '../../cmd/commands/token.ts';
 import { KvorumError } from '../../src/errors.ts';
-import { kvorum } from './cli.ts';
+import { kvorum } from '../support/cli.ts';
 import { FakeNode, problem } from './fake-node.ts';
-import { inProcess, type Ended } from './in-process.ts';
+import { inProcess, type Ended } from '../support/in-process-cli.ts';
 
 /** Port 1 of loopback: nothing listens there. */
 const NOBODY = 'http://127.0.0.1:1';

@@ -8,7 +8,7 @@ import { resolveOptions } from '../../cmd/parsing/options.ts';
 import { startNode, type KvorumNode, type NodeOptions } from '../../src/index.ts';
 import { freePorts } from '../support/processes/ports.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
-import { inProcess } from './in-process.ts';
+import { inProcess } from '../support/in-process-cli.ts';
 
 const secret = 'the secret of this test, 32 long';
 const token = 'the-http-token-of-this-test';

@@ -5,9 +5,9 @@ import path from 'node:path';
 import { describe, expect, test, vi } from 'vitest';
 
 import { buildProgram } from '../../cmd/program.ts';
-import { kvorum } from './cli.ts';
+import { kvorum } from '../support/cli.ts';
 import { FakeNode } from './fake-node.ts';
-import { inProcess } from './in-process.ts';
+import { inProcess } from '../support/in-process-cli.ts';
 
 // Starts processes, which takes seconds on a busy machine.
 vi.setConfig({ testTimeout: 40_000 });

@@ -13,7 +13,7 @@ import { Random } from '../../src/testing/random.ts';
 import { IS_THOROUGH, TEST_SEED } from '../support/seed.ts';
 import { suiteDirectory } from '../support/temporary-directory.ts';
 import { DAMAGES, buildDirectory, flipValue, type Model, type Shape } from './damaged-directories.ts';
-import { inProcess, type Ended } from './in-process.ts';
+import { inProcess, type Ended } from '../support/in-process-cli.ts';
 
 const CASES = IS_THOROUGH ? 2 : 1;
 const PATIENT = { timeoutMs: 30_000 };

@@ -6,9 +6,9 @@ import { expect, onTestFinished, test } from 'vitest';
 import type { NodeAccess } from '../../src/api/access.ts';
 import { connect } from '../../src/client/index.ts';
 import { startNode, type EmbeddedNode, type NodeOptions } from '../../src/index.ts';
-import { until } from '../integration/until.ts';
+import { until } from '../../src/lab/until.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
-import { inProcess } from './in-process.ts';
+import { inProcess } from '../support/in-process-cli.ts';
 
 const secret = 'a secret of this test, 32 letters';
 const accessOf = (node: EmbeddedNode): NodeAccess => (node as unknown as { access: NodeAccess }).access;

@@ -8,7 +8,7 @@ import { startNode, type EmbeddedNode, type NodeOptions } from '../../src/index.
 import { parseAccessToken } from '../../src/transport/handshake/access-token.ts';
 import { freePorts } from '../support/processes/ports.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
-import { inProcess } from './in-process.ts';
+import { inProcess } from '../support/in-process-cli.ts';
 
 const secret = 'a secret of this test, 32 letters';
 const accessOf = (node: EmbeddedNode): NodeAccess => (node as unknown as { access: NodeAccess }).access;

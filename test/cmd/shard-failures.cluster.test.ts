@@ -8,7 +8,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { FailureRecord } from '../../src/client/shards/failure-record.ts';
 import { startNode } from '../../src/index.ts';
 import { ServiceKeys } from '../../src/kit/keys.ts';
-import { inProcess } from './in-process.ts';
+import { inProcess } from '../support/in-process-cli.ts';
 
 test('shards list, doctor and the metrics name each instance that cannot work, and why', async () => {
   const dataDir = mkdtempSync(path.join(tmpdir(), 'kvorum-test-'));

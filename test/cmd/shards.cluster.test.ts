@@ -3,9 +3,9 @@ import { describe, expect, test } from 'vitest';
 
 import { changesOf, rangesOf, showChanges, showShards, showSpace } from '../../cmd/output/shards-output.ts';
 import type { ShardInstance, ShardMap, ShardOwner } from '../../src/api/shards.ts';
-import { FIRST_GRANT_MS } from '../http/fake-node.ts';
-import { serve, type Served } from '../http/wire.ts';
-import { inProcess, type Ended } from './in-process.ts';
+import { FIRST_GRANT_MS } from '../support/http/fake-node.ts';
+import { serve, type Served } from '../support/http/wire.ts';
+import { inProcess, type Ended } from '../support/in-process-cli.ts';
 
 function shards({ server }: Served, ...args: string[]): Promise<Ended> {
   return inProcess(['shards', ...args], { KVORUM_ENDPOINTS: server.url });

@@ -11,7 +11,7 @@ import { startNode, type EmbeddedNode } from '../../src/index.ts';
 import { bytesOf, withSha256 } from '../etcd/bolt/memory-files.ts';
 import { suiteDirectory } from '../support/temporary-directory.ts';
 import { FakeNode } from './fake-node.ts';
-import { inProcess, type Ended } from './in-process.ts';
+import { inProcess, type Ended } from '../support/in-process-cli.ts';
 
 let node: EmbeddedNode;
 const directory = suiteDirectory();

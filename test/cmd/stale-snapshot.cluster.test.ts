@@ -6,7 +6,7 @@ import type { SnapshotSource } from '../../src/api/snapshot.ts';
 import { startNode, type EmbeddedNode, type NodeOptions } from '../../src/index.ts';
 import { Metrics } from '../../src/node/health/metrics-text.ts';
 import { suiteDirectory } from '../support/temporary-directory.ts';
-import { inProcess, type Ended } from './in-process.ts';
+import { inProcess, type Ended } from '../support/in-process-cli.ts';
 
 const directory = suiteDirectory();
 const file = path.join(directory, 'survivor.kvorum');

@@ -3,7 +3,7 @@ import { expect, onTestFinished, test } from 'vitest';
 
 import { readinessOf, type NodeState } from '../../src/node/readiness.ts';
 import { FakeNode, type FakeMember } from './fake-node.ts';
-import { inProcess } from './in-process.ts';
+import { inProcess } from '../support/in-process-cli.ts';
 
 test.each([
   ['trusted', /ready$/mu],

@@ -7,7 +7,7 @@ import { bytes, type Client } from '../../src/client/index.ts';
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
 import * as fc from '../support/property.ts';
 import { suiteDirectory } from '../support/temporary-directory.ts';
-import { inProcess, type Ended } from './in-process.ts';
+import { inProcess, type Ended } from '../support/in-process-cli.ts';
 
 const directory = suiteDirectory();
 let node: EmbeddedNode;

@@ -13,7 +13,7 @@ import { startNode } from '../../src/index.ts';
 import { bytesToKey, keyToBytes, prefixEnd } from '../../src/kv/keys.ts';
 import { Random } from '../../src/testing/random.ts';
 import { IS_THOROUGH, TEST_SEED } from '../support/seed.ts';
-import { inProcess } from './in-process.ts';
+import { inProcess } from '../support/in-process-cli.ts';
 
 const CASES = IS_THOROUGH ? 30 : 12;
 const PREFIXES = ['', 'a', 'a\0', 'a/', '\xff', 'kit/', 'kit'];

@@ -10,7 +10,7 @@ import { accessOf } from '../../src/api/access.ts';
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
 import { suiteDirectory } from '../support/temporary-directory.ts';
 import { FakeNode } from './fake-node.ts';
-import { inProcess, type Ended } from './in-process.ts';
+import { inProcess, type Ended } from '../support/in-process-cli.ts';
 
 vi.setConfig({ testTimeout: 60_000 });
 

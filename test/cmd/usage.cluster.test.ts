@@ -5,7 +5,7 @@ import { accessOf } from '../../src/api/access.ts';
 import type { ClusterRequests } from '../../src/api/request-rates.ts';
 import { connect } from '../../src/client/index.ts';
 import { ExampleCluster } from '../docs/example-cluster.ts';
-import { inProcess, type Ended } from './in-process.ts';
+import { inProcess, type Ended } from '../support/in-process-cli.ts';
 
 const cluster = new ExampleCluster();
 const tokens = { root: '', billing: '', viewer: '' };

@@ -7,7 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 import type { Client } from '../../src/client/index.ts';
 import type * as kit from '../../src/kit/index.ts';
-import { until } from '../integration/until.ts';
+import { until } from '../../src/lab/until.ts';
 import { RELEASES } from '../support/processes/released-version.ts';
 
 const COMMITS: readonly string[] = RELEASES.map(({ commit }) => commit);

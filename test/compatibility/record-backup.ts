@@ -15,7 +15,7 @@ import { pathToFileURL } from 'node:url';
 import type { Client } from '../../src/client/index.ts';
 import type * as index from '../../src/index.ts';
 import type * as kit from '../../src/kit/index.ts';
-import { until } from '../integration/until.ts';
+import { until } from '../../src/lab/until.ts';
 import { freePorts } from '../support/processes/ports.ts';
 import { releasedVersion } from '../support/processes/released-version.ts';
 import { countVisit, instanceOptions, openStore } from './backup-contents.ts';

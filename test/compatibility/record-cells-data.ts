@@ -17,7 +17,7 @@ import { promisify } from 'node:util';
 import type * as client from '../../src/client/index.ts';
 import type * as index from '../../src/index.ts';
 import type * as kit from '../../src/kit/index.ts';
-import { until } from '../integration/until.ts';
+import { until } from '../../src/lab/until.ts';
 import { releasedVersion } from '../support/processes/released-version.ts';
 import { ALICE, BEFORE_MOVES, CUSTOMERS, LEASE, LEASED_KEY, OPEN_RUNS, ROOT_USER } from './cells-contents.ts';
 import { etcdCaller, openOrders, openReturns, startClusters } from './cells-contents.ts';

@@ -17,7 +17,7 @@ import { pathToFileURL } from 'node:url';
 import type { Client } from '../../src/client/index.ts';
 import type * as index from '../../src/index.ts';
 import type * as kit from '../../src/kit/index.ts';
-import { until } from '../integration/until.ts';
+import { until } from '../../src/lab/until.ts';
 import { releasedVersion } from '../support/processes/released-version.ts';
 import { BEFORE_BOX_OFFICE, fillBoxOffice } from './exact-contents.ts';
 import { BEFORE_BANK, BEFORE_PAYROLL, OPEN_WAGES, openBank, openPayroll, openShop } from './kit-contents.ts';

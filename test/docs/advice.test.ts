@@ -7,7 +7,7 @@ import { expect, test } from 'vitest';
 
 import { buildProgram } from '../../cmd/program.ts';
 import { commandsIn, DOCTOR, messagesIn, wordsOf } from './advice.ts';
-import { readPage, ROOT } from './pages.ts';
+import { readPage, ROOT } from '../support/pages.ts';
 
 const ALERTS = ['ops/prometheus/alerts.yml'];
 const ALL = ['{src,cmd,console}/**/*.{ts,tsx}', 'ops/{kubernetes,systemd,helm/*/templates}/*', ...ALERTS];

@@ -1,7 +1,7 @@
 /** Finds the advice in the messages of the product, so that new advice is tested without a list. */
 import { globSync } from 'node:fs';
 
-import { readPage, ROOT } from './pages.ts';
+import { readPage, ROOT } from '../support/pages.ts';
 
 /** Files with the advice of `kvorum doctor`. */
 export const DOCTOR = ['src/node/health/*.ts', 'cmd/doctor/*.ts'];

@@ -3,7 +3,7 @@ import path from 'node:path';
 import { expect, test } from 'vitest';
 import { parse } from 'yaml';
 
-import { codeIn, readPage, ROOT, tableRows } from './pages.ts';
+import { codeIn, readPage, ROOT, tableRows } from '../support/pages.ts';
 
 test('docs/reference/alerts.md has a remedy for every alert of ops/prometheus/alerts.yml, and no other alert', () => {
   const rules = readPage('ops/prometheus/alerts.yml').matchAll(/^ *- alert: (\w+)$/gmu);

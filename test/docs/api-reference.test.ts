@@ -5,7 +5,7 @@ import { expect, test } from 'vitest';
 
 import { ENTRY_POINTS } from '../../scripts/api-reference/entry-points.ts';
 import { makeReference } from '../../scripts/api-reference/reference.ts';
-import { readPage, ROOT } from './pages.ts';
+import { readPage, ROOT } from '../support/pages.ts';
 
 const RENEW = 'run `npm run docs:api`';
 const { pages, undocumented } = makeReference();

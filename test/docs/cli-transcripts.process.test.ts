@@ -8,10 +8,10 @@ import { promisify } from 'node:util';
 import { expect, onTestFinished, test } from 'vitest';
 
 import { NonRetryableError, service } from '../../src/kit/index.ts';
-import { until } from '../integration/until.ts';
+import { until } from '../../src/lab/until.ts';
 import { needs, program } from '../support/needs.ts';
 import { builtCommand } from '../support/processes/built-command.ts';
-import { readPage } from './pages.ts';
+import { readPage } from '../support/pages.ts';
 import { ADVICE, Terminal, type Stage } from './transcripts.ts';
 
 const PAGE = 'docs/reference/command-line.md';

@@ -5,7 +5,7 @@ import { CONFIG_OPTION, type AnyCommand } from '../../cmd/command.ts';
 import { COMMANDS } from '../../cmd/commands.ts';
 import { start } from '../../cmd/commands/start.ts';
 import type { Options } from '../../cmd/parsing/options.ts';
-import { codeIn, PAGES, readPage } from './pages.ts';
+import { codeIn, PAGES, readPage } from '../support/pages.ts';
 
 const flagsIn = (text: string): string[] => text.match(/(?<![\w-])--[a-z][a-z-]*/gu) ?? [];
 

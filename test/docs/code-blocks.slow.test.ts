@@ -10,7 +10,7 @@ import { expect, test } from 'vitest';
 
 import { ENTRY_POINTS } from '../../scripts/api-reference/entry-points.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
-import { blocksOf, PAGES, ROOT, type Block } from './pages.ts';
+import { blocksOf, PAGES, ROOT, type Block } from '../support/pages.ts';
 
 const CONTEXT = `
 declare const client: import('kvorum/client').Client;

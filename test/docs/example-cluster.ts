@@ -5,7 +5,7 @@ import os from 'node:os';
 import path from 'node:path';
 
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
-import { until } from '../integration/until.ts';
+import { until } from '../../src/lab/until.ts';
 
 /** A busy machine must not cause an election: the pages say which node leads. */
 const ELECTION_TIMEOUT_MS = 20_000;

@@ -9,7 +9,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { connect } from 'node:tls';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 
-import { kvorum } from '../cmd/cli.ts';
+import { kvorum } from '../support/cli.ts';
 import { needs, program } from '../support/needs.ts';
 import { blocksOf, ProductionSite } from '../suites/operations/production-site.ts';
 import { RunningService } from '../suites/operations/running-service.ts';

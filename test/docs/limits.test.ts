@@ -9,7 +9,7 @@ import * as machine from '../../src/machine/limits.ts';
 import { MAX_MEMBERS } from '../../src/node/records/cluster-map.ts';
 import { DEFAULT_LIMITS } from '../../src/node/options/options.ts';
 import { MAX_FRAME_BYTES, MAX_INFLIGHT, MAX_STREAMS } from '../../src/node/remote/protocol.ts';
-import { readPage, tableRows } from './pages.ts';
+import { readPage, tableRows } from '../support/pages.ts';
 
 const KIB = 1024;
 const HOUR_MS = 3_600_000;

@@ -7,7 +7,7 @@ import { METHODS } from '../../src/etcd/methods.ts';
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
 import { suiteDirectory } from '../support/temporary-directory.ts';
 import { messagesIn } from './advice.ts';
-import { codeIn, readPage } from './pages.ts';
+import { codeIn, readPage } from '../support/pages.ts';
 
 const PAGE = 'docs/api/metrics.md';
 

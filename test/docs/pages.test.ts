@@ -3,7 +3,7 @@ import path from 'node:path';
 import { expect, test } from 'vitest';
 
 import { llmsText } from '../../scripts/api-reference/llms-text.ts';
-import { PAGES, readPage, ROOT } from './pages.ts';
+import { PAGES, readPage, ROOT } from '../support/pages.ts';
 
 const withoutCode = (markdown: string): string => markdown.replaceAll(/^ *```.*?^ *```$/gmsu, '');
 

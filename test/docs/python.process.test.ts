@@ -13,7 +13,7 @@ import { buildGo, python as pythonWith, PYTHON_VARIABLES } from '../integration/
 import { needs, program } from '../support/needs.ts';
 import { freePorts } from '../support/processes/ports.ts';
 import { suiteDirectory, testDirectory } from '../support/temporary-directory.ts';
-import { readPage } from './pages.ts';
+import { readPage } from '../support/pages.ts';
 
 const TOKEN = 'an-example-http-token';
 /** Shorter than on the page, so that a lock outlives its TTL within seconds. */

@@ -2,7 +2,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 
 import { charts, outputOf } from '../../bench/charts/charts.ts';
-import { readPage } from './pages.ts';
+import { readPage } from '../support/pages.ts';
 
 const README = readPage('README.md').replaceAll(/\s+/gu, ' ');
 const FIGURE = /\[([\d.,]+) (times|ms|s|MiB)\b[^\]]*\]\(docs\/reference\/benchmarks\.md#([\w-]+)\)/gu;

@@ -8,7 +8,7 @@ import { NonRetryableError, oneAtATime, service } from '../../src/kit/index.ts';
 import type { Service } from '../../src/kit/index.ts';
 import { simCluster } from '../../src/testing/index.ts';
 import type { SimCluster } from '../../src/testing/index.ts';
-import { readPage } from './pages.ts';
+import { readPage } from '../support/pages.ts';
 
 let cluster: SimCluster;
 let db: ReturnType<SimCluster['database']>;

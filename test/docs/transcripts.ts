@@ -8,10 +8,10 @@ import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { onTestFinished } from 'vitest';
 
-import { cleanEnvironment } from '../cmd/cli.ts';
-import { until } from '../integration/until.ts';
+import { cleanEnvironment } from '../support/cli.ts';
+import { until } from '../../src/lab/until.ts';
 import { ExampleCluster } from './example-cluster.ts';
-import { readPage, ROOT } from './pages.ts';
+import { readPage, ROOT } from '../support/pages.ts';
 
 const IS_RECORDING = process.env['KVORUM_TEST_RECORD'] === '1';
 const BLOCK = /(?<=^```console\n).*?(?=^```$)/gmsu;

@@ -2,8 +2,8 @@
  * `node test/etcd/go.ts` runs `concurrency.Mutex` and `Election` of etcd's Go client on three
  * nodes, and kills the leader five times. Exit code 1: two holders, a lost session, or no progress.
  */
-import { Cluster } from '../integration/cluster.ts';
-import { until } from '../integration/until.ts';
+import { Cluster } from '../support/processes/node-cluster.ts';
+import { until } from '../../src/lab/until.ts';
 import { canRun } from '../support/needs.ts';
 import { ClientProcess } from './clients/client-process.ts';
 import { buildGoProgram, goClient } from './clients/go-program.ts';

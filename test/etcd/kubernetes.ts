@@ -16,10 +16,10 @@ import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 
-import { ENTRY } from '../cmd/cli.ts';
-import { Cluster } from '../integration/cluster.ts';
-import { until } from '../integration/until.ts';
-import { Authority, type Issued } from '../suites/operations/authority.ts';
+import { ENTRY } from '../support/cli.ts';
+import { Cluster } from '../support/processes/node-cluster.ts';
+import { until } from '../../src/lab/until.ts';
+import { Authority, type Issued } from '../support/authority.ts';
 import { removeAfterDeath } from '../support/processes/leftovers.ts';
 import type { NodeProcess } from '../support/processes/node-process.ts';
 import { freePorts } from '../support/processes/ports.ts';

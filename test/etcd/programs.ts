@@ -6,9 +6,9 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
-import { Cluster } from '../integration/cluster.ts';
+import { Cluster } from '../support/processes/node-cluster.ts';
 import { canRun, program } from '../support/needs.ts';
-import { Authority } from '../suites/operations/authority.ts';
+import { Authority } from '../support/authority.ts';
 import { removeAfterDeath } from '../support/processes/leftovers.ts';
 import { freePorts } from '../support/processes/ports.ts';
 import { whyMissing } from './clients/client-process.ts';

@@ -5,8 +5,8 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { Cluster } from '../integration/cluster.ts';
-import { until } from '../integration/until.ts';
+import { Cluster } from '../support/processes/node-cluster.ts';
+import { until } from '../../src/lab/until.ts';
 import { canRun } from '../support/needs.ts';
 import { ClientProcess } from './clients/client-process.ts';
 import { buildGoProgram, goClient } from './clients/go-program.ts';

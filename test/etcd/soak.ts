@@ -1,7 +1,7 @@
 /** Command line of the soak test: gRPC clients stay connected while the leader is killed. */
 import { parseArgs } from 'node:util';
 
-import { Cluster } from '../integration/cluster.ts';
+import { Cluster } from '../support/processes/node-cluster.ts';
 import { DEFECTS, isDefect } from './soak/defects.ts';
 import { runSoak, type SoakOptions } from './soak/soak-run.ts';
 

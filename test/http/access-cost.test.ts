@@ -8,7 +8,7 @@ import { createApp } from '../../src/http/app.ts';
 import type { ServerContext } from '../../src/http/server-context.ts';
 import { runAs } from '../../src/node/platform/caller.ts';
 import type { Caller, NodeAccess } from '../../src/api/access.ts';
-import { FakeNode } from './fake-node.ts';
+import { FakeNode } from '../support/http/fake-node.ts';
 
 const ORDERS: Caller = { name: 'orders', tokenId: '0123456789abcdef', expiresMs: 1e15 };
 

@@ -4,8 +4,8 @@ import { expect, test } from 'vitest';
 
 import { createApp } from '../../src/http/app.ts';
 import { startHttp } from '../../src/http/server.ts';
-import { FakeNode } from './fake-node.ts';
-import { eventually, serve } from './wire.ts';
+import { FakeNode } from '../support/http/fake-node.ts';
+import { eventually, serve } from '../support/http/wire.ts';
 
 const STANDARD_HEADERS = {
   'x-group': '1',

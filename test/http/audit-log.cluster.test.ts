@@ -7,8 +7,8 @@ import { expect, test } from 'vitest';
 import { AuditLog } from '../../src/node/platform/audit/audit-log.ts';
 import type { ServeOptions } from '../../src/http/options.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
-import { FakeNode } from './fake-node.ts';
-import { serve, type Served } from './wire.ts';
+import { FakeNode } from '../support/http/fake-node.ts';
+import { serve, type Served } from '../support/http/wire.ts';
 
 const TOKEN = 'the-token-of-the-operator';
 const headers = { authorization: `Bearer ${TOKEN}` };

@@ -8,7 +8,7 @@ import {
   type BatchedAnswer,
   type BatchedCall,
 } from '../../src/api/batch.ts';
-import { eventually, serve, Wire, type Answer } from './wire.ts';
+import { eventually, serve, Wire, type Answer } from '../support/http/wire.ts';
 
 const put = (key: number | string): BatchedCall => ({
   method: 'PUT',

@@ -4,8 +4,8 @@ import { expect, test } from 'vitest';
 import type { AccessPolicy } from '../../src/machine/access/policy.ts';
 import { CallerLimiter } from '../../src/node/api/access/caller-limiter.ts';
 import type { NodeAccess } from '../../src/api/access.ts';
-import { FakeNode } from './fake-node.ts';
-import { eventually, serve, Wire, type Answer, type Served } from './wire.ts';
+import { FakeNode } from '../support/http/fake-node.ts';
+import { eventually, serve, Wire, type Answer, type Served } from '../support/http/wire.ts';
 
 /** A node whose policy allows everything. `kva1.NAME` is a token of the principal NAME. */
 class LimitedNode extends FakeNode {

@@ -12,8 +12,8 @@ import type { OpenApiDocument } from '../../src/http/openapi/openapi.ts';
 import { methodsOf, ROUTES } from '../../src/http/routes/routes.ts';
 import { SCHEMAS } from '../../src/http/openapi/schemas.ts';
 import type { SchemaName } from '../../src/http/openapi/schemas.ts';
-import { FakeNode } from './fake-node.ts';
-import { serve } from './wire.ts';
+import { FakeNode } from '../support/http/fake-node.ts';
+import { serve } from '../support/http/wire.ts';
 
 const read = (name: string): string => readFileSync(new URL(`../../docs/${name}`, import.meta.url), 'utf8');
 const guide = read('reference/http-api.md');
@@ -403,7 +403,7 @@ test('requests and answers match their schemas', async () => {
     'GET /v1/cluster/watch',
     'GET /v1/feed',
   ];
-  // test/http/access.cluster.test.ts calls them, because they need a node with a policy.
+  // test/http/access/access.cluster.test.ts calls them, because they need a node with a policy.
   const ofAccess = json
     .filter(({ path }) => path.startsWith('/v1/access'))
     .map(({ method, path }) => `${method} ${path}`);

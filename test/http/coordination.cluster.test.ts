@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 
 import { KvorumError } from '../../src/errors.ts';
-import { eventually, serve, shareServer, Wire } from './wire.ts';
+import { eventually, serve, shareServer, Wire } from '../support/http/wire.ts';
 
 const serveShared = shareServer();
 

@@ -3,9 +3,9 @@ import { expect, test } from 'vitest';
 
 import { KvorumError } from '../../src/errors.ts';
 import type { ErrorCode } from '../../src/errors.ts';
-import { N2_PEER } from './fake-dht.ts';
-import { lastCall } from './fake-node.ts';
-import { eventually, serve, Wire } from './wire.ts';
+import { N2_PEER } from '../support/http/fake-dht.ts';
+import { lastCall } from '../support/http/fake-node.ts';
+import { eventually, serve, Wire } from '../support/http/wire.ts';
 
 const SEARCH = {
   outcome: 'complete',

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 
 import { KvorumError } from '../../src/errors.ts';
-import { serve } from './wire.ts';
+import { serve } from '../support/http/wire.ts';
 
 const ENTRY = 'application/vnd.kvorum.entry+json';
 

@@ -11,7 +11,7 @@ import { uncheckedNode } from '../../src/checked-node.ts';
 import { ROUTES } from '../../src/http/routes/routes.ts';
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
 import { restrictNode } from '../../src/node/api/access/restricted-node.ts';
-import { until } from '../integration/until.ts';
+import { until } from '../../src/lab/until.ts';
 import { ARGUMENTS, OPTIONS } from '../node/remote/call-arguments.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
 import { ROWS } from './route-permissions.ts';

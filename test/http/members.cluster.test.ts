@@ -3,8 +3,8 @@ import { expect, test } from 'vitest';
 
 import { KvorumError } from '../../src/errors.ts';
 import type { ErrorCode } from '../../src/errors.ts';
-import { lastCall } from './fake-node.ts';
-import { eventually, serve, Wire } from './wire.ts';
+import { lastCall } from '../support/http/fake-node.ts';
+import { eventually, serve, Wire } from '../support/http/wire.ts';
 
 const N2 = { name: 'n2', peerId: '12D3KooWTwo', address: '10.0.0.2:7201' };
 const N3 = { name: 'n3', peerId: '12D3KooWThree', address: '10.0.0.3:7201' };

@@ -6,8 +6,8 @@ import { describe, expect, test } from 'vitest';
 
 import { KvorumError } from '../../src/errors.ts';
 import type { MutationOptions } from '../../src/api/coordination.ts';
-import { serve, shareServer } from './wire.ts';
-import type { Answer, Served } from './wire.ts';
+import { serve, shareServer } from '../support/http/wire.ts';
+import type { Answer, Served } from '../support/http/wire.ts';
 
 const serveShared = shareServer();
 

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 
 import { RefusalLog } from '../../src/http/refusal-log.ts';
-import { serve } from './wire.ts';
+import { serve } from '../support/http/wire.ts';
 
 function logOf() {
   const lines: object[] = [];

@@ -9,8 +9,8 @@ import { describe, expect, test } from 'vitest';
 
 import type { Route } from '../../src/http/request/route.ts';
 import { methodsOf, ROUTES } from '../../src/http/routes/routes.ts';
-import { serve, shareServer, Wire } from './wire.ts';
-import type { Served } from './wire.ts';
+import { serve, shareServer, Wire } from '../support/http/wire.ts';
+import type { Served } from '../support/http/wire.ts';
 
 /** Queries without which a call is refused. */
 const QUERIES: Readonly<Record<string, string>> = { '/v1/feed': '?topics=stats' };

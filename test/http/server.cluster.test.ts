@@ -5,8 +5,8 @@ import { expect, test, vi } from 'vitest';
 
 import type { ServeOptions } from '../../src/http/options.ts';
 import { startHttp } from '../../src/http/server.ts';
-import { FakeNode } from './fake-node.ts';
-import { eventually, serve, Wire } from './wire.ts';
+import { FakeNode } from '../support/http/fake-node.ts';
+import { eventually, serve, Wire } from '../support/http/wire.ts';
 
 vi.mock('node:dns/promises', { spy: true });
 

@@ -4,9 +4,9 @@ import { describe, expect, test } from 'vitest';
 import { KvorumError } from '../../src/errors.ts';
 import type { ShardMap, ShardSyncAnswer } from '../../src/api/shards.ts';
 import { shardOfKey } from '../../src/base/key-hash.ts';
-import { FIRST_GRANT_MS } from './fake-node.ts';
-import { eventually, serve, shareServer } from './wire.ts';
-import type { Answer, Served } from './wire.ts';
+import { FIRST_GRANT_MS } from '../support/http/fake-node.ts';
+import { eventually, serve, shareServer } from '../support/http/wire.ts';
+import type { Answer, Served } from '../support/http/wire.ts';
 
 const serveShared = shareServer();
 

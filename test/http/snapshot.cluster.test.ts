@@ -6,8 +6,8 @@ import { KvorumError } from '../../src/errors.ts';
 import { startHttp } from '../../src/http/server.ts';
 import type { NodeAccess } from '../../src/api/access.ts';
 import type { SnapshotSource } from '../../src/api/snapshot.ts';
-import { FakeNode } from './fake-node.ts';
-import { eventually, serve } from './wire.ts';
+import { FakeNode } from '../support/http/fake-node.ts';
+import { eventually, serve } from '../support/http/wire.ts';
 
 const PART = Buffer.alloc(256 * 1024, 'x');
 

@@ -5,7 +5,7 @@ import { connect } from '../../src/client/index.ts';
 import { isStream } from '../../src/http/request/route.ts';
 import { ROUTES } from '../../src/http/routes/routes.ts';
 import { startNode } from '../../src/index.ts';
-import { until } from '../integration/until.ts';
+import { until } from '../../src/lab/until.ts';
 import { freePorts } from '../support/processes/ports.ts';
 import { suiteDirectory } from '../support/temporary-directory.ts';
 

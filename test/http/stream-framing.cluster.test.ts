@@ -4,7 +4,7 @@ import { expect, test } from 'vitest';
 import { KvorumError } from '../../src/errors.ts';
 import type { WatchBatch } from '../../src/api/coordination.ts';
 import type { LongBatch } from '../../src/node/api/watch/long-batch.ts';
-import { eventually, serve, Wire } from './wire.ts';
+import { eventually, serve, Wire } from '../support/http/wire.ts';
 
 const CHUNKED = 'Host: a\r\nPrefer: chunked';
 const LAST_CHUNK = '\r\n0\r\n\r\n';

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { KvorumError } from '../../src/errors.ts';
 import type { KvEntry } from '../../src/kv/types.ts';
 import type { TxnRequest } from '../../src/api/coordination.ts';
-import { serve, shareServer } from './wire.ts';
+import { serve, shareServer } from '../support/http/wire.ts';
 
 const serveShared = shareServer();
 

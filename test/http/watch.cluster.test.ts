@@ -7,9 +7,9 @@ import type { NodeAccess } from '../../src/api/access.ts';
 import type { WatchBatch, WatchOptions } from '../../src/api/coordination.ts';
 import { NEEDS_LEADER } from '../../src/api/needs-leader.ts';
 import { LAZILY } from '../../src/node/api/watch/long-batch.ts';
-import { FakeWatch } from './fake-watch.ts';
-import { FakeNode } from './fake-node.ts';
-import { eventually, serve, Wire } from './wire.ts';
+import { FakeWatch } from '../support/http/fake-watch.ts';
+import { FakeNode } from '../support/http/fake-node.ts';
+import { eventually, serve, Wire } from '../support/http/wire.ts';
 
 const entry = (key: string, revision: number, value: string | Uint8Array = 'x'): KvEntry => ({
   key,

@@ -5,7 +5,7 @@
 import { expect, test } from 'vitest';
 
 import * as fc from '../support/property.ts';
-import { answersIn, eventually, serve, Wire } from './wire.ts';
+import { answersIn, eventually, serve, Wire } from '../support/http/wire.ts';
 
 const OK = 'GET /v1/kv/a HTTP/1.1\r\nHost: a\r\n\r\n';
 

@@ -5,13 +5,13 @@
 import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
-import { kvorum } from '../cmd/cli.ts';
+import { kvorum } from '../support/cli.ts';
 import { joinArguments, startArguments } from '../support/processes/node-process.ts';
-import { json, type ClusterView } from './api.ts';
-import { Cluster, freePorts, NodeProcess } from './cluster.ts';
-import { report } from './report.ts';
+import { json, type ClusterView } from '../support/processes/api.ts';
+import { Cluster, freePorts, NodeProcess } from '../support/processes/node-cluster.ts';
+import { report } from '../support/processes/report.ts';
 import { retryingFetch, retryingKvorum } from './retries.ts';
-import { until } from './until.ts';
+import { until } from '../../src/lab/until.ts';
 
 type Member = ClusterView['members'][number];
 

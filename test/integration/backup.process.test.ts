@@ -3,12 +3,12 @@ import { randomBytes } from 'node:crypto';
 import { expect, onTestFinished, test } from 'vitest';
 
 import { ProcessCluster } from '../../src/lab/processes/process-cluster.ts';
-import { inProcess } from '../cmd/in-process.ts';
+import { inProcess } from '../support/in-process-cli.ts';
 import { NodeProcess } from '../support/processes/node-process.ts';
 import { KEYS } from '../support/s3/aws-variables.ts';
 import { FakeBucket } from '../support/s3/fake-bucket.ts';
 import { retryingFetch } from './retries.ts';
-import { until } from './until.ts';
+import { until } from '../../src/lab/until.ts';
 
 const TIMEOUT_MS = 60_000;
 

@@ -10,9 +10,9 @@ import net from 'node:net';
 import path from 'node:path';
 import { describe, expect, onTestFinished, test } from 'vitest';
 
-import { problem, type Answer } from './api.ts';
-import { Cluster, NO_ELECTION, type ClusterOptions, type NodeProcess } from './cluster.ts';
-import { until } from './until.ts';
+import { problem, type Answer } from '../support/processes/api.ts';
+import { Cluster, NO_ELECTION, type ClusterOptions, type NodeProcess } from '../support/processes/node-cluster.ts';
+import { until } from '../../src/lab/until.ts';
 
 async function single(options: ClusterOptions = {}): Promise<NodeProcess> {
   const cluster = await Cluster.start({ ...options, nodes: 1 });

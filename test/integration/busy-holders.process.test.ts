@@ -8,8 +8,8 @@ import { afterAll, beforeAll, describe, expect, test, type TestContext } from 'v
 import { CHECKS, marksOf } from '../../src/client/fence/fence.ts';
 import { checkFence, claimFence, FENCE_SQL, type TokenHolder } from '../../src/client/index.ts';
 import { needs } from '../support/needs.ts';
-import { PostgresServer } from './postgres.ts';
-import { until } from './until.ts';
+import { PostgresServer } from '../support/processes/postgres.ts';
+import { until } from '../../src/lab/until.ts';
 
 /** The limit of docs/reference/sql-fences.md, and time for a busy machine. */
 const LIMIT_MS = 10_000;

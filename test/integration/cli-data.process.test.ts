@@ -6,7 +6,7 @@ import { expect, test } from 'vitest';
 
 import { Shell } from './cli-shell.ts';
 import { retryingKvorum } from './retries.ts';
-import { until } from './until.ts';
+import { until } from '../../src/lab/until.ts';
 
 function jsonLines(text: string): Record<string, unknown>[] {
   return text

@@ -6,9 +6,9 @@ import { expect, test } from 'vitest';
 
 import { Notes, type Running } from './cli-process.ts';
 import { Shell } from './cli-shell.ts';
-import { Cluster } from './cluster.ts';
+import { Cluster } from '../support/processes/node-cluster.ts';
 import { retryingKvorum } from './retries.ts';
-import { until } from './until.ts';
+import { until } from '../../src/lab/until.ts';
 
 /** Short, because tests wait for its end. A busy machine must still renew the lease in time. */
 const TTL = '5s';

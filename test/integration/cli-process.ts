@@ -7,8 +7,8 @@ import os from 'node:os';
 import path from 'node:path';
 import { onTestFinished } from 'vitest';
 
-import { cleanEnvironment, ENTRY } from '../cmd/cli.ts';
-import { until } from './until.ts';
+import { cleanEnvironment, ENTRY } from '../support/cli.ts';
+import { until } from '../../src/lab/until.ts';
 
 export class Running {
   readonly child: ChildProcess;

@@ -10,12 +10,12 @@ import type { AddressInfo } from 'node:net';
 import { expect, onTestFinished, test } from 'vitest';
 
 import type { ShardMap, ShardUpdate } from '../../src/api/shards.ts';
-import { kvorum } from '../cmd/cli.ts';
+import { kvorum } from '../support/cli.ts';
 import { Notes, type Running } from './cli-process.ts';
 import { Shell } from './cli-shell.ts';
-import { Cluster } from './cluster.ts';
+import { Cluster } from '../support/processes/node-cluster.ts';
 import { retryingFetch } from './retries.ts';
-import { until } from './until.ts';
+import { until } from '../../src/lab/until.ts';
 
 const SHARDS = 64;
 /** Longer than any of these tests, so that a handoff in time is not the end of a lease. */

@@ -1,9 +1,9 @@
 /** Cluster with a command line that is configured for it. */
-import type { Finished } from '../cmd/cli.ts';
+import type { Finished } from '../support/cli.ts';
 import { Running } from './cli-process.ts';
-import { Cluster } from './cluster.ts';
+import { Cluster } from '../support/processes/node-cluster.ts';
 import { PATIENT, retryingFetch, retryingKvorum } from './retries.ts';
-import { until } from './until.ts';
+import { until } from '../../src/lab/until.ts';
 
 export class Shell {
   readonly cluster: Cluster;

@@ -10,11 +10,11 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 
 import { readProcess } from '../../cmd/process/process-list.ts';
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
-import { cleanEnvironment, ENTRY } from '../cmd/cli.ts';
-import { inProcess } from '../cmd/in-process.ts';
+import { cleanEnvironment, ENTRY } from '../support/cli.ts';
+import { inProcess } from '../support/in-process-cli.ts';
 import { needs, program } from '../support/needs.ts';
 import { suiteDirectory } from '../support/temporary-directory.ts';
-import { until } from './until.ts';
+import { until } from '../../src/lab/until.ts';
 
 const COMMANDS = {
   lock: 'lock NAME',

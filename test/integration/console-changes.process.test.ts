@@ -3,9 +3,9 @@ import type { Locator, Page } from 'playwright-core';
 import { expect, onTestFinished, test } from 'vitest';
 
 import { NonRetryableError, service, topic } from '../../src/kit/index.ts';
-import { json } from './api.ts';
-import type { Api } from './api.ts';
-import { Cluster } from './cluster.ts';
+import { json } from '../support/processes/api.ts';
+import type { Api } from '../support/processes/api.ts';
+import { Cluster } from '../support/processes/node-cluster.ts';
 import { useBrowser, violations } from './console-page.ts';
 
 const browser = useBrowser();

@@ -7,9 +7,9 @@ import { findChromium, NO_CHROMIUM, startBrowser } from '../../bench/browser.ts'
 import type { NodeAccess } from '../../src/api/access.ts';
 import type { Finding } from '../../src/api/findings.ts';
 import type { ServeOptions } from '../../src/http/options.ts';
-import { FakeNode } from '../http/fake-node.ts';
-import { serve } from '../http/wire.ts';
-import type { Served } from '../http/wire.ts';
+import { FakeNode } from '../support/http/fake-node.ts';
+import { serve } from '../support/http/wire.ts';
+import type { Served } from '../support/http/wire.ts';
 import { eachTestNeeds } from '../support/needs.ts';
 
 /** Starts a server with a fake node without an access policy. */

@@ -4,7 +4,7 @@ import { expect, test } from 'vitest';
 
 import { serveMember, useBrowser } from './console-page.ts';
 import { largeNode } from './large-node.ts';
-import { report } from './report.ts';
+import { report } from '../support/processes/report.ts';
 
 /** Limits of one page. With them, a quiet machine draws each page in 200 ms. */
 const MAX_ELEMENTS = 2000;

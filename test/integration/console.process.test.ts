@@ -1,7 +1,7 @@
 /** The web console in a real browser, against real nodes. */
 import { expect, test } from 'vitest';
 
-import { Cluster } from './cluster.ts';
+import { Cluster } from '../support/processes/node-cluster.ts';
 import { useBrowser, violations } from './console-page.ts';
 import { retryingFetch } from './retries.ts';
 

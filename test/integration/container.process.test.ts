@@ -11,7 +11,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { needs } from '../support/needs.ts';
 import { freePorts } from '../support/processes/ports.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
-import { until } from './until.ts';
+import { until } from '../../src/lab/until.ts';
 
 const CHECKOUT = path.join(import.meta.dirname, '../..');
 const DOCKERFILE = fs.readFileSync(path.join(CHECKOUT, 'ops/container/Dockerfile'), 'utf8');

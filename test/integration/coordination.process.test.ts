@@ -4,9 +4,9 @@
  */
 import { expect, test } from 'vitest';
 
-import { Cluster, type NodeProcess } from './cluster.ts';
+import { Cluster, type NodeProcess } from '../support/processes/node-cluster.ts';
 import { retryingFetch } from './retries.ts';
-import { until } from './until.ts';
+import { until } from '../../src/lab/until.ts';
 
 /** The tests compare single fields, and fail if one is not as expected. */
 // oxlint-disable-next-line typescript/no-explicit-any

@@ -8,7 +8,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
 import { Shell } from './cli-shell.ts';
 import { retryingFetch } from './retries.ts';
-import { until } from './until.ts';
+import { until } from '../../src/lab/until.ts';
 
 interface Found {
   readonly outcome: string;

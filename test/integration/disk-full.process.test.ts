@@ -9,8 +9,8 @@ import path from 'node:path';
 import { expect, test } from 'vitest';
 
 import { needs } from '../support/needs.ts';
-import { Cluster } from './cluster.ts';
-import { until } from './until.ts';
+import { Cluster } from '../support/processes/node-cluster.ts';
+import { until } from '../../src/lab/until.ts';
 
 const NAMESPACE = ['unshare', '--user', '--map-root-user', '--mount'] as const;
 const { status } = spawnSync(NAMESPACE[0], [...NAMESPACE.slice(1), 'mount', '-t', 'tmpfs', 'tmpfs', '/mnt']);

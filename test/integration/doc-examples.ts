@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { mkdtemp, rm, symlink, writeFile } from 'node:fs/promises';
 import os from 'node:os';
 import path from 'node:path';
-import type { Cluster } from './cluster.ts';
+import type { Cluster } from '../support/processes/node-cluster.ts';
 
 export const ROOT = path.join(import.meta.dirname, '../..');
 

@@ -7,7 +7,7 @@ import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
 import { canRun, program } from '../support/needs.ts';
-import { Cluster } from './cluster.ts';
+import { Cluster } from '../support/processes/node-cluster.ts';
 import { blocks, exampleDirectory, ported, ROOT } from './doc-examples.ts';
 
 const PAGES = [

@@ -9,11 +9,11 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 
-import { Cluster } from './cluster.ts';
+import { Cluster } from '../support/processes/node-cluster.ts';
 import { Load } from './load.ts';
-import { seededRandom } from './random.ts';
-import { report } from './report.ts';
-import { until } from './until.ts';
+import { seededRandom } from '../support/random.ts';
+import { report } from '../support/processes/report.ts';
+import { until } from '../../src/lab/until.ts';
 import { builtCommand } from '../support/processes/built-command.ts';
 import { IS_THOROUGH, TEST_SEED } from '../support/seed.ts';
 

@@ -7,8 +7,8 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { ClientProcess, PYTHON, whyMissing } from '../etcd/clients/client-process.ts';
 import { startEtcdServers } from '../etcd/etcd-server.ts';
 import { needs, program } from '../support/needs.ts';
-import { Cluster, STABLE } from './cluster.ts';
-import { until } from './until.ts';
+import { Cluster, STABLE } from '../support/processes/node-cluster.ts';
+import { until } from '../../src/lab/until.ts';
 
 const ETCDCTL = needs(program('etcdctl'));
 const PYTHON_CLIENT = { name: 'python3-etcd3', obstacle: whyMissing('python3-etcd3', PYTHON, '-c', 'import etcd3') };

@@ -6,8 +6,8 @@ import { expect, onTestFinished, test } from 'vitest';
 
 import { PatroniCluster } from '../etcd/patroni/patroni-cluster.ts';
 import { needs, program } from '../support/needs.ts';
-import { Cluster } from './cluster.ts';
-import { until } from './until.ts';
+import { Cluster } from '../support/processes/node-cluster.ts';
+import { until } from '../../src/lab/until.ts';
 
 test(
   'a standby has all rows after the primary is killed, alone and together with the leader of Kvorum',

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 
 import { runSoak } from '../etcd/soak/soak-run.ts';
-import { Cluster } from './cluster.ts';
+import { Cluster } from '../support/processes/node-cluster.ts';
 
 test(
   'gRPC clients pass the checkers while the leader is killed, and a missed event is found',

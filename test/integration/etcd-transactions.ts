@@ -8,7 +8,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { expect } from 'vitest';
 
 import { GrpcClient, type Message } from '../etcd/compare/grpc-client.ts';
-import { until } from './until.ts';
+import { until } from '../../src/lab/until.ts';
 import { IS_THOROUGH } from '../support/seed.ts';
 
 const ALL_KEYS = { key: 'etcd/', range_end: 'etcd0' };

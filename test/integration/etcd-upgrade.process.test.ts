@@ -6,7 +6,7 @@
 import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
-import { ENTRY } from '../cmd/cli.ts';
+import { ENTRY } from '../support/cli.ts';
 import { GrpcClient, type GrpcStream, type Message } from '../etcd/compare/grpc-client.ts';
 import { KvClient } from '../suites/jepsen/kv-client.ts';
 import type { LabNode } from '../../src/lab/types.ts';
@@ -18,9 +18,9 @@ import { needs } from '../support/needs.ts';
 import { history, releasedVersion } from '../support/processes/released-version.ts';
 import { IS_THOROUGH, TEST_SEED } from '../support/seed.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
-import { report } from './report.ts';
+import { report } from '../support/processes/report.ts';
 import { retryingKvorum } from './retries.ts';
-import { until } from './until.ts';
+import { until } from '../../src/lab/until.ts';
 import { expectWholeHistory } from './whole-history.ts';
 
 const KEYS = { key: 'etcd/', range_end: 'etcd0' };

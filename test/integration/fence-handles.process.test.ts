@@ -9,7 +9,7 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 
 import { FENCE_SQL, withFence } from '../../src/client/index.ts';
 import { needs } from '../support/needs.ts';
 import { BOOK, compareSides, objectActs, OWN_ERROR, sqliteSide, type Side } from './handle-programs.ts';
-import { PostgresServer } from './postgres.ts';
+import { PostgresServer } from '../support/processes/postgres.ts';
 
 const HOLDER = { name: 'book', token: 1 };
 const INSERT = 'insert into book values ($1) returning n';

@@ -14,7 +14,7 @@ import { checkFence, claimFence, FENCE_SQL, withFence } from '../../src/client/i
 import { needs } from '../support/needs.ts';
 import { TEST_SEED } from '../support/seed.ts';
 import { playFunction, type FencedDriver, type Prepare } from './fenced-functions.ts';
-import { PostgresServer } from './postgres.ts';
+import { PostgresServer } from '../support/processes/postgres.ts';
 
 const TABLES = `drop table if exists kvorum_fence; drop table if exists book; ${FENCE_SQL.table};
   create table book (seed bigint not null, n int)`;

@@ -14,7 +14,7 @@ import { text } from 'node:stream/consumers';
 import { expect, onTestFinished, test } from 'vitest';
 
 import { checkFence, claimFence, connect, FENCE_SQL, KvorumError, put, token } from '../../src/client/index.ts';
-import { Cluster } from './cluster.ts';
+import { Cluster } from '../support/processes/node-cluster.ts';
 
 const ORDER = 42;
 

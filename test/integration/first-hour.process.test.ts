@@ -8,11 +8,11 @@ import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
-import { readPage } from '../docs/pages.ts';
+import { readPage } from '../support/pages.ts';
 import { freePorts } from '../support/processes/ports.ts';
-import { Cluster } from './cluster.ts';
+import { Cluster } from '../support/processes/node-cluster.ts';
 import { exampleDirectory, ported } from './doc-examples.ts';
-import { until } from './until.ts';
+import { until } from '../../src/lab/until.ts';
 
 /** A program of the tutorial in its terminal. */
 class Terminal {

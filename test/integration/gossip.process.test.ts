@@ -3,8 +3,8 @@ import { expect, test } from 'vitest';
 
 import { connect, type MemberInfo } from '../../src/client/index.ts';
 import { Shell } from './cli-shell.ts';
-import { Cluster, type NodeProcess } from './cluster.ts';
-import { until } from './until.ts';
+import { Cluster, type NodeProcess } from '../support/processes/node-cluster.ts';
+import { until } from '../../src/lab/until.ts';
 
 async function membersOf(node: NodeProcess): Promise<readonly MemberInfo[]> {
   const { status, body } = await node.api.call('GET', '/v1/cluster/members');

@@ -4,9 +4,9 @@
  */
 import { expect, test } from 'vitest';
 
-import { Cluster, NO_ELECTION } from './cluster.ts';
+import { Cluster, NO_ELECTION } from '../support/processes/node-cluster.ts';
 import { Load } from './load.ts';
-import { until } from './until.ts';
+import { until } from '../../src/lab/until.ts';
 
 /** A node writes it when it has waited for a leader in vain. A successor campaigns without it. */
 const ELECTION_TIMEOUT = '"role":"preCandidate"';

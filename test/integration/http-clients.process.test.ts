@@ -11,12 +11,12 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { PYTHON } from '../etcd/clients/client-process.ts';
 import { needs, program } from '../support/needs.ts';
 import { suiteDirectory } from '../support/temporary-directory.ts';
-import { json } from './api.ts';
-import { Cluster, type NodeProcess } from './cluster.ts';
+import { json } from '../support/processes/api.ts';
+import { Cluster, type NodeProcess } from '../support/processes/node-cluster.ts';
 import { JobClient, linesOf, type Settings } from './http-clients/job-client.ts';
 import { Relay } from './http-clients/relay.ts';
 import { buildGo, EXAMPLES, python, PYTHON_VARIABLES, runTool } from './http-clients/toolchains.ts';
-import { until } from './until.ts';
+import { until } from '../../src/lab/until.ts';
 
 /** The TTL of all clients, which is the default of the examples. */
 const TTL_MS = 15_000;

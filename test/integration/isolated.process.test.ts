@@ -8,9 +8,9 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import { startNode } from '../../src/index.ts';
 import type { EmbeddedNode, NodeOptions } from '../../src/index.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
-import { freePorts } from './cluster.ts';
+import { freePorts } from '../support/processes/node-cluster.ts';
 import { retryingFetch } from './retries.ts';
-import { until } from './until.ts';
+import { until } from '../../src/lab/until.ts';
 
 const SECRET = 'a secret that all of them share';
 /** Longer than a busy machine delays a thread. Nodes campaign after one to two times as long. */

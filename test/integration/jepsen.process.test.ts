@@ -10,7 +10,7 @@ import { expect, test } from 'vitest';
 import { run } from '../suites/jepsen/run.ts';
 import { WORKLOADS } from '../suites/jepsen/workloads.ts';
 import { builtCommand } from '../support/processes/built-command.ts';
-import { report } from './report.ts';
+import { report } from '../support/processes/report.ts';
 import { IS_THOROUGH, TEST_SEED } from '../support/seed.ts';
 
 const SECONDS = IS_THOROUGH ? 40 : 25;

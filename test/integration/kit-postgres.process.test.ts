@@ -35,8 +35,8 @@ import { Publisher } from '../kit/topic/publisher.ts';
 import { keysOfOneShard, orderEvents } from '../kit/topic/sqlite-subscriber.ts';
 import { transactionSuite } from '../kit/tx/transaction-suite.ts';
 import { needs } from '../support/needs.ts';
-import { PostgresServer } from './postgres.ts';
-import { until } from './until.ts';
+import { PostgresServer } from '../support/processes/postgres.ts';
+import { until } from '../../src/lab/until.ts';
 
 describe('PostgreSQL', needs('postgres'), () => {
   let server: PostgresServer;

@@ -10,10 +10,10 @@ import path from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { parseAllDocuments } from 'yaml';
 
-import { cleanEnvironment, ENTRY, kvorum } from '../cmd/cli.ts';
+import { cleanEnvironment, ENTRY, kvorum } from '../support/cli.ts';
 import { freePorts } from '../support/processes/ports.ts';
 import { retryingFetch } from './retries.ts';
-import { until } from './until.ts';
+import { until } from '../../src/lab/until.ts';
 
 interface Variable {
   readonly name: string;

@@ -12,7 +12,7 @@ import { InspectApi } from '../../src/node/inspect/inspect-api.ts';
 import type { LongRead } from '../../src/node/replica/pacing/long-reads.ts';
 import type { Replica } from '../../src/node/replica/replica.ts';
 import type { ListOptions, ReadOptions } from '../../src/api/kvorum-node.ts';
-import { FakeNode } from '../http/fake-node.ts';
+import { FakeNode } from '../support/http/fake-node.ts';
 import { Driver, put } from '../machine/harness.ts';
 
 export interface Sizes {

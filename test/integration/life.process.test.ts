@@ -6,10 +6,10 @@ import { expect, onTestFinished, test } from 'vitest';
 import type { ClusterInfo } from '../../src/api/kvorum-node.ts';
 import { connect } from '../../src/client/index.ts';
 import { joinArguments } from '../support/processes/node-process.ts';
-import { kvorum } from '../cmd/cli.ts';
-import { Cluster, type NodeProcess } from './cluster.ts';
+import { kvorum } from '../support/cli.ts';
+import { Cluster, type NodeProcess } from '../support/processes/node-cluster.ts';
 import { retryingFetch } from './retries.ts';
-import { until } from './until.ts';
+import { until } from '../../src/lab/until.ts';
 
 const LOCK = 'orders/payout';
 

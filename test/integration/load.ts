@@ -1,5 +1,5 @@
 /** Many parallel writers, which remember the acknowledged writes. */
-import type { Api } from './api.ts';
+import type { Api } from '../support/processes/api.ts';
 
 /** Runs `work` on every item in order, with at most `width` calls at a time. */
 export async function inParallel<T>(

@@ -11,10 +11,10 @@ import os from 'node:os';
 import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
-import { cleanEnvironment, ENTRY, kvorum } from '../cmd/cli.ts';
-import { freePorts } from './cluster.ts';
+import { cleanEnvironment, ENTRY, kvorum } from '../support/cli.ts';
+import { freePorts } from '../support/processes/node-cluster.ts';
 import { retryingKvorum } from './retries.ts';
-import { until } from './until.ts';
+import { until } from '../../src/lab/until.ts';
 
 const ROOT = path.join(import.meta.dirname, '../..');
 

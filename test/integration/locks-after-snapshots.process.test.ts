@@ -7,7 +7,7 @@ import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { runFenced } from '../../src/client/fence/fenced-transaction.ts';
 import { FENCE_SQL } from '../../src/client/index.ts';
 import { needs } from '../support/needs.ts';
-import { PostgresServer } from './postgres.ts';
+import { PostgresServer } from '../support/processes/postgres.ts';
 
 const LOCKING = [
   'select from courses for update',

@@ -10,11 +10,11 @@ import { expect, onTestFinished, test } from 'vitest';
 
 import { joinArguments, startArguments } from '../support/processes/node-process.ts';
 import { IS_THOROUGH } from '../support/seed.ts';
-import { freePorts, NodeProcess } from './cluster.ts';
+import { freePorts, NodeProcess } from '../support/processes/node-cluster.ts';
 import { Load } from './load.ts';
-import { report } from './report.ts';
+import { report } from '../support/processes/report.ts';
 import { retryingKvorum } from './retries.ts';
-import { until } from './until.ts';
+import { until } from '../../src/lab/until.ts';
 
 const MAX_NODES = 6;
 

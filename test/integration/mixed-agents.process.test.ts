@@ -7,7 +7,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { needs } from '../support/needs.ts';
 import { builtCommand } from '../support/processes/built-command.ts';
 import { history, releasedVersion } from '../support/processes/released-version.ts';
-import { Cluster } from './cluster.ts';
+import { Cluster } from '../support/processes/node-cluster.ts';
 import { MixedHints } from './mixed-hints.ts';
 
 const RELEASE = '7570615';

@@ -7,7 +7,7 @@ import type { Lab, LabNode } from '../../src/lab/types.ts';
 import { NodeProcess } from '../support/processes/node-process.ts';
 import { freePorts } from '../support/processes/ports.ts';
 import { retryingFetch } from './retries.ts';
-import { until } from './until.ts';
+import { until } from '../../src/lab/until.ts';
 
 export class MixedHints {
   readonly #lab: Pick<Lab, 'directory' | 'nodes'>;

@@ -18,10 +18,10 @@ import { builtCommand } from '../support/processes/built-command.ts';
 import { joinArguments, startArguments } from '../support/processes/node-process.ts';
 import { history, releasedVersion, RELEASES } from '../support/processes/released-version.ts';
 import { IS_THOROUGH, TEST_SEED } from '../support/seed.ts';
-import { cleanEnvironment } from '../cmd/cli.ts';
-import { Cluster, freePorts, type NodeProcess } from './cluster.ts';
-import { report } from './report.ts';
-import { until } from './until.ts';
+import { cleanEnvironment } from '../support/cli.ts';
+import { Cluster, freePorts, type NodeProcess } from '../support/processes/node-cluster.ts';
+import { report } from '../support/processes/report.ts';
+import { until } from '../../src/lab/until.ts';
 
 const RELEASE = RELEASES.at(-1)!;
 /** About 10 MiB, so that LevelDB writes a table during the transfer, and has more in its memory. */

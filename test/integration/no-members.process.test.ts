@@ -6,8 +6,8 @@ import { expect, onTestFinished, test } from 'vitest';
 
 import { startNode } from '../../src/index.ts';
 import { startBoundChild } from '../support/processes/bound-child.ts';
-import { Cluster } from './cluster.ts';
-import { until } from './until.ts';
+import { Cluster } from '../support/processes/node-cluster.ts';
+import { until } from '../../src/lab/until.ts';
 
 test(
   'a picker that opens without members reaches the running instances, and later follows the registry',

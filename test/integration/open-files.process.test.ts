@@ -4,9 +4,9 @@ import { expect, onTestFinished, test } from 'vitest';
 
 import { connect } from '../../src/client/index.ts';
 import { fileSharesOf } from '../../src/node/platform/machine/open-files.ts';
-import { Wire } from '../http/wire.ts';
+import { Wire } from '../support/http/wire.ts';
 import { needs } from '../support/needs.ts';
-import { Cluster, STABLE } from './cluster.ts';
+import { Cluster, STABLE } from '../support/processes/node-cluster.ts';
 
 const FILES = 256;
 

@@ -13,9 +13,9 @@ import { connect, json } from '../../src/client/index.ts';
 import { Random } from '../../src/testing/random.ts';
 import { spawnBound } from '../support/processes/bound-child.ts';
 import { TEST_SEED } from '../support/seed.ts';
-import { Cluster, freePorts } from './cluster.ts';
-import { report } from './report.ts';
-import { until } from './until.ts';
+import { Cluster, freePorts } from '../support/processes/node-cluster.ts';
+import { report } from '../support/processes/report.ts';
+import { until } from '../../src/lab/until.ts';
 
 const SERVER = path.join(import.meta.dirname, '../../examples/orders/server.ts');
 const ITEMS = ['cup', 'mug'];

@@ -17,7 +17,7 @@ import { afterAll, beforeAll, describe, expect, test, type TestContext } from 'v
 
 import { checkFence, claimFence, FENCE_SQL, withFence } from '../../src/client/index.ts';
 import { needs } from '../support/needs.ts';
-import { PostgresServer } from './postgres.ts';
+import { PostgresServer } from '../support/processes/postgres.ts';
 
 /**
  * The limit of docs/reference/sql-fences.md, and time for a busy machine. A second round would take

@@ -12,7 +12,7 @@ import { spawnBound } from '../support/processes/bound-child.ts';
 import { builtCommand } from '../support/processes/built-command.ts';
 import { freePorts } from '../support/processes/ports.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
-import { until } from './until.ts';
+import { until } from '../../src/lab/until.ts';
 
 /** Returns the path of the instance as the package has it. */
 async function builtInstance(): Promise<string> {

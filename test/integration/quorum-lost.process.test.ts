@@ -4,10 +4,10 @@
  */
 import { expect, test } from 'vitest';
 
-import { problem } from './api.ts';
-import { Cluster } from './cluster.ts';
+import { problem } from '../support/processes/api.ts';
+import { Cluster } from '../support/processes/node-cluster.ts';
 import { Load } from './load.ts';
-import { until } from './until.ts';
+import { until } from '../../src/lab/until.ts';
 
 /** A minute in a release run, less in `test:all`. */
 const RETRY_SECONDS = Number(process.env['KVORUM_TEST_RETRY_SECONDS'] ?? 8);

@@ -7,9 +7,9 @@ import { readdirSync, readFileSync, statSync } from 'node:fs';
 import path from 'node:path';
 import { expect, test } from 'vitest';
 
-import { Cluster, type NodeProcess } from './cluster.ts';
+import { Cluster, type NodeProcess } from '../support/processes/node-cluster.ts';
 import { inParallel } from './load.ts';
-import { until } from './until.ts';
+import { until } from '../../src/lab/until.ts';
 
 const MODULES = path.join(import.meta.dirname, '../../node_modules');
 const MIB = 1024 * 1024;

@@ -7,7 +7,7 @@ import { rm } from 'node:fs/promises';
 import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
-import { kvorum } from '../cmd/cli.ts';
+import { kvorum } from '../support/cli.ts';
 import { KvClient } from '../suites/jepsen/kv-client.ts';
 import { startLab } from '../suites/jepsen/lab.ts';
 import { Load } from '../../src/lab/run/load.ts';
@@ -16,9 +16,9 @@ import { RevisionLog } from '../suites/jepsen/revision-log.ts';
 import { chooseWorkloads } from '../suites/jepsen/workloads.ts';
 import { IS_THOROUGH, TEST_SEED } from '../support/seed.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
-import { report } from './report.ts';
+import { report } from '../support/processes/report.ts';
 import { retryingFetch } from './retries.ts';
-import { until } from './until.ts';
+import { until } from '../../src/lab/until.ts';
 import { expectWholeHistory } from './whole-history.ts';
 
 /**

@@ -9,11 +9,11 @@ import { afterEach, beforeEach, expect, test } from 'vitest';
 import { accessOf } from '../../src/api/access.ts';
 import { connect, put } from '../../src/client/index.ts';
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
-import { inProcess } from '../cmd/in-process.ts';
+import { inProcess } from '../support/in-process-cli.ts';
 import { STATE_DAMAGE } from '../suites/operations/state-damage.ts';
 import { freePorts } from '../support/processes/ports.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
-import { until } from './until.ts';
+import { until } from '../../src/lab/until.ts';
 
 const SECRET = 'correct horse battery';
 const NAMES = ['n1', 'n2', 'n3'];

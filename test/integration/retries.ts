@@ -5,7 +5,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 
 import { EXIT } from '../../cmd/exit.ts';
-import { kvorum, type Finished, type RunOptions } from '../cmd/cli.ts';
+import { kvorum, type Finished, type RunOptions } from '../support/cli.ts';
 
 export const RETRY_MS = 100;
 

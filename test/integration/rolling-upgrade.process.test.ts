@@ -19,10 +19,10 @@ import { joinArguments, NodeProcess } from '../support/processes/node-process.ts
 import { freePorts } from '../support/processes/ports.ts';
 import { FIRST_RELEASE, history, releasedVersion } from '../support/processes/released-version.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
-import { report } from './report.ts';
+import { report } from '../support/processes/report.ts';
 import { IS_THOROUGH, TEST_SEED } from '../support/seed.ts';
 import { retryingKvorum } from './retries.ts';
-import { until } from './until.ts';
+import { until } from '../../src/lab/until.ts';
 import { expectWholeHistory } from './whole-history.ts';
 
 const WORKLOADS = ['register', 'put-get', 'increments', 'locks'];

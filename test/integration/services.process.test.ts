@@ -12,7 +12,7 @@ import { connect } from '../../src/client/index.ts';
 import type { ServiceView } from '../../src/client/index.ts';
 import { Notes } from './cli-process.ts';
 import { Shell } from './cli-shell.ts';
-import { until } from './until.ts';
+import { until } from '../../src/lab/until.ts';
 
 const idsOf = ({ instances }: Pick<ServiceView, 'instances'>): string =>
   instances.map(({ instance, status }) => `${instance} ${status}`).join(', ');

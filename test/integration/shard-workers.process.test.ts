@@ -5,7 +5,7 @@
 import { expect, test } from 'vitest';
 
 import { runScenario, type ScenarioOptions, type ScenarioResult } from '../suites/jepsen/scenarios/index.ts';
-import { report } from './report.ts';
+import { report } from '../support/processes/report.ts';
 import { IS_THOROUGH, TEST_SEED } from '../support/seed.ts';
 
 /**

@@ -5,9 +5,9 @@ import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
-import { Cluster } from './cluster.ts';
+import { Cluster } from '../support/processes/node-cluster.ts';
 import { blocks, exampleDirectory, ported } from './doc-examples.ts';
-import { until } from './until.ts';
+import { until } from '../../src/lab/until.ts';
 
 class Worker {
   readonly process: ChildProcess;

@@ -1,8 +1,8 @@
 /** The one cluster of processes in `npm test`, used through the command line. */
 import { expect, test } from 'vitest';
 
-import { kvorum } from '../cmd/cli.ts';
-import { Cluster } from './cluster.ts';
+import { kvorum } from '../support/cli.ts';
+import { Cluster } from '../support/processes/node-cluster.ts';
 
 test('a write to three processes is still there after the leader is killed', async () => {
   const cluster = await Cluster.start();

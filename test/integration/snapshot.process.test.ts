@@ -5,9 +5,9 @@
 import { expect, test } from 'vitest';
 
 import { IS_THOROUGH } from '../support/seed.ts';
-import { Cluster, NO_ELECTION } from './cluster.ts';
+import { Cluster, NO_ELECTION } from '../support/processes/node-cluster.ts';
 import { inParallel, Load } from './load.ts';
-import { until } from './until.ts';
+import { until } from '../../src/lab/until.ts';
 
 const WRITES = IS_THOROUGH ? 100_000 : 10_000;
 /** Each is written five times, so that a snapshot is smaller than the log that it replaces. */

@@ -15,8 +15,8 @@ import { GATED_CHECK } from '../../src/client/fence/fence.ts';
 import { GATED_CLAIM } from '../../src/client/fence/postgres-claim.ts';
 import { checkFence, claimFence, FENCE_SQL, KvorumError, type TokenHolder } from '../../src/client/index.ts';
 import { needs } from '../support/needs.ts';
-import { PostgresServer } from './postgres.ts';
-import { until } from './until.ts';
+import { PostgresServer } from '../support/processes/postgres.ts';
+import { until } from '../../src/lab/until.ts';
 
 const TABLES = `${FENCE_SQL.table}; create table orders (name text primary key, state text, fence bigint)`;
 /** Fence in a column of each row, without a claim. */

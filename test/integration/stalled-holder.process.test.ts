@@ -8,7 +8,7 @@ import { createInterface } from 'node:readline';
 import { expect, onTestFinished, test } from 'vitest';
 
 import { connect } from '../../src/client/index.ts';
-import { Cluster } from './cluster.ts';
+import { Cluster } from '../support/processes/node-cluster.ts';
 
 test('a stalled event loop: guard() throws, the signal is aborted, and nothing was written after the lock had ended', async () => {
   const cluster = await Cluster.start();

@@ -15,9 +15,9 @@ import { encodeFrame, METHOD, REQUESTS } from '../../src/node/remote/protocol.ts
 import { createLibp2pTransport } from '../../src/transport/libp2p/libp2p-transport.ts';
 import { memberId } from '../../src/transport/libp2p/peer-id.ts';
 import type { Hello, PeerEvent, Transport } from '../../src/transport/types.ts';
-import { Cluster, NO_ELECTION } from './cluster.ts';
-import type { NodeProcess } from './cluster.ts';
-import { until } from './until.ts';
+import { Cluster, NO_ELECTION } from '../support/processes/node-cluster.ts';
+import type { NodeProcess } from '../support/processes/node-cluster.ts';
+import { until } from '../../src/lab/until.ts';
 
 const secretOf = (cluster: Cluster): string => readFileSync(cluster.secretFile, 'utf8').trim();
 

@@ -21,9 +21,9 @@ import { history, releasedVersion, RELEASES } from '../support/processes/release
 import { IS_THOROUGH, TEST_SEED } from '../support/seed.ts';
 import { EtcdTransactions } from './etcd-transactions.ts';
 import { MixedHints } from './mixed-hints.ts';
-import { report } from './report.ts';
+import { report } from '../support/processes/report.ts';
 import { retryingFetch } from './retries.ts';
-import { until } from './until.ts';
+import { until } from '../../src/lab/until.ts';
 import { expectWholeHistory } from './whole-history.ts';
 
 /** A thorough run also begins at the release before the last. */

@@ -7,7 +7,7 @@ import type { KvClient } from '../suites/jepsen/kv-client.ts';
 import type { RunningLab } from '../suites/jepsen/lab.ts';
 import type { Load } from '../../src/lab/run/load.ts';
 import type { RevisionLog } from '../suites/jepsen/revision-log.ts';
-import { report } from './report.ts';
+import { report } from '../support/processes/report.ts';
 
 const FINAL_READ_TIMEOUT_MS = 30_000;
 

@@ -9,7 +9,7 @@ import { claimFence, FENCE_SQL, KvorumError, withFence, type FenceHolder } from 
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
 import { needs } from '../support/needs.ts';
 import { suiteDirectory } from '../support/temporary-directory.ts';
-import { PostgresServer } from './postgres.ts';
+import { PostgresServer } from '../support/processes/postgres.ts';
 
 const TABLES = `drop table if exists kvorum_fence; drop table if exists log; ${FENCE_SQL.table}; create table log (n int)`;
 const LOST = { code: 'ERR_LOCK_LOST' };

@@ -11,7 +11,7 @@ import {
 } from '../../src/kv/record.ts';
 import * as fc from '../support/property.ts';
 import { keyArbitrary, valueArbitrary } from './arbitraries.ts';
-import { bytes } from './memory-view.ts';
+import { bytes } from '../support/kv/memory-view.ts';
 
 const hash = (data: Uint8Array, seed = 0) =>
   xxh32(new DataView(data.buffer, data.byteOffset, data.length), 0, data.length, seed);

@@ -7,8 +7,8 @@ import { answerBytesOf, costOfCommand, isLight } from '../../src/node/replica/pa
 import { Random } from '../../src/testing/random.ts';
 import * as fc from '../support/property.ts';
 import { TEST_SEED } from '../support/seed.ts';
-import { bytes, MemoryView } from './memory-view.ts';
-import { ALL, del, put, randomTxn, range, txn } from './nested/steps.ts';
+import { bytes, MemoryView } from '../support/kv/memory-view.ts';
+import { ALL, del, put, randomTxn, range, txn } from '../support/kv/steps.ts';
 
 const CONTEXT = { leaseExists: () => true, lockToken: () => 0 };
 

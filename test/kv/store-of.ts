@@ -2,7 +2,7 @@ import { finish } from '../../src/kv/slices.ts';
 import { KvStore, type KvStoreOptions } from '../../src/kv/store.ts';
 import { isSettingsKey } from '../../src/kv/settings.ts';
 import type { Condition, PutOperation } from '../../src/kv/types.ts';
-import { MemoryView, bytes } from './memory-view.ts';
+import { MemoryView, bytes } from '../support/kv/memory-view.ts';
 
 /** A store with short functions for writing. Its steps are as short as they can be. */
 export function storeOf(options: KvStoreOptions = {}) {

@@ -6,7 +6,7 @@ import { isSettingsKey } from '../../src/kv/settings.ts';
 import { isHistoryKey } from '../../src/kv/record.ts';
 import * as fc from '../support/property.ts';
 import { operationArbitrary, queryArbitrary, stepsArbitrary, timedStepsArbitrary } from './arbitraries.ts';
-import { MemoryView } from './memory-view.ts';
+import { MemoryView } from '../support/kv/memory-view.ts';
 import { CONTEXT, Model, type Step } from './model.ts';
 
 /** A store, and its state-machine time. */

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { finish } from '../../src/kv/slices.ts';
 import { historyKey } from '../../src/kv/record.ts';
 import { KvStore } from '../../src/kv/store.ts';
-import { bytes, text } from './memory-view.ts';
+import { bytes, text } from '../support/kv/memory-view.ts';
 import { storeOf } from './store-of.ts';
 
 const list = { start: '', end: null, limit: 100, after: null, keysOnly: true, countOnly: false };

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { finish } from '../../src/kv/slices.ts';
 import { checkTxn } from '../../src/kv/txn.ts';
 import type { Compare, CompareOperator, TxnContext, TxnOperation, TxnStep } from '../../src/kv/types.ts';
-import { bytes, text } from './memory-view.ts';
+import { bytes, text } from '../support/kv/memory-view.ts';
 import { restarted, storeOf } from './store-of.ts';
 
 const CONTEXT: TxnContext = {

@@ -6,7 +6,7 @@ import path from 'node:path';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 
 import { faultLab, type FaultLab, type LabClient, type LabService } from '../../src/lab/index.ts';
-import { until } from '../integration/until.ts';
+import { until } from '../../src/lab/until.ts';
 import { needs } from '../support/needs.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
 import { processesWith } from './leftovers.ts';

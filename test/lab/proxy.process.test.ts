@@ -3,7 +3,7 @@ import { spawn, type ChildProcess } from 'node:child_process';
 import net from 'node:net';
 import { afterEach, expect, test, vi } from 'vitest';
 
-import { until } from '../integration/until.ts';
+import { until } from '../../src/lab/until.ts';
 import { PORTS } from '../support/processes/ports.ts';
 import { needs } from '../support/needs.ts';
 import { createProxy, type ProxyNetwork } from '../../src/lab/network/proxy.ts';

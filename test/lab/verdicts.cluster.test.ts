@@ -7,7 +7,7 @@ import type { AddressInfo } from 'node:net';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 
 import { faultLab, type FaultLab, type LabClient } from '../../src/lab/index.ts';
-import { until } from '../integration/until.ts';
+import { until } from '../../src/lab/until.ts';
 import { needs } from '../support/needs.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
 

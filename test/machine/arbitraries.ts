@@ -4,7 +4,7 @@ import { FEATURE_LEVEL } from '../../src/machine/feature-level.ts';
 import type { CommandResult, Operation } from '../../src/machine/types.ts';
 import { Random } from '../../src/testing/random.ts';
 import { endArbitrary, keyArbitrary, operationArbitrary, txnArbitrary, valueArbitrary } from '../kv/arbitraries.ts';
-import { randomTxn } from '../kv/nested/steps.ts';
+import { randomTxn } from '../support/kv/steps.ts';
 import * as fc from '../support/property.ts';
 
 const count = fc.constantFrom(0, 1, 127, 128, 2 ** 32, Number.MAX_SAFE_INTEGER);

@@ -4,7 +4,7 @@ import { StateDigest } from './state-digest.ts';
 import { FEATURE_LEVEL } from '../../src/machine/feature-level.ts';
 import { MAX_COUNTERS, MAX_QUEUE } from '../../src/machine/limits.ts';
 import { encodeMeta, decodeMeta, metaKey } from '../../src/machine/meta.ts';
-import { bytes, MemoryView, text } from '../kv/memory-view.ts';
+import { bytes, MemoryView, text } from '../support/kv/memory-view.ts';
 import * as fc from '../support/property.ts';
 import { anyOperation } from './arbitraries.ts';
 import { ACQUIRE, Driver, command, entry, put, start } from './harness.ts';

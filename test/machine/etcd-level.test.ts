@@ -5,7 +5,7 @@ import { decodeCommand, faultOfCommand } from '../../src/machine/command.ts';
 import { ETCD_FEATURE_LEVEL } from '../../src/machine/feature-level.ts';
 import { decodeResult, encodeResult } from '../../src/machine/result.ts';
 import type { Operation } from '../../src/machine/types.ts';
-import * as nested from '../kv/nested/steps.ts';
+import * as nested from '../support/kv/steps.ts';
 import { command, Driver, plain, put } from './harness.ts';
 
 const NOW = 1_800_000_000_000;

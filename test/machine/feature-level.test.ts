@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { decodeCommand, faultOfCommand } from '../../src/machine/command.ts';
 import { FEATURE_LEVEL, FIRST_FEATURE_LEVEL } from '../../src/machine/feature-level.ts';
 import { encodeMeta, decodeMeta, metaKey } from '../../src/machine/meta.ts';
-import { MemoryView } from '../kv/memory-view.ts';
+import { MemoryView } from '../support/kv/memory-view.ts';
 import { Driver, command, entry, start } from './harness.ts';
 
 describe('the feature level', () => {

@@ -3,7 +3,7 @@ import { Machine, type MachineOptions } from '../../src/machine/machine.ts';
 import type { AppliedEntry, Command, CommandResult, Effect, Once, Operation } from '../../src/machine/types.ts';
 import { encodeConfiguration } from '../../src/raft/configuration.ts';
 import type { Configuration } from '../../src/raft/types.ts';
-import { MemoryView, bytes } from '../kv/memory-view.ts';
+import { MemoryView, bytes } from '../support/kv/memory-view.ts';
 
 const NOTHING: Uint8Array = new Uint8Array(0);
 

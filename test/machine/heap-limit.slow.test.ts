@@ -7,7 +7,7 @@ import type { TxnStep } from '../../src/kv/types.ts';
 import { HEAP_LIMIT_FEATURE_LEVEL } from '../../src/machine/feature-level.ts';
 import { tableUsage } from '../../src/machine/table-usage.ts';
 import type { CommandResult, Operation } from '../../src/machine/types.ts';
-import { bytes } from '../kv/memory-view.ts';
+import { bytes } from '../support/kv/memory-view.ts';
 import * as fc from '../support/property.ts';
 import { configuration, Driver, put } from './harness.ts';
 

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { Lookahead } from '../../src/machine/lookahead.ts';
 import type { Machine } from '../../src/machine/machine.ts';
 import type { CommandResult, Operation } from '../../src/machine/types.ts';
-import { MemoryView } from '../kv/memory-view.ts';
+import { MemoryView } from '../support/kv/memory-view.ts';
 import * as fc from '../support/property.ts';
 import { command, Driver, entry, put, start } from './harness.ts';
 import { RandomLog, stepArbitrary, type Step } from './random-log.ts';

@@ -4,7 +4,7 @@ import { Machine, type MachineOptions } from '../../src/machine/machine.ts';
 import { decodeMeta, encodeMeta } from '../../src/machine/meta.ts';
 import type { CommandResult, Effect, Operation } from '../../src/machine/types.ts';
 import { encodeConfiguration } from '../../src/raft/configuration.ts';
-import { MemoryView, bytes } from '../kv/memory-view.ts';
+import { MemoryView, bytes } from '../support/kv/memory-view.ts';
 import * as fc from '../support/property.ts';
 import { CONFIGURATION, MEMBERS, command, entry, plain, put, start } from './harness.ts';
 import { RandomLog, stepArbitrary } from './random-log.ts';

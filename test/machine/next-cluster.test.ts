@@ -4,7 +4,7 @@ import { FEATURE_LEVEL } from '../../src/machine/feature-level.ts';
 import { numberAt, reusableIdOf, shardNumberOf } from '../../src/machine/first-number.ts';
 import type { Machine } from '../../src/machine/machine.ts';
 import type { Space } from '../../src/shard/space.ts';
-import { MemoryView } from '../kv/memory-view.ts';
+import { MemoryView } from '../support/kv/memory-view.ts';
 import * as fc from '../support/property.ts';
 import { Driver, configuration, put, start } from './harness.ts';
 import { RandomLog, stepArbitrary } from './random-log.ts';

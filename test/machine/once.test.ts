@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { KEEP_KEYS_MS } from '../../src/kv/dedup-table.ts';
 import type { Once, Operation } from '../../src/machine/types.ts';
-import { text } from '../kv/memory-view.ts';
+import { text } from '../support/kv/memory-view.ts';
 import { ACQUIRE, Driver, put } from './harness.ts';
 
 const refused = (code: string) => expect.objectContaining({ ok: false, code });

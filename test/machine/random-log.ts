@@ -10,7 +10,7 @@ import type { AppliedEntry, Once, Operation } from '../../src/machine/types.ts';
 import type { Ownership } from '../../src/shard/types.ts';
 import { Random } from '../../src/testing/random.ts';
 import { endArbitrary, keyArbitrary, operationArbitrary, txnArbitrary, valueArbitrary } from '../kv/arbitraries.ts';
-import { randomTxn } from '../kv/nested/steps.ts';
+import { randomTxn } from '../support/kv/steps.ts';
 import * as fc from '../support/property.ts';
 import { command, configuration, entry } from './harness.ts';
 

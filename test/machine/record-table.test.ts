@@ -10,7 +10,7 @@ import {
   restoreOnce,
   StoredDedupRecords,
 } from '../../src/machine/tables.ts';
-import { MemoryView } from '../kv/memory-view.ts';
+import { MemoryView } from '../support/kv/memory-view.ts';
 import * as fc from '../support/property.ts';
 
 const corrupt = expect.objectContaining({ code: 'ERR_CORRUPT' });

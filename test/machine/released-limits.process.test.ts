@@ -6,7 +6,7 @@ import type { TxnStep } from '../../src/kv/types.ts';
 import { Machine } from '../../src/machine/machine.ts';
 import type { Operation } from '../../src/machine/types.ts';
 import { Random } from '../../src/testing/random.ts';
-import { MemoryView } from '../kv/memory-view.ts';
+import { MemoryView } from '../support/kv/memory-view.ts';
 import { needs } from '../support/needs.ts';
 import { history, releasedVersion } from '../support/processes/released-version.ts';
 import { TEST_SEED } from '../support/seed.ts';

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { Machine } from '../../src/machine/machine.ts';
 import { StateSum } from '../../src/machine/state-sum.ts';
 import type { StateRecord } from '../../src/machine/types.ts';
-import { MemoryView } from '../kv/memory-view.ts';
+import { MemoryView } from '../support/kv/memory-view.ts';
 import * as fc from '../support/property.ts';
 import { start } from './harness.ts';
 import { RandomLog, stepArbitrary, type Step } from './random-log.ts';

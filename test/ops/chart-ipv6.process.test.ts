@@ -4,7 +4,7 @@ import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { expect, test } from 'vitest';
 
-import { cleanEnvironment, ENTRY } from '../cmd/cli.ts';
+import { cleanEnvironment, ENTRY } from '../support/cli.ts';
 import { needs, program } from '../support/needs.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
 import { valuesOf } from './chart-manual.ts';

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { parse } from 'yaml';
 
-import { readPage } from '../docs/pages.ts';
+import { readPage } from '../support/pages.ts';
 
 const PAGES = ['docs/operate/kubernetes.md', 'docs/reference/helm-chart.md'];
 

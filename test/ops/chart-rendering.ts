@@ -3,7 +3,7 @@ import { spawnSync, type SpawnSyncReturns } from 'node:child_process';
 import path from 'node:path';
 import { expect } from 'vitest';
 
-import { ROOT } from '../docs/pages.ts';
+import { ROOT } from '../support/pages.ts';
 import { findProgram } from '../support/installed.ts';
 import type { Probed } from '../support/needs.ts';
 import { testDirectory } from '../support/temporary-directory.ts';

@@ -4,7 +4,7 @@ import path from 'node:path';
 import { beforeEach, expect, test } from 'vitest';
 import { parse } from 'yaml';
 
-import { readPage } from '../docs/pages.ts';
+import { readPage } from '../support/pages.ts';
 import { eachTestNeeds, needs } from '../support/needs.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
 import { valuesOf } from './chart-manual.ts';

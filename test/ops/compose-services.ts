@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process';
 import path from 'node:path';
 
-import { readPage, ROOT } from '../docs/pages.ts';
+import { readPage, ROOT } from '../support/pages.ts';
 import { findProgram } from '../support/installed.ts';
 
 /** `.ci/setup` installs helm and docker-compose here. */

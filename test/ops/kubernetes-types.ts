@@ -7,7 +7,7 @@ import { existsSync, symlinkSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { parseAllDocuments } from 'yaml';
 
-import { ROOT } from '../docs/pages.ts';
+import { ROOT } from '../support/pages.ts';
 import type { Probed } from '../support/needs.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
 

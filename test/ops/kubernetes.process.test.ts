@@ -4,7 +4,7 @@ import { copyFileSync, mkdirSync, readdirSync, readFileSync, writeFileSync } fro
 import path from 'node:path';
 import { expect, test } from 'vitest';
 
-import { readPage } from '../docs/pages.ts';
+import { readPage } from '../support/pages.ts';
 import { needs } from '../support/needs.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
 import { check, MODELS, resourcesOf, type Resource } from './kubernetes-types.ts';

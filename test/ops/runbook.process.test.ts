@@ -5,7 +5,7 @@ import path from 'node:path';
 
 import { expect, test } from 'vitest';
 
-import { readPage } from '../docs/pages.ts';
+import { readPage } from '../support/pages.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
 
 /** Text of a section, up to the next heading. */

@@ -1,7 +1,7 @@
 /** Elections and reads while the members disagree about the voters. */
 import { describe, expect, test } from 'vitest';
-import { configuration } from '../sim/cluster.ts';
-import { Solo } from './solo.ts';
+import { configuration } from '../support/raft/core-cluster.ts';
+import { Solo } from '../support/raft/solo.ts';
 
 const JOINT = configuration(['1', '4', '5'], { votersOutgoing: ['1', '2', '3'] });
 const WITH_LEARNER = configuration(['1', '2', '3'], { learners: ['4'] });

@@ -13,7 +13,7 @@ import type {
   RaftStatus,
   Ready,
 } from '../../src/raft/types.ts';
-import type { Packet } from '../sim/host.ts';
+import type { Packet } from '../support/raft/host.ts';
 
 const text = new TextDecoder();
 

@@ -5,8 +5,8 @@
 import { describe, expect, test } from 'vitest';
 import { createRaft } from '../../src/raft/raft.ts';
 import type { Entry, InitialState, LogReader } from '../../src/raft/types.ts';
-import { DEFAULT_OPTIONS } from '../sim/cluster.ts';
-import { entry, Solo, THREE } from './solo.ts';
+import { DEFAULT_OPTIONS } from '../support/raft/core-cluster.ts';
+import { entry, Solo, THREE } from '../support/raft/solo.ts';
 
 function reader(terms: readonly number[]): LogReader {
   const stored: Entry[] = terms.map((term, i) => entry(i + 1, term));

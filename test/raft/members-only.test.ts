@@ -2,8 +2,8 @@
 import { describe, expect, test } from 'vitest';
 import { encodeConfiguration } from '../../src/raft/configuration.ts';
 import type { Configuration } from '../../src/raft/types.ts';
-import { configuration } from '../sim/cluster.ts';
-import { entry, Solo, THREE } from './solo.ts';
+import { configuration } from '../support/raft/core-cluster.ts';
+import { entry, Solo, THREE } from '../support/raft/solo.ts';
 
 const STRANGER = '9';
 

@@ -1,15 +1,15 @@
 /** Tests when a follower commits by itself, and what reads do meanwhile. */
 import { describe, expect, test } from 'vitest';
 import type { Configuration, Message, NodeId } from '../../src/raft/types.ts';
-import { Cluster, configuration } from '../sim/cluster.ts';
+import { CoreCluster, configuration } from '../support/raft/core-cluster.ts';
 
 const THREE = configuration(['1', '2', '3'], { learners: ['4'] });
 
-let cluster: Cluster;
+let cluster: CoreCluster;
 
 /** Node 1 leads, and has committed its first entry, at index 1. */
 function start(initial: Configuration = THREE): void {
-  cluster = new Cluster();
+  cluster = new CoreCluster();
   for (const id of [...initial.voters, ...initial.learners]) cluster.add(id, initial).start();
   elect('1');
 }
@@ -144,7 +144,7 @@ describe('a leader vouches', () => {
   });
 
   test('for nothing before it has committed an entry of its term', () => {
-    cluster = new Cluster();
+    cluster = new CoreCluster();
     for (const id of ['1', '2', '3', '4']) cluster.add(id, THREE).start();
     cluster.transport = (packet) => {
       const isAck = packet.kind === 'message' && packet.message.type === 'AppendResponse' && packet.message.index > 0;

@@ -5,10 +5,10 @@
  */
 import { describe, expect, test } from 'vitest';
 import type { Append, NodeId } from '../../src/raft/types.ts';
-import { Cluster, configuration } from '../sim/cluster.ts';
+import { CoreCluster, configuration } from '../support/raft/core-cluster.ts';
 import { Random } from '../../src/testing/random.ts';
-import { entry, FIVE, Solo, THREE } from './solo.ts';
-import type { Said } from './solo.ts';
+import { entry, FIVE, Solo, THREE } from '../support/raft/solo.ts';
+import type { Said } from '../support/raft/solo.ts';
 
 function append(from: NodeId, term: number, more: Partial<Append> = {}): Said {
   return { type: 'Append', from, term, prevIndex: 0, prevTerm: 0, commit: 0, entries: [], ...more };
@@ -246,7 +246,7 @@ describe('§5.2 Leader election', () => {
 
   test('the followers of a silent leader campaign in their order, and none before the time-out', () => {
     const ticksOf = (id: string, random: number): number => {
-      const node = new Cluster().add(id, FIVE, { heartbeatTicks: 2, random: () => random });
+      const node = new CoreCluster().add(id, FIVE, { heartbeatTicks: 2, random: () => random });
       node.start();
       const { core } = node;
       core.step({ type: 'Heartbeat', group: core.status().group, from: '2', to: id, term: 1, commit: 0, round: 1 });
@@ -261,7 +261,7 @@ describe('§5.2 Leader election', () => {
   test('randomised time-outs make split votes rare and quickly resolved', () => {
     let slow = 0;
     for (let seed = 1; seed <= 200; seed++) {
-      const cluster = new Cluster();
+      const cluster = new CoreCluster();
       for (const id of FIVE.voters) {
         const rng = new Random(seed * 10 + Number(id));
         cluster.add(id, FIVE, { random: () => rng.float() }).start();
@@ -432,7 +432,7 @@ describe('§5.3 Log replication', () => {
       [1, 1, 1, 2, 2, 2, 3, 3, 3, 3, 3],
     ];
     for (const log of followers) {
-      const cluster = new Cluster();
+      const cluster = new CoreCluster();
       const disk = (id: NodeId, terms: readonly number[], term: number): void => {
         cluster.add(id, THREE, {}, (image) => {
           image.append(terms.map((entryTerm, i) => entry(i + 1, entryTerm)));

@@ -1,7 +1,7 @@
 /** The core of a member whose state is damaged: it stands back, and takes another state. */
 import { describe, expect, test } from 'vitest';
 import type { SnapshotMeta } from '../../src/raft/types.ts';
-import { Solo, THREE } from './solo.ts';
+import { Solo, THREE } from '../support/raft/solo.ts';
 
 const at = (index: number, term: number): SnapshotMeta => ({ index, term, configuration: THREE });
 

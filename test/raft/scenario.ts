@@ -40,11 +40,11 @@
 import { EMPTY_CONFIGURATION, encodeConfiguration } from '../../src/raft/configuration.ts';
 import type { Entry, NodeId } from '../../src/raft/types.ts';
 import type { WorldEvent } from '../support/invariants/world.ts';
-import { Cluster, configuration } from '../sim/cluster.ts';
-import type { HostOptions } from '../sim/cluster.ts';
-import { EMPTY_STATE } from '../sim/disk.ts';
-import type { DiskOperation } from '../sim/disk.ts';
-import type { Host, Packet } from '../sim/host.ts';
+import { CoreCluster, configuration } from '../support/raft/core-cluster.ts';
+import type { HostOptions } from '../support/raft/core-cluster.ts';
+import { EMPTY_STATE } from '../support/raft/disk.ts';
+import type { DiskOperation } from '../support/raft/disk.ts';
+import type { Host, Packet } from '../support/raft/host.ts';
 import {
   formatConfiguration,
   formatEntries,
@@ -119,12 +119,12 @@ function writesNothing(operation: DiskOperation): boolean {
 }
 
 export class Scenario {
-  readonly cluster: Cluster;
+  readonly cluster: CoreCluster;
   readonly #random = new Map<NodeId, number>();
   #trace: string[] = [];
   #applied: { id: NodeId; entries: Entry[] } | null = null;
 
-  constructor(cluster = new Cluster()) {
+  constructor(cluster = new CoreCluster()) {
     this.cluster = cluster;
     cluster.onEvent = (event) => this.#observe(event);
   }

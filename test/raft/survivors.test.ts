@@ -2,8 +2,8 @@
  * Regressions for seeded defects that no test noticed (test/suites/mutants), each named after one.
  */
 import { describe, expect, test } from 'vitest';
-import { configuration } from '../sim/cluster.ts';
-import { entry, Solo, THREE } from './solo.ts';
+import { configuration } from '../support/raft/core-cluster.ts';
+import { entry, Solo, THREE } from '../support/raft/solo.ts';
 
 describe('seeded defects', () => {
   test('own-vote-before-disk: a write that was under way before the campaign does not carry the vote', () => {

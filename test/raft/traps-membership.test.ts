@@ -7,9 +7,9 @@ import { describe, expect, test } from 'vitest';
 import { isJoint } from '../../src/raft/change.ts';
 import { decodeConfiguration, EMPTY_CONFIGURATION, encodeConfiguration } from '../../src/raft/configuration.ts';
 import type { Configuration, MemberChange, NodeId, ProposeConfigResult } from '../../src/raft/types.ts';
-import { Cluster, configuration } from '../sim/cluster.ts';
-import { Solo, THREE } from './solo.ts';
-import type { SoloOptions } from './solo.ts';
+import { CoreCluster, configuration } from '../support/raft/core-cluster.ts';
+import { Solo, THREE } from '../support/raft/solo.ts';
+import type { SoloOptions } from '../support/raft/solo.ts';
 
 const to = (part: MemberChange['to'], ...ids: NodeId[]): MemberChange[] => ids.map((id) => ({ id, to: part }));
 
@@ -40,8 +40,8 @@ const removedOf = (solo: Solo): NodeId[] => solo.status.progress.filter(({ remov
  * As in the simulator: first members have the configuration as entry 1, new nodes have an empty
  * log.
  */
-function clusterOf(voters: readonly NodeId[], newcomers: readonly NodeId[]): Cluster {
-  const cluster = new Cluster();
+function clusterOf(voters: readonly NodeId[], newcomers: readonly NodeId[]): CoreCluster {
+  const cluster = new CoreCluster();
   const first = configuration(voters);
   for (const id of [...voters, ...newcomers]) {
     cluster.add(id, EMPTY_CONFIGURATION, { random: () => (Number(id) * 0.37) % 1 }, (image) => {
@@ -61,7 +61,7 @@ describe('1. a joint configuration is left once, by any leader', () => {
    * Runs one small step in a fixed order: a Ready, a write, or a packet. Returns false when nothing
    * is left to do.
    */
-  function step(cluster: Cluster): boolean {
+  function step(cluster: CoreCluster): boolean {
     for (const host of cluster.hosts.values()) if (host.up && cluster.process(host.id)) return true;
     for (const queue of cluster.links.values()) {
       const packet = queue.shift();
@@ -72,7 +72,7 @@ describe('1. a joint configuration is left once, by any leader', () => {
     return false;
   }
 
-  function isWhole(cluster: Cluster): boolean {
+  function isWhole(cluster: CoreCluster): boolean {
     const leader = cluster.leader();
     if (leader === undefined || leader.status.commit !== leader.status.lastIndex) return false;
     const { voters, learners } = leader.status.configuration;

@@ -5,11 +5,11 @@
 import { describe, expect, test } from 'vitest';
 import { encodeConfiguration } from '../../src/raft/configuration.ts';
 import type { Entry, NodeId } from '../../src/raft/types.ts';
-import { Cluster, configuration } from '../sim/cluster.ts';
-import type { HostOptions } from '../sim/cluster.ts';
+import { CoreCluster, configuration } from '../support/raft/core-cluster.ts';
+import type { HostOptions } from '../support/raft/core-cluster.ts';
 import { Random } from '../../src/testing/random.ts';
-import { entry, FIVE, Solo, THREE } from './solo.ts';
-import type { Said } from './solo.ts';
+import { entry, FIVE, Solo, THREE } from '../support/raft/solo.ts';
+import type { Said } from '../support/raft/solo.ts';
 
 const bytes = (length: number): Uint8Array[] => [new Uint8Array(length)];
 
@@ -18,8 +18,8 @@ function clusterOf(
   disks: Readonly<Record<NodeId, { log?: readonly number[]; term?: number; commit?: number }>>,
   members = configuration(Object.keys(disks)),
   options: Partial<HostOptions> = {},
-): Cluster {
-  const cluster = new Cluster();
+): CoreCluster {
+  const cluster = new CoreCluster();
   for (const [id, { log = [], term, commit = 0 }] of Object.entries(disks)) {
     const rng = new Random(Number(id));
     cluster.add(id, members, { random: () => rng.float(), ...options }, (image) => {
@@ -31,7 +31,7 @@ function clusterOf(
   return cluster;
 }
 
-function ticksUntil(cluster: Cluster, limit: number, reached: () => boolean): number {
+function ticksUntil(cluster: CoreCluster, limit: number, reached: () => boolean): number {
   for (let ticks = 0; ticks < limit; ticks++) {
     if (reached()) return ticks;
     cluster.tick();
@@ -39,7 +39,7 @@ function ticksUntil(cluster: Cluster, limit: number, reached: () => boolean): nu
   throw new Error(`not within ${limit} ticks`);
 }
 
-function elect(cluster: Cluster, id: NodeId): void {
+function elect(cluster: CoreCluster, id: NodeId): void {
   for (const [other, host] of cluster.hosts) if (other !== id && host.up) cluster.tick([other], 9);
   for (let i = 0; i < 60 && cluster.leader()?.id !== id; i++) cluster.tick([id]);
   expect(cluster.leader()?.id).toBe(id);

@@ -1,6 +1,6 @@
 /** Cost of a turn of the driver in messages and time: batching, prompt commits, retries, hints. */
 import { describe, expect, test } from 'vitest';
-import { entry, Solo, THREE } from './solo.ts';
+import { entry, Solo, THREE } from '../support/raft/solo.ts';
 
 function leader(options: object = {}): Solo {
   const solo = new Solo({ options: { random: () => 0, ...options } });

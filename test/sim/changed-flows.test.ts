@@ -4,9 +4,9 @@
  */
 import { expect, test } from 'vitest';
 
-import { CHANGED_CODE } from '../kit/flow/replay/changed-code-cases.ts';
-import { Bank, faultsOf, openRuns, startOrders } from '../kit/flow/replay/flow-versions.ts';
-import { SAME_CODE } from '../kit/flow/replay/same-code-cases.ts';
+import { CHANGED_CODE } from '../kit/flow/run/replay/changed-code-cases.ts';
+import { Bank, faultsOf, openRuns, startOrders } from '../kit/flow/run/replay/flow-versions.ts';
+import { SAME_CODE } from '../kit/flow/run/replay/same-code-cases.ts';
 import { crashAtPoints } from '../support/crash-points.ts';
 
 const CASES = { ...SAME_CODE, ...CHANGED_CODE };

@@ -9,13 +9,13 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import type { NodeId } from '../../src/raft/types.ts';
 import { IS_THOROUGH } from '../support/seed.ts';
-import { Cluster } from './cluster.ts';
+import { CoreCluster } from '../support/raft/core-cluster.ts';
 import { parseScenario, Scenario } from '../raft/scenario.ts';
 
 const directory = new URL('../raft/testdata/', import.meta.url);
 
 /** Starts nodes that are down, loses no more packets, and ticks until all logs are equal. */
-function heal(cluster: Cluster, scenario: Scenario): void {
+function heal(cluster: CoreCluster, scenario: Scenario): void {
   // Different election time-outs, as in a real cluster.
   [...cluster.hosts.keys()].forEach((id, i) => scenario.run(`random ${id} ${(i * 0.37) % 1}`));
   for (const host of cluster.hosts.values()) if (!host.up) cluster.act(host.id, () => host.start());
@@ -33,7 +33,7 @@ function heal(cluster: Cluster, scenario: Scenario): void {
 }
 
 function runWithCrash(commands: readonly string[], at: number, victim: NodeId, survivors: number): void {
-  const cluster = new Cluster();
+  const cluster = new CoreCluster();
   const scenario = new Scenario(cluster);
   commands.forEach((command, i) => {
     scenario.run(command);
@@ -50,7 +50,7 @@ describe('a crash at every step', () => {
     if (!file.endsWith('.txt')) continue;
     test(file, () => {
       const commands = parseScenario(readFileSync(new URL(file, directory), 'utf8')).map(({ command }) => command);
-      const probe = new Cluster();
+      const probe = new CoreCluster();
       const scenario = new Scenario(probe);
       // Running nodes at each step.
       const up = commands.map((command) => {

@@ -11,9 +11,9 @@ import { ServiceKeys } from '../../src/kit/keys.ts';
 import type { KitContext } from '../../src/kit/types.ts';
 import { checkReplay, simCluster } from '../../src/testing/index.ts';
 import type { HeldRun, SimCluster } from '../../src/testing/index.ts';
-import { CHANGED_CODE } from '../kit/flow/replay/changed-code-cases.ts';
-import { Bank, exportTo, faultsOf, openRuns, startOrders } from '../kit/flow/replay/flow-versions.ts';
-import { SAME_CODE } from '../kit/flow/replay/same-code-cases.ts';
+import { CHANGED_CODE } from '../kit/flow/run/replay/changed-code-cases.ts';
+import { Bank, exportTo, faultsOf, openRuns, startOrders } from '../kit/flow/run/replay/flow-versions.ts';
+import { SAME_CODE } from '../kit/flow/run/replay/same-code-cases.ts';
 import { suiteDirectory } from '../support/temporary-directory.ts';
 
 const CASES = { ...SAME_CODE, ...CHANGED_CODE };

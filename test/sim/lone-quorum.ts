@@ -4,7 +4,7 @@
  */
 import type { NodeId } from '../../src/raft/types.ts';
 import { isQuorum } from '../support/invariants/world.ts';
-import type { Cluster } from './cluster.ts';
+import type { CoreCluster } from '../support/raft/core-cluster.ts';
 import { TICK_MS } from './profile.ts';
 import type { QuietPhaseEnvironment } from './quiet-phase.ts';
 
@@ -12,7 +12,7 @@ import type { QuietPhaseEnvironment } from './quiet-phase.ts';
 const RECOVERY_TICKS = 1500;
 
 /** True for a quorum of the committed configuration, and of each later one in any log. */
-function isQuorumOfAll({ committed, hosts }: Cluster, ids: ReadonlySet<NodeId>): boolean {
+function isQuorumOfAll({ committed, hosts }: CoreCluster, ids: ReadonlySet<NodeId>): boolean {
   const from = Math.max(
     1,
     committed.findLastIndex((entry) => entry?.kind === 'config'),

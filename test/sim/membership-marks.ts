@@ -6,7 +6,7 @@ import { isVoter, members } from '../../src/raft/configuration.ts';
 import { isJoint } from '../../src/raft/change.ts';
 import type { Configuration, IndexedConfiguration, Message, NodeId, Ready } from '../../src/raft/types.ts';
 import type { WorldEvent } from '../support/invariants/world.ts';
-import type { Host } from './host.ts';
+import type { Host } from '../support/raft/host.ts';
 import { PAIR_MARKS, PairMarks } from './pair-marks.ts';
 
 /** Marks that a run over many seeds must hit, by name for the report. */

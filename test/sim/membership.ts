@@ -11,8 +11,8 @@ import { members } from '../../src/raft/configuration.ts';
 import type { Configuration, ConfigurationChange, MemberChange, NodeId } from '../../src/raft/types.ts';
 import type { Random } from '../../src/testing/random.ts';
 import type { WorldEvent } from '../support/invariants/world.ts';
-import type { Cluster } from './cluster.ts';
-import type { Host } from './host.ts';
+import type { CoreCluster } from '../support/raft/core-cluster.ts';
+import type { Host } from '../support/raft/host.ts';
 import { MembershipMarks } from './membership-marks.ts';
 
 const MAX_VOTERS = 7;
@@ -125,7 +125,7 @@ export function drawChange(
 
 /** Functions and objects of the simulation that this class uses. */
 export interface MembershipEnvironment {
-  readonly cluster: Cluster;
+  readonly cluster: CoreCluster;
   readonly random: Random;
   /** Adds an empty node, and starts it. */
   add(id: NodeId): void;

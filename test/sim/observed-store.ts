@@ -6,7 +6,7 @@
 import type { Entry, GroupId, HardState, IndexedConfiguration, LogReader } from '../../src/raft/types.ts';
 import type { GroupStore, LogStore, SnapshotReceiver, StateStore, Store } from '../../src/storage/types.ts';
 import type { SimNode } from '../../src/testing/sim-node.ts';
-import { DiskImage } from './disk.ts';
+import { DiskImage } from '../support/raft/disk.ts';
 import type { CoverageMarks } from './coverage-marks.ts';
 
 type LogOperation = (image: DiskImage) => void;

@@ -24,7 +24,7 @@ import type { Invariant, NodeView, World, WorldEvent } from '../support/invarian
 import { decodeAnswers } from '../../src/node/replica/forwarding.ts';
 import { FRAME } from '../../src/node/peers/frame-kinds.ts';
 import type { Channel, Transport } from '../../src/transport/types.ts';
-import { applyEntry, DiskImage, EMPTY_STATE, type AppliedState } from './disk.ts';
+import { applyEntry, DiskImage, EMPTY_STATE, type AppliedState } from '../support/raft/disk.ts';
 import { imageOf, LogShadow, observeStore } from './observed-store.ts';
 import { CoverageMarks } from './coverage-marks.ts';
 import { checkServices, checkState } from './state-invariants.ts';

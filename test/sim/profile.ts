@@ -3,9 +3,9 @@
  * Times are in virtual milliseconds.
  */
 import type { Configuration, NodeId } from '../../src/raft/types.ts';
-import { configuration } from './cluster.ts';
-import type { HostOptions } from './cluster.ts';
-import type { ReadBack } from './disk.ts';
+import { configuration } from '../support/raft/core-cluster.ts';
+import type { HostOptions } from '../support/raft/core-cluster.ts';
+import type { ReadBack } from '../support/raft/disk.ts';
 import type { Random } from '../../src/testing/random.ts';
 
 export const TICK_MS = 10;

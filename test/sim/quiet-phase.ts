@@ -7,8 +7,8 @@ import { EMPTY_CONFIGURATION } from '../../src/raft/configuration.ts';
 import type { NodeId } from '../../src/raft/types.ts';
 import type { Random } from '../../src/testing/random.ts';
 import { formatConfiguration } from '../raft/format.ts';
-import type { Cluster } from './cluster.ts';
-import type { Host } from './host.ts';
+import type { CoreCluster } from '../support/raft/core-cluster.ts';
+import type { Host } from '../support/raft/host.ts';
 import type { Membership } from './membership.ts';
 import { TICK_MS } from './profile.ts';
 
@@ -25,7 +25,7 @@ const UNDISTURBED_TICKS = 60;
 
 /** Functions and objects of the simulation that the quiet phase uses. */
 export interface QuietPhaseEnvironment {
-  readonly cluster: Cluster;
+  readonly cluster: CoreCluster;
   readonly membership: Membership;
   readonly random: Random;
   now(): number;

@@ -11,9 +11,9 @@ import { formatMessage, formatPacket, formatReady } from '../raft/format.ts';
 import { EventQueue } from '../../src/testing/event-queue.ts';
 import { checkLoneQuorum } from './lone-quorum.ts';
 import { QuietPhase, type QuietPhaseEnvironment } from './quiet-phase.ts';
-import { Cluster } from './cluster.ts';
-import type { DiskImage } from './disk.ts';
-import type { Host, Packet } from './host.ts';
+import { CoreCluster } from '../support/raft/core-cluster.ts';
+import type { DiskImage } from '../support/raft/disk.ts';
+import type { Host, Packet } from '../support/raft/host.ts';
 import { Membership } from './membership.ts';
 import { drawProfile, TICK_MS } from './profile.ts';
 import type { Profile } from './profile.ts';
@@ -69,7 +69,7 @@ interface Surroundings {
 export class Simulation {
   readonly seed: number;
   readonly profile: Profile;
-  readonly cluster = new Cluster();
+  readonly cluster = new CoreCluster();
   readonly #queue = new EventQueue();
   readonly #random: Random;
   readonly #around = new Map<NodeId, Surroundings>();

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 
 import { cellOfName, hashOfName } from '../../../src/client/cells/cell-hash.ts';
-import { readPage } from '../../docs/pages.ts';
+import { readPage } from '../../support/pages.ts';
 
 test('the test vectors in docs/internals/cells.md hold', () => {
   const rows = [...readPage('docs/internals/cells.md').matchAll(/^\| `(".*")` \| `(\w{16})` \|(.*)\|$/gmu)];

@@ -24,7 +24,7 @@ import {
 import { NUMBERS_FEATURE_LEVEL } from '../../../src/machine/feature-level.ts';
 import { SimCluster } from '../../../src/testing/index.ts';
 import { Random } from '../../../src/testing/random.ts';
-import { begin, FORWARD_MS, originOf, save } from '../../node/backup/simulated-backup.ts';
+import { begin, FORWARD_MS, originOf, save } from '../../support/simulated-backup.ts';
 import { History } from '../../sim/history.ts';
 import { MEMBERS, performSteps, randomSteps, type Step } from './list-steps.ts';
 import { linkedClient, type LinkedClient } from './lock-link.ts';

@@ -2,7 +2,7 @@
 import { expect, onTestFinished, test } from 'vitest';
 
 import { connect, type Client, type KeyTransaction } from '../../../src/client/index.ts';
-import { Cluster } from '../../integration/cluster.ts';
+import { Cluster } from '../../support/processes/node-cluster.ts';
 import { needs } from '../../support/needs.ts';
 import { builtCommand } from '../../support/processes/built-command.ts';
 import { history, releasedVersion } from '../../support/processes/released-version.ts';

@@ -3,7 +3,7 @@ import { describe, expect, onTestFinished, test } from 'vitest';
 
 import { put, type CallOptions, type Client, type KeyTransaction } from '../../../src/client/index.ts';
 import { RECORD_LEASES_FEATURE_LEVEL } from '../../../src/machine/feature-level.ts';
-import { begin, clusterOfToday, originOf, save } from '../../node/backup/simulated-backup.ts';
+import { begin, clusterOfToday, originOf, save } from '../../support/simulated-backup.ts';
 import { SimShop } from './sim-shop.ts';
 
 const debit = async (tx: KeyTransaction): Promise<number> => {

@@ -13,7 +13,7 @@ import {
 } from '../../../src/client/index.ts';
 import { startNode, type EmbeddedNode } from '../../../src/index.ts';
 import { Random } from '../../../src/testing/random.ts';
-import { PostgresServer } from '../../integration/postgres.ts';
+import { PostgresServer } from '../../support/processes/postgres.ts';
 import { needs } from '../../support/needs.ts';
 import { TEST_SEED } from '../../support/seed.ts';
 import { suiteDirectory } from '../../support/temporary-directory.ts';

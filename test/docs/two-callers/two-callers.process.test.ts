@@ -4,10 +4,10 @@
  */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 
-import { PostgresServer } from '../../integration/postgres.ts';
+import { PostgresServer } from '../../support/processes/postgres.ts';
 import { needs } from '../../support/needs.ts';
 import { ExampleCluster } from '../example-cluster.ts';
-import { blocksOf, PAGES, type Block } from '../pages.ts';
+import { blocksOf, PAGES, type Block } from '../../support/pages.ts';
 import { raceInSimulator, raceOnServers, type Race } from './race.ts';
 import { EXEMPT, OF_CLIENT, OF_KIT, ON_SERVERS } from './races.ts';
 

@@ -9,7 +9,7 @@ import { expect, test } from 'vitest';
 import { accessOf } from '../../../src/api/access.ts';
 import { auditOf } from '../../../src/api/audit.ts';
 import { parseAccessToken } from '../../../src/transport/handshake/access-token.ts';
-import { inProcess } from '../../cmd/in-process.ts';
+import { inProcess } from '../../support/in-process-cli.ts';
 import { testDirectory } from '../../support/temporary-directory.ts';
 import type { Message } from '../compare/grpc-client.ts';
 import { enableAuth, logIn, must, SECRET, serveNode } from './served-node.ts';

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 
 import { accessOf } from '../../../src/api/access.ts';
-import { eventually } from '../../http/wire.ts';
+import { eventually } from '../../support/http/wire.ts';
 import { frame, frameHead } from '../wire/frames.ts';
 import { connect, RawCall, serveEtcd } from '../wire/served.ts';
 import { must, SECRET, serveNode } from './served-node.ts';

@@ -16,7 +16,7 @@ import { ACCESS_KEY } from '../../../src/machine/access/policy.ts';
 import { checkLimits } from '../../../src/node/backup/content-limits.ts';
 import { originOf } from '../../../src/node/backup/store-content.ts';
 import type { SimCluster, SimNode } from '../../../src/testing/index.ts';
-import { addNode, begin, clusterOfToday } from '../../node/backup/simulated-backup.ts';
+import { addNode, begin, clusterOfToday } from '../../support/simulated-backup.ts';
 import { bytesOf, collect, sourceOf, withSha256 } from './memory-files.ts';
 
 const LARGE_LEASE = (2n ** 64n - 5n).toString();

@@ -5,7 +5,7 @@ import path from 'node:path';
 import { promisify } from 'node:util';
 import { describe, expect, onTestFinished, test } from 'vitest';
 
-import { inProcess } from '../../cmd/in-process.ts';
+import { inProcess } from '../../support/in-process-cli.ts';
 import { needs, program } from '../../support/needs.ts';
 import { testDirectory } from '../../support/temporary-directory.ts';
 import { enableAuth, logIn, must, SECRET, serveNode } from '../auth/served-node.ts';

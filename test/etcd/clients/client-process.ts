@@ -1,7 +1,7 @@
 /** ClientProcess runs a program made for etcd with a time limit, because some wait for ever. */
 import { spawnSync, type ChildProcess } from 'node:child_process';
 
-import { until } from '../../integration/until.ts';
+import { until } from '../../../src/lab/until.ts';
 import { spawnBound } from '../../support/processes/bound-child.ts';
 
 const TIME_LIMIT_MS = 100_000;

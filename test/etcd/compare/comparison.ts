@@ -2,7 +2,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 
-import { Cluster } from '../../integration/cluster.ts';
+import { Cluster } from '../../support/processes/node-cluster.ts';
 import { startEtcdServers, type Servers } from '../etcd-server.ts';
 import { DIFFERENCES, type Difference } from './differences.ts';
 import { GrpcClient, type CallOptions, type Message } from './grpc-client.ts';

@@ -7,8 +7,8 @@ import path from 'node:path';
 import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
 
-import { until } from '../../integration/until.ts';
-import type { Authority, Issued } from '../../suites/operations/authority.ts';
+import { until } from '../../../src/lab/until.ts';
+import type { Authority, Issued } from '../../support/authority.ts';
 import { freePorts } from '../../support/processes/ports.ts';
 import { ClientProcess } from '../clients/client-process.ts';
 

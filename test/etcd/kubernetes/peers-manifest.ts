@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import path from 'node:path';
 
-import { until } from '../../integration/until.ts';
+import { until } from '../../../src/lab/until.ts';
 import { ClientProcess } from '../clients/client-process.ts';
 import type { ControlPlane } from './control-plane.ts';
 

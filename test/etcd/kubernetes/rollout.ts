@@ -7,7 +7,7 @@ import { execFileSync } from 'node:child_process';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
-import { until } from '../../integration/until.ts';
+import { until } from '../../../src/lab/until.ts';
 import { ClientProcess } from '../clients/client-process.ts';
 import type { ControlPlane, KubeObject } from './control-plane.ts';
 

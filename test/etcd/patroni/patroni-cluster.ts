@@ -7,7 +7,7 @@ import { once } from 'node:events';
 import net from 'node:net';
 import path from 'node:path';
 
-import { until } from '../../integration/until.ts';
+import { until } from '../../../src/lab/until.ts';
 import { freePorts } from '../../support/processes/ports.ts';
 import { PatroniMember } from './patroni-member.ts';
 

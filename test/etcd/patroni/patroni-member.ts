@@ -10,7 +10,7 @@ import os from 'node:os';
 import path from 'node:path';
 
 import { findPostgres, findProgram } from '../../support/installed.ts';
-import { unprivilegedUser } from '../../integration/postgres.ts';
+import { unprivilegedUser } from '../../support/processes/postgres.ts';
 
 const STATUS_TIMEOUT_MS = 5000;
 

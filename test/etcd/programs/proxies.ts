@@ -1,7 +1,7 @@
 /** Checks Traefik and HAProxy before the TLS ports, with the settings of docs/reference/etcd.md. */
 import assert from 'node:assert/strict';
 
-import { until } from '../../integration/until.ts';
+import { until } from '../../../src/lab/until.ts';
 import { freePorts } from '../../support/processes/ports.ts';
 import { ClientProcess } from '../clients/client-process.ts';
 import { send, type Trial } from './trial.ts';

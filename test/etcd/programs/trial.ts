@@ -2,8 +2,8 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 
-import type { Cluster } from '../../integration/cluster.ts';
-import type { Authority } from '../../suites/operations/authority.ts';
+import type { Cluster } from '../../support/processes/node-cluster.ts';
+import type { Authority } from '../../support/authority.ts';
 import { ClientProcess } from '../clients/client-process.ts';
 
 const TIME_LIMIT_MS = 600_000;

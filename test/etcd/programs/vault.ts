@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 
-import { until } from '../../integration/until.ts';
+import { until } from '../../../src/lab/until.ts';
 import { freePorts } from '../../support/processes/ports.ts';
 import { send, type Trial } from './trial.ts';
 

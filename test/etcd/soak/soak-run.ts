@@ -9,9 +9,9 @@ import type { Etcd3 } from 'etcd3';
 
 import { check, type Operation } from '../../../src/checker/index.ts';
 import { changesOf } from '../../../src/checker/written-revisions.ts';
-import type { Cluster } from '../../integration/cluster.ts';
-import { seededRandom } from '../../integration/random.ts';
-import { until } from '../../integration/until.ts';
+import type { Cluster } from '../../support/processes/node-cluster.ts';
+import { seededRandom } from '../../support/random.ts';
+import { until } from '../../../src/lab/until.ts';
 import { connectOnce, endOf } from './connection.ts';
 import type { Defect } from './defects.ts';
 import { WatchClient } from './watch-client.ts';

@@ -5,7 +5,7 @@ import { expect, test } from 'vitest';
 
 import { KvorumError } from '../../../src/errors.ts';
 import type { Call } from '../../../src/etcd/handler.ts';
-import { eventually, Wire } from '../../http/wire.ts';
+import { eventually, Wire } from '../../support/http/wire.ts';
 import { serveEtcd } from './served.ts';
 
 const RANGE = '/v3/kv/range';

@@ -10,8 +10,8 @@ import { KvorumError } from '../../../src/errors.ts';
 import type { Call } from '../../../src/etcd/handler.ts';
 import { CallerLimiter } from '../../../src/node/api/access/caller-limiter.ts';
 import { currentCaller } from '../../../src/node/platform/caller.ts';
-import { FakeNode } from '../../http/fake-node.ts';
-import { eventually } from '../../http/wire.ts';
+import { FakeNode } from '../../support/http/fake-node.ts';
+import { eventually } from '../../support/http/wire.ts';
 import { frame, frameHead } from './frames.ts';
 import { guestOf, serveEtcd, type RawCall, type ServedEtcd } from './served.ts';
 

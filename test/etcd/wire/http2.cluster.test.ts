@@ -7,7 +7,7 @@ import { expect, test } from 'vitest';
 
 import { budgetOf } from '../../../src/base/budget.ts';
 import { repairAuthority } from '../../../src/etcd/grpc/authority.ts';
-import { eventually, Wire } from '../../http/wire.ts';
+import { eventually, Wire } from '../../support/http/wire.ts';
 import { serveNode } from '../auth/served-node.ts';
 import { callHeaders, frame, http2Frame, OPENING, PREFACE, TYPE, typesIn } from './frames.ts';
 import { connect, serveEtcd } from './served.ts';

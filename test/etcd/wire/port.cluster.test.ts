@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 import { expect, onTestFinished, test, vi } from 'vitest';
 
-import { eventually, serve, Wire } from '../../http/wire.ts';
+import { eventually, serve, Wire } from '../../support/http/wire.ts';
 import { callHeaders, frame, http2Frame, OPENING, PREFACE, TYPE, typesIn } from './frames.ts';
 import { guestOf, serveEtcd } from './served.ts';
 

@@ -9,7 +9,7 @@ import { budgetOf, type Budget } from '../../../src/base/budget.ts';
 import { decode } from '../../../src/etcd/codec.ts';
 import type { Message } from '../../../src/etcd/messages.ts';
 import type { ServeOptions } from '../../../src/http/options.ts';
-import { eventually, Wire } from '../../http/wire.ts';
+import { eventually, Wire } from '../../support/http/wire.ts';
 import { serveNode } from '../auth/served-node.ts';
 import { frame } from './frames.ts';
 import { connect, RawCall } from './served.ts';

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { expect, test } from 'vitest';
 
 import { budgetOf } from '../../../src/base/budget.ts';
-import { eventually, Wire } from '../../http/wire.ts';
+import { eventually, Wire } from '../../support/http/wire.ts';
 import * as fc from '../../support/property.ts';
 import { callHeaders, frame, http2Frame, OPENING, TYPE } from './frames.ts';
 import { connect, RawCall, serveEtcd, type ServedEtcd } from './served.ts';

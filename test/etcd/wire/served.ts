@@ -10,8 +10,8 @@ import type { Handlers } from '../../../src/etcd/handler.ts';
 import { METHODS, type MethodName } from '../../../src/etcd/methods.ts';
 import type { ServerOptions } from '../../../src/etcd/serving/server-state.ts';
 import type { ServeOptions } from '../../../src/http/options.ts';
-import { FakeNode } from '../../http/fake-node.ts';
-import { serve, type Served } from '../../http/wire.ts';
+import { FakeNode } from '../../support/http/fake-node.ts';
+import { serve, type Served } from '../../support/http/wire.ts';
 
 /** Handlers of every test, unless it has its own. */
 const HANDLERS: Handlers = {

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 
 import { expect, test } from 'vitest';
 
-import { eventually } from '../../http/wire.ts';
+import { eventually } from '../../support/http/wire.ts';
 import { must, serveNode } from '../auth/served-node.ts';
 import { frame } from './frames.ts';
 import { serveEtcd } from './served.ts';

@@ -4,7 +4,7 @@ import { Duplex } from 'node:stream';
 import { pathToFileURL } from 'node:url';
 
 import type * as app from '../../../src/http/app.ts';
-import { FakeNode } from '../fake-node.ts';
+import { FakeNode } from '../../support/http/fake-node.ts';
 
 /** Turns of the event loop after which a request counts as waiting. The fake node needs few. */
 const MAX_TURNS = 40;

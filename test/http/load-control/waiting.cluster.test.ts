@@ -1,7 +1,7 @@
 /** Answers to callers of the HTTP API when a limit of the server is reached. */
 import { expect, test } from 'vitest';
 
-import { eventually, serve, Wire, type Served } from '../wire.ts';
+import { eventually, serve, Wire, type Served } from '../../support/http/wire.ts';
 
 const WATCH = 'GET /v1/watch HTTP/1.1\r\nhost: a\r\n\r\n';
 

@@ -15,9 +15,9 @@ import { startNode } from '../../../src/index.ts';
 import { SECRET, serveNode } from '../../etcd/auth/served-node.ts';
 import { connect, RawCall } from '../../etcd/wire/served.ts';
 import { needs, program } from '../../support/needs.ts';
-import { Authority, type Issued } from '../../suites/operations/authority.ts';
+import { Authority, type Issued } from '../../support/authority.ts';
 import { testDirectory } from '../../support/temporary-directory.ts';
-import { eventually } from '../wire.ts';
+import { eventually } from '../../support/http/wire.ts';
 
 const POLICY = {
   enforce: true,

@@ -5,7 +5,7 @@
 import type { NestedOutcome, NestedRange, NestedStep, NestedTxn, RangeCompare } from '../../../src/kv/nested/types.ts';
 import type { CommandRefusal, KeyEntry, KeyRange, KvEntry } from '../../../src/kv/types.ts';
 import type { NaiveStore } from '../../sim/naive-store.ts';
-import { bytes, text } from '../memory-view.ts';
+import { bytes, text } from '../../support/kv/memory-view.ts';
 
 interface Row {
   readonly key: string;

@@ -9,10 +9,10 @@ import type { KvStore } from '../../../src/kv/store.ts';
 import { Random } from '../../../src/testing/random.ts';
 import { TEST_SEED } from '../../support/seed.ts';
 import { NaiveStore } from '../../sim/naive-store.ts';
-import { text } from '../memory-view.ts';
+import { text } from '../../support/kv/memory-view.ts';
 import { restarted, storeOf } from '../store-of.ts';
 import { comparable, runNaively } from './model.ts';
-import { ALL, del, only, put, randomTxn, range, txn } from './steps.ts';
+import { ALL, del, only, put, randomTxn, range, txn } from '../../support/kv/steps.ts';
 
 const LEASES = ['7', '9007199254740993', '18446744073709551615'];
 const CONTEXT = { leaseExists: (id: string) => LEASES.includes(id) };

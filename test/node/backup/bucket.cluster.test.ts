@@ -12,7 +12,7 @@ import { BucketRepository, PART_BYTES } from '../../../src/node/backup/repositor
 import { listBackups } from '../../../src/node/backup/repository/catalog.ts';
 import { storeBackup, write } from '../../../src/node/backup/store-backup.ts';
 import { resolveOptions } from '../../../src/node/options/options.ts';
-import { until } from '../../integration/until.ts';
+import { until } from '../../../src/lab/until.ts';
 import { KEYS, NO_AWS } from '../../support/s3/aws-variables.ts';
 import { FakeBucket, refuse, type Received } from '../../support/s3/fake-bucket.ts';
 import { testDirectory } from '../../support/temporary-directory.ts';

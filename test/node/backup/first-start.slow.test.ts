@@ -1,7 +1,7 @@
 /** One restore gives one cluster, whatever an operator restores and starts. */
 import { describe, expect, onTestFinished, test } from 'vitest';
 import type { SimCluster, SimNode } from '../../../src/testing/index.ts';
-import { clusterOfToday, originOf, restoreDisk, save } from './simulated-backup.ts';
+import { clusterOfToday, originOf, restoreDisk, save } from '../../support/simulated-backup.ts';
 
 const NAMES = ['n1', 'n2', 'n3'];
 

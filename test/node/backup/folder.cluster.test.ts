@@ -5,8 +5,8 @@ import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
 import { startNode } from '../../../src/index.ts';
-import { inProcess } from '../../cmd/in-process.ts';
-import { until } from '../../integration/until.ts';
+import { inProcess } from '../../support/in-process-cli.ts';
+import { until } from '../../../src/lab/until.ts';
 import { testDirectory } from '../../support/temporary-directory.ts';
 
 test('a folder that cannot be used is reported, and later only own backups and parts are deleted', async () => {

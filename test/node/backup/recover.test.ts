@@ -4,7 +4,7 @@ import { checkLost, withOriginOf } from '../../../src/node/backup/recover.ts';
 import { inspectMember, type Survivor } from '../../../src/node/backup/survivor.ts';
 import { openMemoryStore } from '../../../src/storage/memory/memory-store.ts';
 import type { SimCluster, SimNode } from '../../../src/testing/index.ts';
-import { addNode, begin, clusterOfToday } from './simulated-backup.ts';
+import { addNode, begin, clusterOfToday } from '../../support/simulated-backup.ts';
 
 async function survivorOf(node: SimNode): Promise<Survivor> {
   const store = await openMemoryStore({ disk: node.disk });

@@ -8,8 +8,8 @@ import { createClusterFrom, type NewCluster } from '../../../src/node/backup/new
 import { openMemoryStore } from '../../../src/storage/memory/memory-store.ts';
 import type { SimCluster } from '../../../src/testing/index.ts';
 import { seededKey } from '../../../src/testing/seeded-key.ts';
-import { MemoryView } from '../../kv/memory-view.ts';
-import { addNode, begin, clusterOfToday, originOf, save } from './simulated-backup.ts';
+import { MemoryView } from '../../support/kv/memory-view.ts';
+import { addNode, begin, clusterOfToday, originOf, save } from '../../support/simulated-backup.ts';
 
 /** Writes random keys, counters and locks until `isDone`. Returns the number of writes. */
 async function work(client: Client, random: SimCluster['random'], isDone: () => boolean): Promise<number> {

@@ -4,7 +4,7 @@ import { shardNumberOf, numberAt } from '../../../src/machine/first-number.ts';
 import { loadStateClockOffset } from '../../../src/node/replica/state-clock-offset.ts';
 import { openMemoryStore } from '../../../src/storage/memory/memory-store.ts';
 import type { SimCluster, SimNode } from '../../../src/testing/index.ts';
-import { begin, clusterOfToday, originOf, restoreDisk, save } from './simulated-backup.ts';
+import { begin, clusterOfToday, originOf, restoreDisk, save } from '../../support/simulated-backup.ts';
 
 const DAY_MS = 86_400_000;
 

@@ -8,7 +8,7 @@ import { guardNode } from '../../../src/node/api/access/guarded-node.ts';
 import { runAs } from '../../../src/node/platform/caller.ts';
 import { SimCluster } from '../../../src/testing/sim-cluster.ts';
 import type { SimNode } from '../../../src/testing/sim-node.ts';
-import { ALL, del, only, put, range, txn } from '../../kv/nested/steps.ts';
+import { ALL, del, only, put, range, txn } from '../../support/kv/steps.ts';
 
 async function start(nodes: number, featureLevel?: number) {
   const cluster = new SimCluster({

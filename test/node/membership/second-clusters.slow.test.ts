@@ -9,7 +9,7 @@ import { seededKey } from '../../../src/testing/seeded-key.ts';
 import { simCluster, SimCluster } from '../../../src/testing/sim-cluster.ts';
 import type { SimNode } from '../../../src/testing/sim-node.ts';
 import type { Transport } from '../../../src/transport/types.ts';
-import { addNode, begin, clusterOfToday, originOf, save } from '../backup/simulated-backup.ts';
+import { addNode, begin, clusterOfToday, originOf, save } from '../../support/simulated-backup.ts';
 
 let cluster: SimCluster;
 

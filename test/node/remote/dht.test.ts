@@ -6,7 +6,7 @@ import { beforeEach, expect, test } from 'vitest';
 
 import { KvorumError } from '../../../src/errors.ts';
 import { GROUP_CALLS } from '../../../src/api/call-table.ts';
-import { FakeNode, lastCall } from '../../http/fake-node.ts';
+import { FakeNode, lastCall } from '../../support/http/fake-node.ts';
 import { wireTo } from './wire.ts';
 import type { Wire } from './wire.ts';
 

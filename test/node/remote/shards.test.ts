@@ -7,7 +7,7 @@ import { beforeEach, describe, expect, test } from 'vitest';
 import { KvorumError } from '../../../src/errors.ts';
 import { GROUP_CALLS } from '../../../src/api/call-table.ts';
 import type { ShardUpdate } from '../../../src/api/shards.ts';
-import { FakeNode, FIRST_GRANT_MS, lastCall } from '../../http/fake-node.ts';
+import { FakeNode, FIRST_GRANT_MS, lastCall } from '../../support/http/fake-node.ts';
 import { wireTo } from './wire.ts';
 import type { Wire } from './wire.ts';
 

@@ -11,7 +11,7 @@ import type { Random } from '../../../src/testing/random.ts';
 import { SimCluster } from '../../../src/testing/sim-cluster.ts';
 import type { SimNode } from '../../../src/testing/sim-node.ts';
 import type { Transport } from '../../../src/transport/types.ts';
-import { addNode, originOf, restoring } from '../../node/backup/simulated-backup.ts';
+import { addNode, originOf, restoring } from '../../support/simulated-backup.ts';
 import { SimulatedBucket } from '../../node/backup/simulated-bucket.ts';
 import { isReady } from './life-world.ts';
 

@@ -6,7 +6,7 @@ import { withOriginOf } from '../../../src/node/backup/recover.ts';
 import { loadClusterMap } from '../../../src/node/records/cluster-map.ts';
 import { openMemoryStore } from '../../../src/storage/memory/memory-store.ts';
 import type { SimNode } from '../../../src/testing/sim-node.ts';
-import { originOf, restoreDisk, save } from '../../node/backup/simulated-backup.ts';
+import { originOf, restoreDisk, save } from '../../support/simulated-backup.ts';
 import { isReady, nameOf, type Image, type LifeWorld } from './life-world.ts';
 
 export interface LifeEvent {

@@ -12,7 +12,7 @@ import type { MemoryDisk } from '../../../src/storage/memory/memory-store.ts';
 import type { Random } from '../../../src/testing/random.ts';
 import { SimCluster } from '../../../src/testing/sim-cluster.ts';
 import type { SimNode } from '../../../src/testing/sim-node.ts';
-import { addNode } from '../../node/backup/simulated-backup.ts';
+import { addNode } from '../../support/simulated-backup.ts';
 
 const MACHINES = 10;
 const MONITOR_EVERY_MS = 10;

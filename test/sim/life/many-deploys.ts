@@ -7,7 +7,7 @@
 import assert from 'node:assert/strict';
 import { setImmediate } from 'node:timers/promises';
 import { getHeapCodeStatistics } from 'node:v8';
-import { save } from '../../node/backup/simulated-backup.ts';
+import { save } from '../../support/simulated-backup.ts';
 import { FleetWorld } from './fleet-world.ts';
 
 const SIZE = 3;

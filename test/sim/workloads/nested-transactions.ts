@@ -6,7 +6,7 @@ import { etcdCallsOf, type NestedTxn, type NestedTxnAnswer } from '../../../src/
 import { isReadOnly } from '../../../src/kv/nested/check.ts';
 import type { Random } from '../../../src/testing/random.ts';
 import { comparable, runNaively } from '../../kv/nested/model.ts';
-import { randomTxn } from '../../kv/nested/steps.ts';
+import { randomTxn } from '../../support/kv/steps.ts';
 import type { LogRules } from '../log-rules.ts';
 import { LeaseWatch } from './lease-watch.ts';
 import { clockBounds, contradict, thinkMs, type Stage, type Workload } from './workload.ts';

@@ -1,6 +1,6 @@
 /**
  * Makes the nodes of a run start from the bundle, three times as fast as from the sources. Import
- * it first: test/cmd/cli.ts reads the variable when it is loaded.
+ * it first: test/support/cli.ts reads the variable when it is loaded.
  */
 import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';

@@ -1,7 +1,7 @@
 /** Conditions that must hold once all faults are healed, beside the checks of the histories. */
 import { setTimeout as delay } from 'node:timers/promises';
 
-import { until } from '../../integration/until.ts';
+import { until } from '../../../src/lab/until.ts';
 import { WITH_DAMAGED_STATE } from './faults/equipment.ts';
 import { callNode } from './http-client.ts';
 import type { KvClient } from './kv-client.ts';

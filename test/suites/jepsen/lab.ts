@@ -20,7 +20,7 @@ import path from 'node:path';
 import type { HostNetwork } from '../../../src/lab/network/host-network.ts';
 import { NodeLab } from '../../../src/lab/node-lab.ts';
 import type { LabNode } from '../../../src/lab/types.ts';
-import { ENTRY } from '../../cmd/cli.ts';
+import { ENTRY } from '../../support/cli.ts';
 import { isMakerDead, ownTag, TAG } from '../../support/processes/owner.ts';
 import { expectedEnds } from './faults/index.ts';
 import { lastErrorCode } from './faults/starting.ts';

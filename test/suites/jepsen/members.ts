@@ -3,7 +3,7 @@
  * scenarios and nemeses.
  */
 import { joinArguments } from '../../support/processes/join-arguments.ts';
-import { until } from '../../integration/until.ts';
+import { until } from '../../../src/lab/until.ts';
 import { emptyDirectory } from './faults/files.ts';
 import { expectEnds, shimOf } from './faults/equipment.ts';
 import { callNode } from './http-client.ts';

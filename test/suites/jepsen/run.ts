@@ -8,7 +8,7 @@ import type { NemesisResult, RunResult, WorkloadResult } from '../../../src/lab/
 import { probeAll, Run } from '../../../src/lab/run/run.ts';
 import type { Second } from '../../../src/lab/run/timeline.ts';
 import type { ListedNemesis } from '../../../src/lab/types.ts';
-import { until } from '../../integration/until.ts';
+import { until } from '../../../src/lab/until.ts';
 import { metricOf } from './faults/metric.ts';
 import { compareReplicas, findInLogs, waitUntilWhole, type Replicas } from './final-checks.ts';
 import { KvClient } from './kv-client.ts';

@@ -11,7 +11,7 @@ import { startNode } from '../../../src/index.ts';
 import { Load } from '../../../src/lab/run/load.ts';
 import type { LabNode, Scene } from '../../../src/lab/types.ts';
 import { Random } from '../../../src/testing/random.ts';
-import { until } from '../../integration/until.ts';
+import { until } from '../../../src/lab/until.ts';
 import { testDirectory } from '../../support/temporary-directory.ts';
 import { KvClient } from './kv-client.ts';
 import { RevisionLog } from './revision-log.ts';

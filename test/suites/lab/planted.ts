@@ -19,8 +19,8 @@ import { parseArgs } from 'node:util';
 import pg from 'pg';
 import { build } from 'rolldown';
 
-import { PostgresServer } from '../../integration/postgres.ts';
-import { until } from '../../integration/until.ts';
+import { PostgresServer } from '../../support/processes/postgres.ts';
+import { until } from '../../../src/lab/until.ts';
 import { processesWith } from '../../lab/leftovers.ts';
 import { MISTAKES } from './mistakes.ts';
 

@@ -15,8 +15,8 @@ import { parseArgs } from 'node:util';
 
 import { bytes, connect } from '../../../src/client/index.ts';
 import { BucketRepository, PART_BYTES } from '../../../src/node/backup/repository/bucket-repository.ts';
-import { Cluster } from '../../integration/cluster.ts';
-import { until } from '../../integration/until.ts';
+import { Cluster } from '../../support/processes/node-cluster.ts';
+import { until } from '../../../src/lab/until.ts';
 import { spawnBound } from '../../support/processes/bound-child.ts';
 import { KEYS } from '../../support/s3/aws-variables.ts';
 import { startSeaweed } from '../../support/s3/seaweed-server.ts';

@@ -46,7 +46,7 @@ async function work(url: string, file: string): Promise<void> {
 }
 
 async function prove(count: number): Promise<boolean> {
-  const { Cluster, STABLE } = await import('../../integration/cluster.ts');
+  const { Cluster, STABLE } = await import('../../support/processes/node-cluster.ts');
   const cluster = await Cluster.create({ nodes: 1, args: STABLE });
   const { url } = cluster.nodes[0]!;
   const file = path.join(cluster.directory, 'bank.txt');

@@ -16,7 +16,7 @@ import { connect } from '../../../src/client/index.ts';
 import type { ShardState } from '../../../src/client/shards/messages.ts';
 import { postgres, service } from '../../../src/kit/index.ts';
 import type { Flow } from '../../../src/kit/index.ts';
-import { until } from '../../integration/until.ts';
+import { until } from '../../../src/lab/until.ts';
 import { spawnBound } from '../../support/processes/bound-child.ts';
 
 const CHECKOUT: Flow<null, void> = { name: 'checkout' };
@@ -96,8 +96,8 @@ async function endsOf(url: string, moved: readonly ShardState[]): Promise<Record
 }
 
 async function prove(isSilent: boolean): Promise<boolean> {
-  const { Cluster, STABLE } = await import('../../integration/cluster.ts');
-  const { PostgresServer } = await import('../../integration/postgres.ts');
+  const { Cluster, STABLE } = await import('../../support/processes/node-cluster.ts');
+  const { PostgresServer } = await import('../../support/processes/postgres.ts');
   await using stack = new AsyncDisposableStack();
   const server = stack.adopt(await PostgresServer.start(), (each) => each.stop());
   const cluster = stack.adopt(await Cluster.create({ nodes: 1, args: STABLE }), (each) => each.destroy());

@@ -2,8 +2,8 @@
 import net from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { json, type Page } from '../../integration/api.ts';
-import { until } from '../../integration/until.ts';
+import { json, type Page } from '../../support/processes/api.ts';
+import { until } from '../../../src/lab/until.ts';
 import { Connection, DONE } from './connection.ts';
 import { PATIENCE_MS, type ObservedCluster } from './observed-cluster.ts';
 import { REQUESTS, valueAt, type Request, type Requests } from './requests.ts';

@@ -19,8 +19,8 @@ import { RUN_FORMAT } from '../../../src/kit/flow/records.ts';
 import type { JournalEntry, RunRecord } from '../../../src/kit/flow/records.ts';
 import { inParallel } from '../../../src/kit/in-parallel.ts';
 import { joined, ServiceKeys } from '../../../src/kit/keys.ts';
-import { Cluster, STABLE } from '../../integration/cluster.ts';
-import { until } from '../../integration/until.ts';
+import { Cluster, STABLE } from '../../support/processes/node-cluster.ts';
+import { until } from '../../../src/lab/until.ts';
 import { startBoundChild } from '../../support/processes/bound-child.ts';
 import { builtProgram } from './built-program.ts';
 

@@ -17,7 +17,7 @@ import { parseArgs } from 'node:util';
 
 import { connect, KvorumError, put, type Operation } from '../../../src/client/index.ts';
 import { service } from '../../../src/kit/index.ts';
-import { Cluster, type NodeProcess } from '../../integration/cluster.ts';
+import { Cluster, type NodeProcess } from '../../support/processes/node-cluster.ts';
 import { spawnBound } from '../../support/processes/bound-child.ts';
 import { joinArguments } from '../../support/processes/node-process.ts';
 import { releasedVersion } from '../../support/processes/released-version.ts';

@@ -2,7 +2,7 @@
  * Generates heavy load from a seed. Each call is within docs/reference/limits.md; only their sum is
  * heavy. See docs/internals/how-it-is-tested.md#heavy-load.
  */
-import { seededRandom } from '../../integration/random.ts';
+import { seededRandom } from '../../support/random.ts';
 import { ALL_KINDS, APIS, bytesOf, partOf, STOPPED_MEMBER } from './steps.ts';
 import type { Action, ApiName, Delay, Keys, Kind, MemberIndex, Operation, Round, Step } from './steps.ts';
 

@@ -14,8 +14,8 @@ import type { Cells, Client, PutOperation } from '../../../src/client/index.ts';
 import { inParallel } from '../../../src/kit/in-parallel.ts';
 import { service } from '../../../src/kit/index.ts';
 import { ServiceKeys, shardOf } from '../../../src/kit/keys.ts';
-import { Cluster, STABLE } from '../../integration/cluster.ts';
-import { until } from '../../integration/until.ts';
+import { Cluster, STABLE } from '../../support/processes/node-cluster.ts';
+import { until } from '../../../src/lab/until.ts';
 import { spawnBound } from '../../support/processes/bound-child.ts';
 
 const COMMAND = path.join(import.meta.dirname, '../../../cmd/kvorum.ts');

@@ -4,8 +4,8 @@ import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { pathToFileURL } from 'node:url';
 
-import { Cluster, type NodeProcess } from '../../integration/cluster.ts';
-import { until } from '../../integration/until.ts';
+import { Cluster, type NodeProcess } from '../../support/processes/node-cluster.ts';
+import { until } from '../../../src/lab/until.ts';
 import { startBoundChild } from '../../support/processes/bound-child.ts';
 import { builtProgram } from './built-program.ts';
 import type { Memory, Observation, ObserverOrder, ObserverSpec } from './observer.ts';

@@ -6,7 +6,7 @@ import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import { GrpcClient, type GrpcStream, type Message } from '../../etcd/compare/grpc-client.ts';
-import { Api, json, problem } from '../../integration/api.ts';
+import { Api, json, problem } from '../../support/processes/api.ts';
 
 export interface ObserverSpec {
   /** The leader is the first member. */

@@ -12,8 +12,8 @@ import { parseArgs } from 'node:util';
 
 import { connect, type Client } from '../../../src/client/index.ts';
 import { MAX_COUNTERS } from '../../../src/machine/limits.ts';
-import { Cluster } from '../../integration/cluster.ts';
-import { until } from '../../integration/until.ts';
+import { Cluster } from '../../support/processes/node-cluster.ts';
+import { until } from '../../../src/lab/until.ts';
 import { builtProgram } from './built-program.ts';
 
 const SHARDS = 256;

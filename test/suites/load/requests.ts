@@ -3,7 +3,7 @@ import { toJson } from '../../../src/etcd/gateway/json.ts';
 import type { MessageInit } from '../../../src/etcd/messages.ts';
 import { METHODS, type MethodName } from '../../../src/etcd/methods.ts';
 import { frame } from '../../etcd/wire/frames.ts';
-import { seededRandom } from '../../integration/random.ts';
+import { seededRandom } from '../../support/random.ts';
 import { keyAt, namesOf, type ApiName, type Keys, type Operation } from './steps.ts';
 
 /** The longest time-out that a call may ask for. */

@@ -20,7 +20,7 @@ import pg from 'pg';
 import { connect } from '../../../src/client/index.ts';
 import { postgres, service } from '../../../src/kit/index.ts';
 import type { Flow, Run } from '../../../src/kit/index.ts';
-import { until } from '../../integration/until.ts';
+import { until } from '../../../src/lab/until.ts';
 
 const SUBSCRIPTION: Flow<number, void> = { name: 'subscription' };
 const PAYROLL: Flow<null, void> = { name: 'payroll' };
@@ -97,8 +97,8 @@ async function work(cluster: string, connectionString: string, file: string, opt
 }
 
 async function prove({ database, restores, isSlow, keepRuns = '30d' }: Drill): Promise<boolean> {
-  const { Cluster, STABLE } = await import('../../integration/cluster.ts');
-  const { PostgresServer } = await import('../../integration/postgres.ts');
+  const { Cluster, STABLE } = await import('../../support/processes/node-cluster.ts');
+  const { PostgresServer } = await import('../../support/processes/postgres.ts');
   const { joinArguments } = await import('../../support/processes/node-process.ts');
   await using stack = new AsyncDisposableStack();
   const server = stack.adopt(await PostgresServer.start(), (each) => each.stop());

@@ -11,8 +11,8 @@ import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import { connect } from '../../../src/client/index.ts';
-import { Cluster, freePorts, STABLE } from '../../integration/cluster.ts';
-import { until } from '../../integration/until.ts';
+import { Cluster, freePorts, STABLE } from '../../support/processes/node-cluster.ts';
+import { until } from '../../../src/lab/until.ts';
 import { spawnBound } from '../../support/processes/bound-child.ts';
 
 const SERVERS = 3;

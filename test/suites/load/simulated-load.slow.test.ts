@@ -10,7 +10,7 @@ import { STEP_WORK } from '../../../src/kv/slices.ts';
 import type { KeyRange } from '../../../src/kv/types.ts';
 import { DEFAULT_LIMITS } from '../../../src/node/options/options.ts';
 import type { SimNode } from '../../../src/testing/sim-node.ts';
-import { only, put, range, txn } from '../../kv/nested/steps.ts';
+import { only, put, range, txn } from '../../support/kv/steps.ts';
 import { callsOf, watchedCluster, type WatchedCluster } from '../../node/watched-cluster.ts';
 import { TEST_SEED } from '../../support/seed.ts';
 import { generateLoad } from './generator.ts';

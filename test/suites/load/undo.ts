@@ -14,8 +14,8 @@ import { parseArgs } from 'node:util';
 
 import { MAX_PAGE, MAX_TXN_OPERATIONS } from '../../../src/api/limits.ts';
 import { bytes, connect, put } from '../../../src/client/index.ts';
-import { Cluster } from '../../integration/cluster.ts';
-import { until } from '../../integration/until.ts';
+import { Cluster } from '../../support/processes/node-cluster.ts';
+import { until } from '../../../src/lab/until.ts';
 import { spawnBound } from '../../support/processes/bound-child.ts';
 import { builtProgram } from './built-program.ts';
 import { mebibytes, printTable, seconds } from './table.ts';

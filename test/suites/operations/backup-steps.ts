@@ -2,7 +2,7 @@
 import path from 'node:path';
 
 import type { Client, Entry } from '../../../src/client/index.ts';
-import { until } from '../../integration/until.ts';
+import { until } from '../../../src/lab/until.ts';
 import type { Machine } from './site.ts';
 import type { Step, Week } from './week.ts';
 

@@ -7,7 +7,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 
 import { connect, put, token, type Client, type Lock } from '../../../src/client/index.ts';
 import { messageOf } from '../../../src/errors.ts';
-import { until } from '../../integration/until.ts';
+import { until } from '../../../src/lab/until.ts';
 import type { Site } from './site.ts';
 
 /** Each of so many keys has a value that is large enough for a value file. */

@@ -1,7 +1,7 @@
 /** Steps that replace secrets, tokens and certificates of running nodes. */
 import { connect, KvorumError } from '../../../src/client/index.ts';
 import { newToken } from './access-steps.ts';
-import { servedSerial } from './authority.ts';
+import { servedSerial } from '../../support/authority.ts';
 import { newSecret, replaceFile } from './site.ts';
 import type { Step, Week } from './week.ts';
 

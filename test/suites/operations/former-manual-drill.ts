@@ -7,8 +7,8 @@ import { execFileSync } from 'node:child_process';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
-import { ENTRY } from '../../cmd/cli.ts';
-import { ROOT } from '../../docs/pages.ts';
+import { ENTRY } from '../../support/cli.ts';
+import { ROOT } from '../../support/pages.ts';
 import { releasedVersion } from '../../support/processes/released-version.ts';
 import { doctorSays, findingsOf, must, votersAre, type Task } from './manual-drill.ts';
 import { blocksIn, ProductionSite } from './production-site.ts';

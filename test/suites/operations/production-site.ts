@@ -10,8 +10,8 @@ import { promisify } from 'node:util';
 
 import { parseEnvFile } from '../../../cmd/parsing/env-file.ts';
 import { ProcessCluster } from '../../../src/lab/processes/process-cluster.ts';
-import { cleanEnvironment, ENTRY, kvorum, type Finished } from '../../cmd/cli.ts';
-import { readPage } from '../../docs/pages.ts';
+import { cleanEnvironment, ENTRY, kvorum, type Finished } from '../../support/cli.ts';
+import { readPage } from '../../support/pages.ts';
 import { NodeProcess } from '../../support/processes/node-process.ts';
 import { PORTS } from '../../support/processes/ports.ts';
 

@@ -5,7 +5,7 @@ import {
   releasedVersion,
   type ReleasedVersion,
 } from '../../support/processes/released-version.ts';
-import { Authority } from './authority.ts';
+import { Authority } from '../../support/authority.ts';
 import { Service } from './services.ts';
 import { Site } from './site.ts';
 import { SteadyLoad, type StepFigures } from './steady-load.ts';

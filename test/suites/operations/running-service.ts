@@ -5,7 +5,7 @@ import path from 'node:path';
 import { createInterface } from 'node:readline';
 
 import { until } from '../../../src/lab/until.ts';
-import { cleanEnvironment } from '../../cmd/cli.ts';
+import { cleanEnvironment } from '../../support/cli.ts';
 
 /** Writes that show that a service works. */
 const WRITES = 10;

@@ -7,12 +7,12 @@ import { mkdirSync, renameSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { ProcessCluster } from '../../../src/lab/processes/process-cluster.ts';
-import { ENTRY, kvorum } from '../../cmd/cli.ts';
-import { until } from '../../integration/until.ts';
+import { ENTRY, kvorum } from '../../support/cli.ts';
+import { until } from '../../../src/lab/until.ts';
 import { callNode } from '../jepsen/http-client.ts';
 import { joinArguments, NodeProcess, startArguments } from '../../support/processes/node-process.ts';
 import { PORTS } from '../../support/processes/ports.ts';
-import type { Authority } from './authority.ts';
+import type { Authority } from '../../support/authority.ts';
 
 const CALL_DEADLINE_MS = 4000;
 /** Long enough for a machine that is busy with other things. */

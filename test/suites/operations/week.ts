@@ -2,7 +2,7 @@
 import path from 'node:path';
 
 import { connect, type Client } from '../../../src/client/index.ts';
-import { until } from '../../integration/until.ts';
+import { until } from '../../../src/lab/until.ts';
 import type { Service } from './services.ts';
 import type { Site } from './site.ts';
 import type { SteadyLoad } from './steady-load.ts';

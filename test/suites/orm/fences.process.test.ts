@@ -10,7 +10,7 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vit
 
 import { CHECKS } from '../../../src/client/fence/fence.ts';
 import { checkFence, claimFence, FENCE_SQL, withFence } from '../../../src/client/index.ts';
-import { PostgresServer } from '../../integration/postgres.ts';
+import { PostgresServer } from '../../support/processes/postgres.ts';
 import { needs } from '../../support/needs.ts';
 import { PrismaClient } from './fixtures/prisma/client.ts';
 import { orders, TABLE } from './orms.ts';

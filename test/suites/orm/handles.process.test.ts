@@ -14,7 +14,7 @@ import { afterAll, beforeAll, describe, onTestFinished, test } from 'vitest';
 
 import { FENCE_SQL, withFence } from '../../../src/client/index.ts';
 import { BOOK, compareSides, OWN_ERROR, sqliteSide, type Side } from '../../integration/handle-programs.ts';
-import { PostgresServer } from '../../integration/postgres.ts';
+import { PostgresServer } from '../../support/processes/postgres.ts';
 import { needs } from '../../support/needs.ts';
 
 type Drizzle = PgDatabase<PgQueryResultHKT>;

@@ -8,8 +8,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
 import { findProgram } from '../../support/installed.ts';
-import { unprivilegedUser } from '../../integration/postgres.ts';
-import { until } from '../../integration/until.ts';
+import { unprivilegedUser } from '../../support/processes/postgres.ts';
+import { until } from '../../../src/lab/until.ts';
 import { freePorts } from '../../support/processes/ports.ts';
 
 export interface Cut {

@@ -22,8 +22,8 @@ import type Pg from 'pg';
 
 import { startNode } from '../../../src/index.ts';
 import { postgres, runInContext, service } from '../../../src/kit/index.ts';
-import { PostgresServer } from '../../integration/postgres.ts';
-import { until } from '../../integration/until.ts';
+import { PostgresServer } from '../../support/processes/postgres.ts';
+import { until } from '../../../src/lab/until.ts';
 
 const exporter = new InMemorySpanExporter();
 const provider = new TracerProvider({ spanProcessors: [new SimpleSpanProcessor({ exporter })] });

@@ -21,7 +21,7 @@ import {
 import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 
-import { until } from '../../integration/until.ts';
+import { until } from '../../../src/lab/until.ts';
 import { processesWith } from '../../lab/leftovers.ts';
 import { folder, makeProject, root, run, step, TIMEOUT_MS } from './workspace.ts';
 

@@ -18,8 +18,8 @@ import pg from 'pg';
 import { connect, FENCE_SQL, json } from '../../../src/client/index.ts';
 import { faultLab } from '../../../src/lab/index.ts';
 import { blocks } from '../../integration/doc-examples.ts';
-import { PostgresServer } from '../../integration/postgres.ts';
-import { until } from '../../integration/until.ts';
+import { PostgresServer } from '../../support/processes/postgres.ts';
+import { until } from '../../../src/lab/until.ts';
 import { freePorts } from '../../support/processes/ports.ts';
 import { folder, INSTALL, makeProject, root, run, step } from './workspace.ts';
 

@@ -9,7 +9,7 @@ import { cpSync, globSync, rmSync } from 'node:fs';
 import { basename, join } from 'node:path';
 
 import { startNode } from '../../../src/index.ts';
-import { PostgresServer } from '../../integration/postgres.ts';
+import { PostgresServer } from '../../support/processes/postgres.ts';
 import { folder, root, run, step } from './workspace.ts';
 
 const scripts = process.argv.length > 2 ? process.argv.slice(2) : ['types', 'test', 'decline', 'drill'];

@@ -5,8 +5,8 @@ import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import { connect } from '../../../src/client/index.ts';
-import { Cluster } from '../../integration/cluster.ts';
-import { until } from '../../integration/until.ts';
+import { Cluster } from '../../support/processes/node-cluster.ts';
+import { until } from '../../../src/lab/until.ts';
 import { releasedVersion } from '../../support/processes/released-version.ts';
 import { builtProgram } from '../load/built-program.ts';
 import { checkVoters, found, type Stage } from './fleet-drills.ts';

@@ -9,8 +9,8 @@ import { connect } from 'node:net';
 import path from 'node:path';
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 
-import { cleanEnvironment, ENTRY, kvorum } from '../../cmd/cli.ts';
-import { Cluster } from '../../integration/cluster.ts';
+import { cleanEnvironment, ENTRY, kvorum } from '../../support/cli.ts';
+import { Cluster } from '../../support/processes/node-cluster.ts';
 import { canRun, needs, notUnderWine } from '../../support/needs.ts';
 
 // Starts processes, which takes seconds on a busy machine, and longer under Wine.

@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import path from 'node:path';
 
-import { readPage, ROOT } from '../../docs/pages.ts';
+import { readPage, ROOT } from '../../support/pages.ts';
 import { blocksOf } from '../../ops/chart-manual.ts';
-import { Authority } from '../operations/authority.ts';
+import { Authority } from '../../support/authority.ts';
 import type { Drill } from './drill.ts';
 import { longestPauseMs, PodLoad } from './pod-load.ts';
 import { CHART, imageValues, Release, WAIT } from './release.ts';

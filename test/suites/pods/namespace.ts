@@ -3,7 +3,7 @@ import { execFile } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { promisify } from 'node:util';
 
-import { until } from '../../integration/until.ts';
+import { until } from '../../../src/lab/until.ts';
 
 /** Limit of each command and each wait. A slow deploy of five pods takes five minutes. */
 export const PATIENCE_S = 600;

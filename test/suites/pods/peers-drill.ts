@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { parseAllDocuments } from 'yaml';
 
-import { readPage } from '../../docs/pages.ts';
+import { readPage } from '../../support/pages.ts';
 import type { Drill } from './drill.ts';
 import { PATIENCE_S } from './namespace.ts';
 import { Disturbance, PodLoad, summaryOf } from './pod-load.ts';

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import path from 'node:path';
 
-import { ROOT } from '../../docs/pages.ts';
+import { ROOT } from '../../support/pages.ts';
 import { PATIENCE_S, type Namespace } from './namespace.ts';
 
 export const CHART = path.join(ROOT, 'ops/helm/kvorum');

@@ -13,10 +13,10 @@ import type {
   Ready,
   RaftStatus,
 } from '../../../src/raft/types.ts';
-import { entry, THREE } from '../../raft/solo.ts';
-import type { Without } from '../../raft/solo.ts';
-import { DEFAULT_OPTIONS } from '../../sim/cluster.ts';
-import { DiskImage } from '../../sim/disk.ts';
+import { entry, THREE } from '../raft/solo.ts';
+import type { Without } from '../raft/solo.ts';
+import { DEFAULT_OPTIONS } from '../raft/core-cluster.ts';
+import { DiskImage } from '../raft/disk.ts';
 import { allInvariants } from './index.ts';
 import { InvariantViolation } from './world.ts';
 import type { NodeView, World, WorldEvent } from './world.ts';

@@ -5,7 +5,7 @@
  * and in its log.
  */
 import type { Entry, NodeId } from '../../../src/raft/types.ts';
-import { applyEntry, EMPTY_STATE } from '../../sim/disk.ts';
+import { applyEntry, EMPTY_STATE } from '../raft/disk.ts';
 import { fail } from './world.ts';
 import type { Invariant } from './world.ts';
 

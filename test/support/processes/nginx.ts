@@ -7,7 +7,7 @@ import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 
-import { until } from '../../integration/until.ts';
+import { until } from '../../../src/lab/until.ts';
 import { findProgram } from '../installed.ts';
 import type { Probed } from '../needs.ts';
 import { spawnBound } from './bound-child.ts';

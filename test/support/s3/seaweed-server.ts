@@ -6,7 +6,7 @@ import path from 'node:path';
 
 import { BucketClient, payloadOf } from '../../../src/node/backup/repository/bucket-client.ts';
 import { BucketRepository } from '../../../src/node/backup/repository/bucket-repository.ts';
-import { until } from '../../integration/until.ts';
+import { until } from '../../../src/lab/until.ts';
 import { findProgram } from '../installed.ts';
 import type { Probed } from '../needs.ts';
 import { spawnBound } from '../processes/bound-child.ts';

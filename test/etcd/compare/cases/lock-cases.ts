@@ -1,5 +1,5 @@
 /** Cases of the services Lock and Election. */
-import { until } from '../../../integration/until.ts';
+import { until } from '../../../../src/lab/until.ts';
 import type { CallOptions, Message } from '../grpc-client.ts';
 import type { Case, Side } from '../side.ts';
 import { ALL, LONG_TTL } from './requests.ts';

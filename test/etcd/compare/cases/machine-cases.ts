@@ -3,8 +3,8 @@ import { allSteps, isReadOnly } from '../../../../src/kv/nested/check.ts';
 import type { NestedStep, NestedTxn, RangeCompare } from '../../../../src/kv/nested/types.ts';
 import type { KeyRange } from '../../../../src/kv/types.ts';
 import { Random } from '../../../../src/testing/random.ts';
-import { text } from '../../../kv/memory-view.ts';
-import { randomTxn } from '../../../kv/nested/steps.ts';
+import { text } from '../../../support/kv/memory-view.ts';
+import { randomTxn } from '../../../support/kv/steps.ts';
 import type { Message } from '../grpc-client.ts';
 import type { Case, Side } from '../side.ts';
 

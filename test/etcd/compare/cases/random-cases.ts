@@ -1,5 +1,5 @@
 /** Seeded random sequences of ranges, writes, nested transactions, compactions and leases. */
-import { seededRandom } from '../../../integration/random.ts';
+import { seededRandom } from '../../../support/random.ts';
 import type { Message } from '../grpc-client.ts';
 import type { Case, Side } from '../side.ts';
 import { listLeases, timeToLive } from './lease-cases.ts';

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import type { SimNode } from '../../../../src/testing/sim-node.ts';
 import { playFleet } from '../../../sim/life/fleet-history.ts';
 import type { FleetWorld } from '../../../sim/life/fleet-world.ts';
-import { originOf, restoreDisk } from '../../backup/simulated-backup.ts';
+import { originOf, restoreDisk } from '../../../support/simulated-backup.ts';
 import { BUCKET } from '../../backup/simulated-bucket.ts';
 import { emptyFleet, fleetOf, orderAt } from './fleet.ts';
 

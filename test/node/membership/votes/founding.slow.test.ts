@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { save } from '../../backup/simulated-backup.ts';
+import { save } from '../../../support/simulated-backup.ts';
 import { TEST_SEED } from '../../../support/seed.ts';
 import type { FleetWorld } from '../../../sim/life/fleet-world.ts';
 import { emptyFleet, fleetOf, orderAt } from './fleet.ts';

@@ -7,7 +7,7 @@ import { mkdirSync, mkdtempSync, rmSync, statfsSync, truncateSync, writeFileSync
 import os from 'node:os';
 import path from 'node:path';
 
-import { until } from '../../../integration/until.ts';
+import { until } from '../../../../src/lab/until.ts';
 import { command, commandNow, reasonWhyNot } from '../networks/command.ts';
 import { onExit, removeTree } from './cleanup.ts';
 import { buildShutdown, probeCompiler } from './compile.ts';

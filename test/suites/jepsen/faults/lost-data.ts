@@ -7,7 +7,7 @@
 import { rmSync, truncateSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
-import { until } from '../../../integration/until.ts';
+import { until } from '../../../../src/lab/until.ts';
 import type { Chance, Fault, Lab, LabNode, Nemesis } from '../../../../src/lab/types.ts';
 import { expectEnds, mayLoseOne, outOf, shimOf, wellNodes, WITH_DAMAGED_STATE } from './equipment.ts';
 import { asidePath, copyDirectory, emptyDirectory, filesOf, flipBit, liveLog, positionMidLog } from './files.ts';

@@ -1,5 +1,5 @@
 /** Starts nodes under a fault, and waits for their outcome. */
-import { until } from '../../../integration/until.ts';
+import { until } from '../../../../src/lab/until.ts';
 import { Violation, type LabNode } from '../../../../src/lab/types.ts';
 
 /**

@@ -2,7 +2,7 @@
  * Members that leave and return. A follower is removed by the API and comes back as a new node, or
  * its disk is lost and a new node replaces it.
  */
-import { until } from '../../../integration/until.ts';
+import { until } from '../../../../src/lab/until.ts';
 import { expectEnds, mayLoseOne, outOf, wellNodes } from '../faults/equipment.ts';
 import { endsByItself, startAgain, WrongUnderFault } from '../faults/starting.ts';
 import { isVoterEverywhere, makeNew, membersAt, remove } from '../members.ts';

@@ -1,5 +1,5 @@
 import { connect } from '../../../../src/client/index.ts';
-import { PostgresServer } from '../../../integration/postgres.ts';
+import { PostgresServer } from '../../../support/processes/postgres.ts';
 import { canRun } from '../../../support/needs.ts';
 import { SHARDS, ShardRun } from '../shards/run.ts';
 import { DEFECTS } from '../shards/worker-process.ts';

@@ -7,7 +7,7 @@ import path from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 
 import { check } from '../../../../src/checker/index.ts';
-import { until } from '../../../integration/until.ts';
+import { until } from '../../../../src/lab/until.ts';
 import { outOf } from '../faults/equipment.ts';
 import { metricOf } from '../faults/metric.ts';
 import { WrongUnderFault } from '../faults/starting.ts';

@@ -4,8 +4,8 @@ import { readFileSync, rmSync, statfsSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { newAccessToken } from '../../../../src/transport/handshake/access-token.ts';
-import { readPage } from '../../../docs/pages.ts';
-import { until } from '../../../integration/until.ts';
+import { readPage } from '../../../support/pages.ts';
+import { until } from '../../../../src/lab/until.ts';
 import { blocksOf } from '../production-site.ts';
 import { STATE_DAMAGE } from '../state-damage.ts';
 import { DELAY_FILE, NAMES, QUOTA_BYTES, type WatchedSite } from './watched-site.ts';

@@ -10,7 +10,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual, parseArgs } from 'node:util';
 
 import { messageOf } from '../../../../src/errors.ts';
-import { until } from '../../../integration/until.ts';
+import { until } from '../../../../src/lab/until.ts';
 import { findProgram } from '../../../support/installed.ts';
 import { CASES, FAILED_BACKUP, type AlertCase, type Incident } from './alert-cases.ts';
 import { NAMES, WatchedSite, type Report } from './watched-site.ts';

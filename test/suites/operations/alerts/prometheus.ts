@@ -3,7 +3,7 @@ import type { ChildProcess } from 'node:child_process';
 import { closeSync, openSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
-import { until } from '../../../integration/until.ts';
+import { until } from '../../../../src/lab/until.ts';
 import { spawnBound } from '../../../support/processes/bound-child.ts';
 import { freePorts } from '../../../support/processes/ports.ts';
 

@@ -8,7 +8,7 @@ import type { Page } from 'playwright-core';
 
 import { startBrowser } from '../../../../bench/browser.ts';
 import type { Finding } from '../../../../src/api/findings.ts';
-import { ROOT } from '../../../docs/pages.ts';
+import { ROOT } from '../../../support/pages.ts';
 import { ProductionSite } from '../production-site.ts';
 import { Prometheus } from './prometheus.ts';
 

@@ -1,0 +1,164 @@
+/** A deadline is fixed once, and a sleep without a name does not end early. */
+import { expect, test, vi } from 'vitest';
+
+import type { KvorumError, Run } from '../../../../../src/kit/index.ts';
+import { ID, LedgerWorld } from '../../ledger-world.ts';
+import type { Code } from '../../ledger-world.ts';
+
+const HOUR_MS = 3_600_000;
+
+function flowOf(work: (run: Run<number>) => Promise<unknown>): Code {
+  return (orders) => orders.flow('checkout', work, { onBug: 'hold' });
+}
+
+/** Returns the hours from the start of the order to each of its open deadlines. */
+async function deadlinesOf(world: LedgerWorld): Promise<number[]> {
+  const { startedAt, steps } = await world.order();
+  return steps.flatMap(({ due }) => (due === null ? [] : Math.round((due - startedAt!) / HOUR_MS)));
+}
+
+/** Starts the order, crashes its process, and replays it after some hours. */
+async function replayAfter(world: LedgerWorld, hours: number, code: Code, next = code): Promise<void> {
+  await world.up(code);
+  await world.start();
+  world.crash();
+  await world.cluster.skip(hours * HOUR_MS);
+  await world.up(next);
+  await world.wake();
+  await world.cluster.advance('25s');
+}
+
+const WAITS: Record<string, (run: Run<number>, ms: number) => Promise<unknown>> = {
+  sleep: (run, ms) => run.sleep(ms),
+  'named sleep': (run, ms) => run.sleep(ms, { name: 'deadline' }),
+  timeout: (run, ms) => run.waitFor('packed', { timeout: ms }),
+  'sleep in a step': (run, ms) => run.step('poll', () => run.sleep(ms)),
+};
+
+test.each(Object.keys(WAITS))('a %s beside an open step keeps its deadline in a crash', async (kind) => {
+  const world = await LedgerWorld.create();
+  const ship = (): Promise<void> => world.delay(9 * HOUR_MS);
+  await replayAfter(
+    world,
+    2,
+    flowOf((run) => Promise.race([run.step('ship', ship), WAITS[kind]!(run, 5 * HOUR_MS)])),
+  );
+  expect([(await world.order()).state, await deadlinesOf(world)]).toEqual(['running', [5]]);
+});
+
+test('a deadline that begins with a step is part of the commit of that step', async () => {
+  const world = await LedgerWorld.create();
+  await world.up(flowOf((run) => Promise.race([run.step('ship', () => world.delay(5000)), run.sleep('1h')])));
+  await world.start();
+  const entries = (await world.snapshot()).filter(({ key }) => key.includes(`/${ID}/s/`));
+  expect(entries.map(({ modRevision }) => modRevision - entries[0]!.createRevision)).toEqual([0, 0]);
+});
+
+/** Form → the limit, its end in hours after a hold of two, and whether the flow gets a warning. */
+const LIMITS: Record<string, [(date: number, now: number) => number | string | Date, number, boolean]> = {
+  'a Date': [(date) => new Date(date), 5, false],
+  'the text of a date': [(date) => new Date(date).toISOString(), 5, false],
+  'date - run.now()': [(date, now) => date + 1 - now, 5, true],
+  'whole seconds': [() => HOUR_MS, 3, true],
+};
+
+test.each(Object.keys(LIMITS))('sleeps and timeouts with %s end as meant after a hold and a replay', async (form) => {
+  const [limitOf, hours, isWarned] = LIMITS[form]!;
+  const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => undefined);
+  const world = await LedgerWorld.create();
+  const code = (hasBug: boolean): Code =>
+    flowOf(async (run) => {
+      await run.step('plan', () => null);
+      if (hasBug) throw new TypeError('order.address is undefined');
+      const timeout = limitOf(run.now() + 5 * HOUR_MS, run.now());
+      await Promise.all([run.sleep(timeout), run.sleep(timeout, { name: 'end' }), run.waitFor('packed', { timeout })]);
+      await run.step('end', world.effect('ended'));
+    });
+  await replayAfter(world, 2, code(true), code(false));
+  expect(await deadlinesOf(world)).toEqual([hours, hours, hours]);
+  await world.down();
+  await world.cluster.skip((hours - 2) * HOUR_MS);
+  await world.up(code(false));
+  await world.cluster.advance('15s');
+  expect(world.effects).toEqual(['ended']);
+  expect(warn.mock.calls.filter(([text]) => String(text).includes('run.now()'))).toHaveLength(Number(isWarned));
+});
+
+test('a date in the past ends at once, and an invalid date or a time without a zone is refused', async () => {
+  const world = await LedgerWorld.create();
+  const past = [new Date(0), '2001-02-28', '2001-02-28T23:30-05:00'];
+  const wrong = [new Date(Number.NaN), '2001-02-30', '2001-02-28T09:00', '2001-02-28T25:00Z', '2001-'];
+  const codes: unknown[] = [];
+  await world.up(
+    flowOf(async (run) => {
+      for (const date of [...past, ...wrong]) codes.push(await run.sleep(date).catch(({ code }: KvorumError) => code));
+    }),
+  );
+  await world.start();
+  await world.cluster.advance('5s');
+  expect(codes).toEqual([...past.map(() => null), ...wrong.map(() => 'ERR_INVALID_ARGUMENT')]);
+});
+
+test('after a hold, a text and a number from another clock count from the present', async () => {
+  const world = await LedgerWorld.create();
+  const code = (hasBug: boolean): Code =>
+    flowOf(async (run) => {
+      const date = await run.step('plan', () => world.now + 5 * HOUR_MS);
+      if (hasBug) throw new TypeError('order.address is undefined');
+      run.now();
+      // `world.now` lacks the skipped hours.
+      await Promise.all([run.sleep('1h'), world.delay(1).then(() => run.sleep(date - world.now - 2 * HOUR_MS))]);
+    });
+  await replayAfter(world, 2, code(true), code(false));
+  expect(await deadlinesOf(world)).toEqual([3, 5]);
+});
+
+test('a message that has come during a hold wins against a date that has passed', async () => {
+  const world = await LedgerWorld.create();
+  const code = (hasBug: boolean): Code =>
+    flowOf(async (run) => {
+      const date = await run.step('plan', () => world.now + HOUR_MS);
+      if (hasBug) throw new TypeError('order.address is undefined');
+      const woken = await Promise.race([run.sleep(new Date(date)), run.waitFor('wake')]);
+      await run.step('end', world.effect(woken ? 'shipped' : 'refunded'));
+    });
+  await world.up(code(true));
+  await world.start();
+  await world.wake();
+  await world.down();
+  await world.cluster.skip('2h');
+  await world.up(code(false));
+  await world.cluster.advance('15s');
+  expect(world.effects).toEqual(['shipped']);
+});
+
+test('sleeps with jitter keep their deadlines if their branches ask in another order', async () => {
+  const world = await LedgerWorld.create();
+  let calls = 0;
+  const code = flowOf((run) => {
+    const replays = calls++;
+    const branch = async (name: string, readMs: number, hours: number): Promise<void> => {
+      await world.delay(readMs);
+      await run.sleep(hours * HOUR_MS + 5000 * replays);
+      await run.step(name, world.effect(name));
+    };
+    return Promise.all([branch('thank', 10 + 20 * replays, 1), branch('pay out', 20, 336)]);
+  });
+  await replayAfter(world, 2, code);
+  expect([world.effects, await deadlinesOf(world)]).toEqual([['thank'], [336]]);
+});
+
+test.each([
+  ['9h', 9],
+  ['3h', 5],
+])('a sleep of 5h without a name that is now %s has the later deadline, and is reported', async (duration, hours) => {
+  const world = await LedgerWorld.create();
+  await replayAfter(
+    world,
+    2,
+    flowOf((run) => run.sleep('5h')),
+    flowOf((run) => run.sleep(duration)),
+  );
+  expect(await deadlinesOf(world)).toEqual([hours]);
+  expect(world.reports).toEqual([expect.stringContaining('Give the sleep the option name')]);
+});
