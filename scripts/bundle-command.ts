@@ -27,7 +27,7 @@ const LIBRARY = '../../src/index.ts';
 
 /** Small modules that every command with a client loads. */
 const CLIENT_BASE =
-  /src[\\/](?:client[\\/][\w-]+|api[\\/]call-table[\\/]client-limits|base[\\/](?:bisect|name-addresses|duration-\w+|environment|hosts|count|utf8|warning|xxh32))\.ts$/u;
+  /src[\\/](?:client[\\/][\w-]+|api[\\/]client-limits|base[\\/](?:bisect|name-addresses|duration-\w+|environment|hosts|count|utf8|warning|xxh32))\.ts$/u;
 
 /** With all that they import, these modules are what a command such as `kvorum get` needs. */
 const COMMAND_BASE = /[\\/]cmd[\\/](?:program|requests[\\/]client)\.ts$/u;

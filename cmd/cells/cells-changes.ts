@@ -1,7 +1,7 @@
 /** `kvorum cells init` and `kvorum cells forget`: write and remove the records of cells. */
 import { isTransient } from '../../src/base/retry.ts';
 import { checkOneCluster } from '../../src/client/cells/cell-checks.ts';
-import { formatCells } from '../../src/client/cells/cell-list.ts';
+import { formatCells } from '../../src/client/cells/cell-tools.ts';
 import { CELL_KEY } from '../../src/client/cells/cell-record.ts';
 import { withEndpoint } from '../../src/client/cells/endpoint-report.ts';
 import { initCells } from '../../src/client/cells/init-cells.ts';

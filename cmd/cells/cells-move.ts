@@ -4,7 +4,7 @@ import { createRequire } from 'node:module';
 import path from 'node:path';
 
 import { REAL_ENVIRONMENT } from '../../src/base/environment.ts';
-import { formatCells } from '../../src/client/cells/cell-list.ts';
+import { formatCells } from '../../src/client/cells/cell-tools.ts';
 import { KvorumError, type Client } from '../../src/client/index.ts';
 import { abortMove, counted, moveSet, postgres, sqlite } from '../../src/kit/tools.ts';
 import type { Database, MoveEvent, Names, PostgresPool } from '../../src/kit/tools.ts';

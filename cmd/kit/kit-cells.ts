@@ -52,7 +52,7 @@ export class KitCells {
    */
   async change<T>(apply: (client: Client) => Promise<T>): Promise<T[]> {
     if (this.all.length === 1) return await this.read(apply);
-    const { readCellRecord } = await import('../../src/client/cells/cell-record.ts');
+    const { readCellRecord } = await import('../../src/client/cells/cell-tools.ts');
     await this.read(readCellRecord).catch((error: unknown) => {
       throw withAdvice(error, 'Nothing was changed: this command needs all cells');
     });

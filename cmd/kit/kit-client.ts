@@ -51,7 +51,7 @@ export async function withKit<T>(
 
 /** Returns the cells that have the rest of the data. Rejects if the command needs them. */
 async function otherCells(client: Client, { service, isList }: KitScope): Promise<number[]> {
-  const { readCellRecord } = await import('../../src/client/cells/cell-record.ts');
+  const { readCellRecord } = await import('../../src/client/cells/cell-tools.ts');
   const { shardCountOf, SHARDS, unlessForbidden } = await import('../../src/kit/tools.ts');
   // Only a version without cells forbids this read.
   const record = await unlessForbidden(readCellRecord(client));

@@ -9,7 +9,7 @@ import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 
-import { formatCells } from '../../src/client/cells/cell-list.ts';
+import { formatCells } from '../../src/client/cells/cell-tools.ts';
 import { Child, entryPoint, type Ready } from './child.ts';
 import { EXIT, reportError, type ExitCode } from '../exit.ts';
 import {

@@ -1,5 +1,5 @@
 /** Scenario `cells-moved`: the shop moves between sets of cells, and accepts orders all the time. */
-import { formatCells } from '../../src/client/cells/cell-list.ts';
+import { formatCells } from '../../src/client/cells/cell-tools.ts';
 import { connect, connectCells } from '../../src/client/index.ts';
 import { service } from '../../src/kit/index.ts';
 import type { Service } from '../../src/kit/index.ts';

@@ -2,7 +2,7 @@
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { formatCells } from '../../src/client/cells/cell-list.ts';
+import { formatCells } from '../../src/client/cells/cell-tools.ts';
 import { connect } from '../../src/client/index.ts';
 import { repairParked } from '../../src/kit/flow/repair/repair-calls.ts';
 import type { RunDescription } from '../../src/kit/index.ts';

@@ -7,7 +7,7 @@ import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
-import { formatCells } from '../../src/client/cells/cell-list.ts';
+import { formatCells } from '../../src/client/cells/cell-tools.ts';
 import type { PatroniCluster } from '../../test/etcd/patroni/patroni-cluster.ts';
 import { Authority } from '../../test/support/authority.ts';
 import { Bank } from './bank.ts';

@@ -3,7 +3,7 @@
  * line all use these values, so they accept the same arguments. Limits on the replicated state are
  * in machine/limits.ts.
  */
-export * from './call-table/client-limits.ts';
+export * from './client-limits.ts';
 
 const HOUR_MS = 3_600_000;
 
@@ -11,8 +11,6 @@ const HOUR_MS = 3_600_000;
 
 export const DEFAULT_TIMEOUT_MS = 4000;
 export const MAX_TIMEOUT_MS = 60_000;
-/** Items of one page: keys, versions, leases, locks, counters, services or events. */
-export const MAX_PAGE = 1000;
 /** Items of one page of keys, versions or summaries, unless the caller sets `limit`. */
 export const DEFAULT_PAGE = 100;
 /** Folders and keys in an answer about the usage of the store, unless the caller gives a limit. */
@@ -21,8 +19,6 @@ export const DEFAULT_USAGE_ROWS = 20;
 // Keys.
 
 export const MAX_CONTENT_TYPE_LENGTH = 256;
-/** Conditions of a transaction, and steps of one branch. */
-export const MAX_TXN_OPERATIONS = 128;
 
 // Leases, locks, elections and barriers.
 
@@ -36,9 +32,6 @@ export const MAX_TEXT_BYTES = 4096;
 // Services and shard spaces.
 
 export const MAX_SPACE_BYTES = 128;
-/** Name, address and version of an instance of a shard space together. */
-export const MAX_INSTANCE_BYTES = 1024;
-export const DEFAULT_INSTANCE_TTL_MS = 5000;
 /** Longest drain timeout and stabilization time. */
 export const MAX_SHARD_DURATION_MS = HOUR_MS;
 

@@ -5,7 +5,7 @@
  * A put takes any lease that ends in that last eighth. So the ends of the leases keep a distance,
  * and a few hundred at most take puts, however many different TTLs there are.
  */
-import { MAX_TTL_MS } from './call-table/client-limits.ts';
+import { MAX_TTL_MS } from './client-limits.ts';
 import { KvorumError } from '../errors.ts';
 
 /** Puts that share one lease. One entry deletes their keys, which takes about 0.1 s for so many. */

@@ -15,7 +15,8 @@ import type {
 } from './transport/api.ts';
 import { Barrier } from './locks/barrier.ts';
 import { checkBounds, checkedKey, copied, deletedSpan } from './bytes.ts';
-import type { RunOptions, Send } from './calls/caller.ts';
+import type { Send } from './calls/caller.ts';
+import type { RunOptions } from './calls/open-call.ts';
 import { encoded, kindOfCodec, schemaCodec } from './codec.ts';
 import type { Codec, SchemaInput, SchemaOutput, StandardSchema } from './codec.ts';
 import type { ClientContext } from './client-context.ts';

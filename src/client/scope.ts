@@ -5,7 +5,8 @@
  */
 import type { CallKind } from '../base/retry.ts';
 import { invalidOption } from '../errors.ts';
-import type { Calls, RunOptions, Send } from './calls/caller.ts';
+import type { Calls, Send } from './calls/caller.ts';
+import type { RunOptions } from './calls/open-call.ts';
 import { ClientContext } from './client-context.ts';
 import { scopedTransport } from './scoped-transport.ts';
 import type { ClientTransport } from './transport/api.ts';

@@ -6,7 +6,7 @@ import { durationMs, type Duration } from '../base/duration-option.ts';
 import { invalid, invalidOption, KvorumError } from '../errors.ts';
 import type { Key, RawBatch, WatchEvent, WatchRequest } from './transport/api.ts';
 import { bytesOfByteKey, checkBounds, checkedSpan, copied, textOfByteKey } from './bytes.ts';
-import type { RunOptions } from './calls/caller.ts';
+import type { RunOptions } from './calls/open-call.ts';
 import { checkTypes } from './calls/run-options.ts';
 import type { Codec } from './codec.ts';
 import type { ClientContext } from './client-context.ts';

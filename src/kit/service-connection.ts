@@ -1,7 +1,13 @@
 /** ServiceConnection has the clients of a service: one for its cluster, or one for each cell. */
-import { connect, connectCells, type CellEndpoints, type Client, type ConnectOptions } from '../client/index.ts';
+import {
+  connect,
+  connectCells,
+  type CellEndpoints,
+  type Cells,
+  type Client,
+  type ConnectOptions,
+} from '../client/index.ts';
 import { parseCells } from '../client/cells/cell-list.ts';
-import { isCells } from '../client/cells/cells.ts';
 import { fromEnvironment } from '../client/from-environment.ts';
 import { KvorumError } from '../errors.ts';
 import { CELL_COUNTS } from './cells/cell-place.ts';
@@ -128,4 +134,10 @@ function endpointsOfCells(cluster: ServiceOptions['cluster']): Exclude<CellEndpo
   // A program may have split the text of KVORUM_CELLS at its commas.
   const text = parts.join(',');
   return text.includes(';') ? parseCells(text, 'the option `cluster`') : null;
+}
+
+/** Tells cells from a client or endpoints. It also knows cells of another copy of this package. */
+function isCells(value: unknown): value is Cells {
+  const { of, all } = (value ?? {}) as Partial<Cells>;
+  return typeof of === 'function' && Array.isArray(all);
 }

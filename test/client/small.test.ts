@@ -62,10 +62,9 @@ test('outside of src/client only the call table, limits and small helpers are lo
   // Not src/api/fields.ts, which has the texts of the OpenAPI document.
   expect(outside.toSorted()).toEqual([
     'src/api/batch.ts',
-    'src/api/call-table/client-limits.ts',
     'src/api/call-table/routed-groups.ts',
     'src/api/call-timing.ts',
-    'src/api/limits.ts',
+    'src/api/client-limits.ts',
     'src/api/members.ts',
     'src/api/regular-calls.ts',
     'src/api/shard-failures.ts',

@@ -17,8 +17,6 @@ import { GRACE_MS, isAnswer, OpenCall, tooLate, type RetryOptions, type RunOptio
 import { FIRST_SEATS, needsSeats, Seats } from './seats.ts';
 import { SessionPool, type SequenceSlot, type SessionCalls } from './session-pool.ts';
 
-export type { RunOptions };
-
 export interface CallerOptions extends RetryOptions {
   readonly preferLeader: boolean;
   /** The token comes from a file or a function. */
@@ -156,7 +154,13 @@ export class Caller {
         const seats = needsSeats(endpoint) ? this.#seatsOf(options) : null;
         if (seats?.isFree(endpoint) === true) call.leaveSeat = seats.reserve(endpoint);
         else if (seats !== null) {
-          endpoint = await this.#waitForSeat(seats, call);
+          const { seat, leave } = seats.wait(call.failed, call.deadline);
+          call.leaveSeat = leave;
+          endpoint = await this.#waitInQueue(
+            call,
+            () => call.noSeat(),
+            () => seat,
+          );
           throwIfAborted(options.signal);
           this.#throwIfClosed(options);
         }
@@ -167,7 +171,10 @@ export class Caller {
         const race = this.#race(call, endpoint, seats, send);
         try {
           const result = await race.run();
-          this.#answered(call, race.last);
+          call.isOpen = false;
+          this.hasAnswered = true;
+          options.onAnswer?.(race.last);
+          if (this.options.preferLeader || this.endpoints.discovers) this.#refreshCluster(race.last);
           return result;
         } catch (thrown) {
           throwIfAborted(options.signal);
@@ -187,21 +194,8 @@ export class Caller {
     }
   }
 
-  #waitForSeat(seats: Seats, call: OpenCall): Promise<Endpoint> {
-    const { seat, leave } = seats.wait(call.failed, call.deadline);
-    call.leaveSeat = leave;
-    return this.#waitInQueue(
-      call,
-      () => call.noSeat(),
-      () => seat,
-    );
-  }
-
-  #waitInQueue<T>(
-    { leftMs, options }: OpenCall,
-    onTimeout: () => Error,
-    start: (attempt: Attempt) => Promise<T>,
-  ): Promise<T> {
+  #waitInQueue<T>(call: OpenCall, onTimeout: () => Error, start: (attempt: Attempt) => Promise<T>): Promise<T> {
+    const { leftMs, options } = call;
     const attempt = new PendingAttempt(leftMs, null, options.internal === true);
     return this.#within(attempt, leftMs, options.signal, onTimeout, start);
   }
@@ -257,13 +251,6 @@ export class Caller {
       first,
     );
     return race;
-  }
-
-  #answered(call: OpenCall, endpoint: Endpoint): void {
-    call.isOpen = false;
-    this.hasAnswered = true;
-    call.options.onAnswer?.(endpoint);
-    if (this.options.preferLeader || this.endpoints.discovers) this.#refreshCluster(endpoint);
   }
 
   /** Returns null for a call that waits for no seat. A wait for a lock would keep it for long. */

@@ -11,7 +11,7 @@ import type {
   WatchRequest,
 } from '../transport/api.ts';
 import { keyAfter } from '../bytes.ts';
-import type { RunOptions } from './caller.ts';
+import type { RunOptions } from './open-call.ts';
 import type { ClientContext } from '../client-context.ts';
 
 const MAX_LISTS = 5;

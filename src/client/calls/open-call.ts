@@ -161,9 +161,9 @@ export class OpenCall {
 
   /** Returns how the call goes on after an error of the endpoint `at`. Throws if it cannot. */
   afterFailure(error: KvorumError, at: Endpoint): 'newSession' | 'retry' {
-    const { kind, options } = this;
+    const { kind, options, slot } = this;
     this.isOpen = finalOutcome(error, kind, this.isUncertain) === 'unknown';
-    if (error.code === 'ERR_SESSION_EXPIRED' && this.slot !== null) return this.#loseSession(error, this.slot);
+    if (error.code === 'ERR_SESSION_EXPIRED' && slot !== null) return this.#loseSession(error, slot);
     if (!isTransient(error) || error.details['isLasting'] === true) throw this.#giveUp(error);
     this.failed = hasNewLeader(error) ? null : at;
     this.#last = error;
@@ -173,7 +173,7 @@ export class OpenCall {
     if (error.outcome === 'unknown') this.isUncertain = true;
     if (isAnswer(error) && !this.isUncertain && options.slot === undefined) {
       // Its number would hold back the window of the session while the table is full.
-      this.slot?.end();
+      slot?.end();
       this.slot = null;
     }
     return 'retry';

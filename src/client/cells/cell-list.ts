@@ -26,11 +26,6 @@ export function parseCells(text: string, source = 'KVORUM_CELLS'): string[][] {
   return cells;
 }
 
-/** Returns the text that `parseCells` reads. */
-export function formatCells(cells: readonly (readonly string[])[]): string {
-  return cells.map((endpoints) => endpoints.join(',')).join(';');
-}
-
 export function checkCellCount(count: number, source: string): void {
   if (count === 0) {
     throw new KvorumError('ERR_CONFIG', `${source} names no cell: write http://10.0.0.1:7101;http://10.0.0.1:7111`);

@@ -1,7 +1,5 @@
 /** The cell record: a reserved key that tells each cluster its place in a set of cells. */
 import { KvorumError } from '../../errors.ts';
-import type { Client } from '../client.ts';
-import type { ReadOptions } from '../options.ts';
 import { MAX_CELLS } from './cell-list.ts';
 
 export const CELL_KEY = '_kvorum/cell';
@@ -21,12 +19,6 @@ export interface CellRecord {
    * interrupted one. A cell that was restored from a snapshot has another id.
    */
   readonly clusters: readonly string[];
-}
-
-/** Reads the record of a cluster; null if the cluster is no cell. */
-export async function readCellRecord(client: Client, options: ReadOptions = {}): Promise<CellRecord | null> {
-  const entry = await client.get(CELL_KEY, options);
-  return entry === null ? null : parseCellRecord(entry.value, 'the cluster');
 }
 
 /** Throws ERR_CONFIG, which names `source`, for a value that is no record. */

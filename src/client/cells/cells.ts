@@ -64,9 +64,3 @@ export class Cells implements AsyncDisposable {
     return this.close();
   }
 }
-
-/** Tells cells from a client or endpoints. It also knows cells of another copy of this package. */
-export function isCells(value: unknown): value is Cells {
-  const { of, all } = (value ?? {}) as Partial<Cells>;
-  return typeof of === 'function' && Array.isArray(all);
-}

@@ -14,11 +14,12 @@
  * A shared lease lives on after a caller, so a grant whose release has failed would never expire. A
  * timer, the "sweep", releases such a grant unless another caller has taken the claim over.
  */
-import { DEFAULT_TTL_MS } from '../../api/call-table/client-limits.ts';
+import { DEFAULT_TTL_MS } from '../../api/client-limits.ts';
 import { isTransient, withErrorOutcome } from '../../base/retry.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Attempt, ClientTransport, Grant, GrantRequest, LockInfo } from '../transport/api.ts';
-import type { Calls, RunOptions } from '../calls/caller.ts';
+import type { Calls } from '../calls/caller.ts';
+import type { RunOptions } from '../calls/open-call.ts';
 import { runOptions } from '../calls/run-options.ts';
 import type { ClientContext } from '../client-context.ts';
 import type { AcquireOptions } from './acquire-options.ts';

@@ -6,12 +6,12 @@
  * A node lets a request wait for a minute at most. So a *long* wait, say of 150 s, takes three
  * *rounds* of 60, 60 and 30 s. It opens a lease first, which keeps its place between the rounds.
  */
-import { DEFAULT_TTL_MS, MAX_WAIT_MS } from '../../api/call-table/client-limits.ts';
+import { DEFAULT_TTL_MS, MAX_WAIT_MS } from '../../api/client-limits.ts';
 import { durationMs } from '../../base/duration-option.ts';
 import { isTransient } from '../../base/retry.ts';
 import { warn } from '../../base/warning.ts';
 import { KvorumError } from '../../errors.ts';
-import type { RunOptions } from '../calls/caller.ts';
+import type { RunOptions } from '../calls/open-call.ts';
 import { runOptions } from '../calls/run-options.ts';
 import type { AddCleanup, ClientContext } from '../client-context.ts';
 import type { CallOptions } from '../options.ts';
@@ -65,21 +65,45 @@ export async function waitForGrant(
 ): Promise<{ readonly grant: Grant; readonly sentAt: number; readonly ownLease: LeaseHandle | null }> {
   const { caller } = context;
   const isInherited = acquisition?.isInherited ?? false;
-  const wait = beginWait(context, options, calls, addCleanup, isInherited);
+  const owner = ownerOf(caller, options);
+  const ttlMs = durationMs('ttl', options.ttl ?? DEFAULT_TTL_MS);
+  const waitMs = durationMs('wait', options.wait ?? 0, { endless: true });
+  const given = typeof options.lease === 'object' ? options.lease.id : options.lease;
+  const wait: Wait = {
+    context,
+    options,
+    calls,
+    addCleanup,
+    owner,
+    ttlMs,
+    waitMs,
+    given,
+    mayBeCancelled: isInherited,
+    until: context.now() + waitMs,
+    isLong: waitMs > MAX_WAIT_MS,
+    isBarrier: calls.release === undefined,
+    ownLease: null,
+    hasLease: given !== undefined,
+  };
   const backoff = context.newBackoff();
   try {
     for (let number = 1; ; number++) {
-      const round = beginRound(wait, number);
+      const began = context.now();
+      const ms = Math.round(Math.max(0, Math.min(MAX_WAIT_MS, wait.until - began)));
+      const round = { number, began, ms, isLast: wait.until - began <= MAX_WAIT_MS, sentAt: Infinity };
       try {
-        if (wait.isLong && wait.given === undefined) {
+        if (wait.isLong && given === undefined) {
           const once = onceOf(options, number === 1 ? 'lease' : `lease${number}`);
           wait.ownLease ??= await openLease(context, { ...options, ...once });
           wait.hasLease = true;
         }
         const grant = await ask(wait, round);
-        if (!hasLeaseEnded(wait)) return { grant, sentAt: round.sentAt, ownLease: wait.ownLease };
+        const { ownLease } = wait;
+        // A cluster that was down gives each lease a whole TTL, even if its client gave it up.
+        if (wait.isBarrier || (ownLease?.remaining() ?? Infinity) >= MIN_LEFT_MS)
+          return { grant, sentAt: round.sentAt, ownLease };
         // A lock that ends with its lease would begin its lock delay.
-        await release(wait, grant, context.leaseNow() + wait.ttlMs);
+        await release(wait, grant, context.leaseNow() + ttlMs);
         throw new KvorumError('ERR_LEASE_NOT_FOUND', `the lease for ${calls.what} has ended during the wait`);
       } catch (error) {
         const resizing = resizingError(error, calls);
@@ -94,41 +118,6 @@ export async function waitForGrant(
     closeOwnLease(wait);
     throw error;
   }
-}
-
-function beginWait(
-  context: ClientContext,
-  options: AcquireOptions,
-  calls: GrantCalls,
-  addCleanup: AddCleanup,
-  mayBeCancelled: boolean,
-): Wait {
-  const owner = ownerOf(context.caller, options);
-  const ttlMs = durationMs('ttl', options.ttl ?? DEFAULT_TTL_MS);
-  const waitMs = durationMs('wait', options.wait ?? 0, { endless: true });
-  const given = typeof options.lease === 'object' ? options.lease.id : options.lease;
-  return {
-    context,
-    options,
-    calls,
-    addCleanup,
-    owner,
-    ttlMs,
-    waitMs,
-    given,
-    mayBeCancelled,
-    until: context.now() + waitMs,
-    isLong: waitMs > MAX_WAIT_MS,
-    isBarrier: calls.release === undefined,
-    ownLease: null,
-    hasLease: given !== undefined,
-  };
-}
-
-function beginRound({ context, until }: Wait, number: number): Round {
-  const began = context.now();
-  const ms = Math.round(Math.max(0, Math.min(MAX_WAIT_MS, until - began)));
-  return { number, began, ms, isLast: until - began <= MAX_WAIT_MS, sentAt: Infinity };
 }
 
 /** Sends the request of a round. */
@@ -154,11 +143,6 @@ function ask(wait: Wait, round: Round): Promise<Grant> {
     round.sentAt = Math.min(round.sentAt, context.leaseNow());
     return calls.acquire(transport, waitMs > 0 ? { ...request, waitMs: leftMs() } : request, attempt);
   });
-}
-
-/** A cluster that was down gives each lease a whole TTL, even if its client gave it up. */
-function hasLeaseEnded({ isBarrier, ownLease }: Wait): boolean {
-  return !isBarrier && ownLease !== null && ownLease.remaining() < MIN_LEFT_MS;
 }
 
 /** Prepares the next round after an error, or throws the error. */

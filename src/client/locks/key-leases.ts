@@ -7,13 +7,14 @@
  * from a member for each of its first puts. A busy client then saves that request, and fills leases
  * of its own.
  */
-import { MAX_TTL_MS, MIN_TTL_MS } from '../../api/call-table/client-limits.ts';
+import { MAX_TTL_MS, MIN_TTL_MS } from '../../api/client-limits.ts';
 import type { GrantOptions, LeaseAnswer } from '../../api/coordination.ts';
 import { MIN_LENT_TTL_MS, SharedLeases } from '../../api/shared-leases.ts';
 import { leaseNow } from '../../base/environment.ts';
 import { withErrorOutcome, type CallKind } from '../../base/retry.ts';
 import { invalidOption, KvorumError } from '../../errors.ts';
-import type { Calls, RunOptions } from '../calls/caller.ts';
+import type { Calls } from '../calls/caller.ts';
+import type { RunOptions } from '../calls/open-call.ts';
 import { ownerOf } from './owner.ts';
 
 /** Number of puts for which a client borrows a lease. */

@@ -1,11 +1,12 @@
 /** Leases that renew themselves. */
-import { DEFAULT_TTL_MS } from '../../api/call-table/client-limits.ts';
+import { DEFAULT_TTL_MS } from '../../api/client-limits.ts';
 import { durationMs, type Duration } from '../../base/duration-option.ts';
 import { within } from '../../base/environment.ts';
 import { isTransient, withOutcome } from '../../base/retry.ts';
 import { KvorumError } from '../../errors.ts';
 import type { LeaseAnswer } from '../transport/api.ts';
-import type { RunOptions, Send } from '../calls/caller.ts';
+import type { Send } from '../calls/caller.ts';
+import type { RunOptions } from '../calls/open-call.ts';
 import type { ClientContext, AddCleanup } from '../client-context.ts';
 import { sharedState } from '../shared-state.ts';
 import { drainAll } from './holds.ts';

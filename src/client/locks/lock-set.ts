@@ -5,7 +5,7 @@
  * other for ever. So every caller takes its names in sorted order. It then waits only for a name
  * above all that it holds, and no cycle of waits can form.
  */
-import { MAX_WAIT_MS } from '../../api/call-table/client-limits.ts';
+import { MAX_WAIT_MS } from '../../api/client-limits.ts';
 import { durationMs } from '../../base/duration-option.ts';
 import { onceOf } from '../calls/run-options.ts';
 import { invalidOption } from '../../errors.ts';

@@ -2,7 +2,7 @@
 import type { Duration } from '../../base/duration-option.ts';
 import type { Consistency, RawEntry, RawKeyEntry } from '../transport/api.ts';
 import { textOfByteKey } from '../bytes.ts';
-import type { RunOptions } from '../calls/caller.ts';
+import type { RunOptions } from '../calls/open-call.ts';
 import { bytes } from '../codec.ts';
 import type { ClientContext } from '../client-context.ts';
 import { retryCompacted, listPages } from '../calls/listing.ts';

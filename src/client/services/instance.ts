@@ -3,7 +3,7 @@
  * value and a lease. So instances have all properties of keys: they can be watched, are written
  * once, and disappear with their lease.
  */
-import { MAX_NAME_BYTES, MAX_WEIGHT } from '../../api/call-table/client-limits.ts';
+import { MAX_NAME_BYTES, MAX_WEIGHT } from '../../api/client-limits.ts';
 import { textOf, utf8 } from '../../base/utf8.ts';
 import { invalidOption } from '../../errors.ts';
 

@@ -2,13 +2,13 @@
  * Registration of a service instance: kept by a lease, updated when its status changes, and
  * restored if the lease is lost.
  */
-import { DEFAULT_TTL_MS } from '../../api/limits.ts';
+import { DEFAULT_TTL_MS } from '../../api/client-limits.ts';
 import { durationMs, type Duration } from '../../base/duration-option.ts';
 import { sleep, within } from '../../base/environment.ts';
 import { randomId } from '../../base/random-id.ts';
 import { invalidOption, KvorumError } from '../../errors.ts';
 import type { TxnCompare, RawEntry, TxnRequestStep } from '../transport/api.ts';
-import type { RunOptions } from '../calls/caller.ts';
+import type { RunOptions } from '../calls/open-call.ts';
 import type { ClientContext } from '../client-context.ts';
 import { openLease, type Lease, type LeaseHandle } from '../locks/lease.ts';
 import { runOptions } from '../calls/run-options.ts';
@@ -414,7 +414,7 @@ export class RegistrationHandle implements Registration {
       this.#setWritten(wanted);
       return;
     }
-    throw new KvorumError('ERR_CAS_FAILED', `${this.#what} keeps being changed by other processes`);
+    throw this.#contended();
   }
 
   async #current(run: RunOptions = { signal: this.signal }): Promise<RawEntry | null> {
@@ -543,13 +543,17 @@ export class RegistrationHandle implements Registration {
     }
   }
 
+  #contended(): KvorumError {
+    return new KvorumError('ERR_CAS_FAILED', `${this.#what} keeps being changed by other processes`);
+  }
+
   async #deregister(): Promise<void> {
     const internal = { internal: true };
     for (let turn = 1; turn <= MAX_TURNS; turn++) {
       if (await this.#whileOwn({ delete: { key: this.#key } }, internal)) return;
       if (!this.#isOwn(await this.#current(internal))) return;
     }
-    throw new KvorumError('ERR_CAS_FAILED', `${this.#what} keeps being changed by other processes`);
+    throw this.#contended();
   }
 }
 

@@ -1,5 +1,5 @@
 /** Catalog of services, with the number of their instances. */
-import type { RunOptions } from '../calls/caller.ts';
+import type { RunOptions } from '../calls/open-call.ts';
 import { listPages, retryCompacted } from '../calls/listing.ts';
 import type { ClientContext } from '../client-context.ts';
 import type { Consistency } from '../transport/api.ts';

@@ -1,5 +1,5 @@
 /** An instance of a service in a shard space, from `join` to `close`. */
-import { DEFAULT_INSTANCE_TTL_MS, MAX_INSTANCE_BYTES } from '../../api/limits.ts';
+import { DEFAULT_INSTANCE_TTL_MS, MAX_INSTANCE_BYTES } from '../../api/client-limits.ts';
 import { TRIAL_VERSION } from '../../api/shard-failures.ts';
 import { pause, sleep, within } from '../../base/environment.ts';
 import { shardOfKey } from '../../base/key-hash.ts';
@@ -9,7 +9,7 @@ import { warn } from '../../base/warning.ts';
 import { KvorumError } from '../../errors.ts';
 import { RateMeter } from '../calls/rate-meter.ts';
 import type { Attempt, ClientTransport } from '../transport/api.ts';
-import type { RunOptions } from '../calls/caller.ts';
+import type { RunOptions } from '../calls/open-call.ts';
 import type { ClientContext } from '../client-context.ts';
 import { releaseOrExpire, undoUnanswered } from '../locks/lease.ts';
 import type { Entities, EntityOptions } from '../updates/entity-types.ts';

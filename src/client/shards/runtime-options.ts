@@ -1,5 +1,5 @@
 /** Validation of the arguments of shard spaces, instances and routing. */
-import { MAX_TTL_MS, MAX_WEIGHT, MIN_TTL_MS } from '../../api/limits.ts';
+import { MAX_TTL_MS, MAX_WEIGHT, MIN_TTL_MS } from '../../api/client-limits.ts';
 import { durationMs } from '../../base/duration-option.ts';
 import type { ClientEnvironment } from '../../base/environment.ts';
 import { randomId } from '../../base/random-id.ts';

@@ -5,7 +5,7 @@
  * An addition tells the function only whether its bounds hold. So the attempt relies only on an
  * interval of numbers for that key: after `add('stock', -2, { min: 0 })`, on a stock of at least 2.
  */
-import { MAX_TXN_OPERATIONS } from '../../api/limits.ts';
+import { MAX_TXN_OPERATIONS } from '../../api/client-limits.ts';
 import { durationMs, type Duration } from '../../base/duration-option.ts';
 import { jsonText } from '../../base/stored-json.ts';
 import { textOf, utf8 } from '../../base/utf8.ts';

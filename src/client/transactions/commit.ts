@@ -6,10 +6,11 @@
  * stock of at least 1, the commit takes 2 from a stock of at least 2.
  */
 import { txnUploadMs } from '../../api/call-timing.ts';
-import { MAX_TXN_OPERATIONS } from '../../api/limits.ts';
+import { MAX_TXN_OPERATIONS } from '../../api/client-limits.ts';
 import { withErrorOutcome } from '../../base/retry.ts';
 import { KvorumError } from '../../errors.ts';
-import type { Calls, RunOptions } from '../calls/caller.ts';
+import type { Calls } from '../calls/caller.ts';
+import type { RunOptions } from '../calls/open-call.ts';
 import { keyLeasesOf } from '../locks/key-leases.ts';
 import type { TxnAnswer, TxnCompare, TxnRequest, TxnRequestStep } from '../transport/api.ts';
 import { exists, lease, modRevision, unchanged } from '../txn.ts';

@@ -2,7 +2,7 @@
  * Ranges of `tx.list`. A full page protects only the keys up to its last one, so the pop of the
  * first key of a queue does not conflict with an append.
  */
-import { MAX_PAGE } from '../../api/limits.ts';
+import { MAX_PAGE } from '../../api/client-limits.ts';
 import { prefixEnd } from '../../base/prefix-end.ts';
 import { invalid, invalidOption } from '../../errors.ts';
 import { byteKeyOfText, bytesOfByteKey, checkedBound, keyAfter, tidyKey } from '../bytes.ts';

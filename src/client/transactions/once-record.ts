@@ -1,5 +1,5 @@
 /** The record in which a transaction with `once` stores its result for repetitions. */
-import { MAX_TTL_MS } from '../../api/call-table/client-limits.ts';
+import { MAX_TTL_MS } from '../../api/client-limits.ts';
 import { durationMs } from '../../base/duration-option.ts';
 import { isPlainObject, jsonText } from '../../base/stored-json.ts';
 import { utf8 } from '../../base/utf8.ts';

@@ -5,7 +5,7 @@
  * the turn of the event loop, so that one request serves all transactions that begin together.
  * Later requests name the revision, so any member that has reached it may respond.
  */
-import { MAX_PAGE, MAX_TXN_OPERATIONS } from '../../api/limits.ts';
+import { MAX_PAGE, MAX_TXN_OPERATIONS } from '../../api/client-limits.ts';
 import type { ClientEnvironment } from '../../base/environment.ts';
 import { isTransient } from '../../base/retry.ts';
 import { KvorumError } from '../../errors.ts';

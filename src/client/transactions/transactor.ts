@@ -16,7 +16,7 @@
  *
  * `LoserProtection` decides when writers wait for a call that keeps losing against them.
  */
-import { MAX_TXN_OPERATIONS } from '../../api/limits.ts';
+import { MAX_TXN_OPERATIONS } from '../../api/client-limits.ts';
 import { sleep, type ClientEnvironment } from '../../base/environment.ts';
 import { isTransient, withOutcome } from '../../base/retry.ts';
 import { KvorumError } from '../../errors.ts';

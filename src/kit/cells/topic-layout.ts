@@ -4,7 +4,7 @@
  * topic show how each service runs, so a service needs no further permission to find out.
  */
 import type { Client } from '../../client/index.ts';
-import { readCellRecord } from '../../client/cells/cell-record.ts';
+import { readCellRecord } from '../../client/cells/cell-tools.ts';
 import { KvorumError } from '../../errors.ts';
 import { inParallel } from '../in-parallel.ts';
 import { TopicKeys } from '../keys.ts';

@@ -2,7 +2,7 @@
  * Tells which services and topics the cluster knows, so that a mistyped name fails. A service stays
  * known while it is stopped: its keys, its shard space or a topic name it.
  */
-import { readCellRecord } from '../../client/cells/cell-record.ts';
+import { readCellRecord } from '../../client/cells/cell-tools.ts';
 import type { Client } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import { checkPart, endOf, ServiceKeys, SHARDS, STANDBY_SPACE, TopicKeys } from '../keys.ts';

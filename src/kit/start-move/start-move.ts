@@ -7,7 +7,7 @@
  * the move to a new set, in move/.
  */
 import { json, type Client } from '../../client/index.ts';
-import { readCellRecord } from '../../client/cells/cell-record.ts';
+import { readCellRecord } from '../../client/cells/cell-tools.ts';
 import { KvorumError } from '../../errors.ts';
 import { ServiceKeys } from '../keys.ts';
 import { unlessForbidden } from '../names/known-names.ts';

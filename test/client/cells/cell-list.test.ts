@@ -1,6 +1,7 @@
 import { afterEach, expect, test, vi } from 'vitest';
 
-import { formatCells, parseCells } from '../../../src/client/cells/cell-list.ts';
+import { parseCells } from '../../../src/client/cells/cell-list.ts';
+import { formatCells } from '../../../src/client/cells/cell-tools.ts';
 import { connect, connectCells } from '../../../src/client/index.ts';
 
 afterEach(() => void vi.unstubAllEnvs());

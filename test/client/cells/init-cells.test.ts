@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
 
-import { CELL_KEY, readCellRecord } from '../../../src/client/cells/cell-record.ts';
+import { CELL_KEY } from '../../../src/client/cells/cell-record.ts';
+import { readCellRecord } from '../../../src/client/cells/cell-tools.ts';
 import { del, delPrefix, put } from '../../../src/client/index.ts';
 import { Clusters } from './clusters.ts';
 

@@ -1,4 +1,4 @@
-/** The part of limits.ts that the client loads before its first call. */
+/** The part of limits.ts that the client loads. */
 
 /** Name of a lock, an election, a barrier, a counter, a service or an instance. */
 export const MAX_NAME_BYTES = 512;
@@ -11,3 +11,10 @@ export const DEFAULT_TTL_MS = 15_000;
 export const MAX_WAIT_MS = 60_000;
 /** Weight of an instance of a service or of a shard space. */
 export const MAX_WEIGHT = 1000;
+/** Items of one page: keys, versions, leases, locks, counters, services or events. */
+export const MAX_PAGE = 1000;
+/** Conditions of a transaction, and steps of one branch. */
+export const MAX_TXN_OPERATIONS = 128;
+/** Name, address and version of an instance of a shard space together. */
+export const MAX_INSTANCE_BYTES = 1024;
+export const DEFAULT_INSTANCE_TTL_MS = 5000;

@@ -1,11 +1,11 @@
 /** Calls share a bounded number of connections, and wait for a seat. */
 import { describe, expect, test } from 'vitest';
 
-import { KvorumError } from '../../src/errors.ts';
-import { Random } from '../../src/testing/random.ts';
-import { TEST_SEED } from '../support/seed.ts';
-import { failure, type FakeTime } from './fake-time.ts';
-import { fails, FakeStream, gives, never, scene, type Answer, type Scene } from './fake-transport.ts';
+import { KvorumError } from '../../../src/errors.ts';
+import { Random } from '../../../src/testing/random.ts';
+import { TEST_SEED } from '../../support/seed.ts';
+import { failure, type FakeTime } from '../fake-time.ts';
+import { fails, FakeStream, gives, never, scene, type Answer, type Scene } from '../fake-transport.ts';
 
 const PUT = { revision: 7, created: true };
 const NO_ENTRY = { entry: null };
