@@ -7,9 +7,9 @@
  */
 const PRIME1 = 0x9e3779b1 | 0;
 const PRIME2 = 0x85ebca77 | 0;
-export const PRIME3 = 0xc2b2ae3d | 0;
-export const PRIME4 = 0x27d4eb2f | 0;
-export const PRIME5 = 0x165667b1 | 0;
+const PRIME3 = 0xc2b2ae3d | 0;
+const PRIME4 = 0x27d4eb2f | 0;
+const PRIME5 = 0x165667b1 | 0;
 
 /** Checksum of bytes [start, end) of `view`, an unsigned 32-bit number. */
 export function xxh32(view: DataView, start: number, end: number, seed: number): number {
@@ -47,7 +47,13 @@ export function xxh32(view: DataView, start: number, end: number, seed: number):
   return avalanche(hash);
 }
 
-export function avalanche(value: number): number {
+/** Adds one word to a running 32-bit hash (xxHash's own round and finish). */
+export function mix32(hash: number, word: number): number {
+  const next = (hash + Math.imul(word | 0, PRIME3) + PRIME5) | 0;
+  return avalanche(Math.imul((next << 17) | (next >>> 15), PRIME4));
+}
+
+function avalanche(value: number): number {
   let hash = value ^ (value >>> 15);
   hash = Math.imul(hash, PRIME2);
   hash ^= hash >>> 13;

@@ -22,7 +22,7 @@
 import { bisect } from '../base/bisect.ts';
 import { invariant } from '../errors.ts';
 import { TransientMap } from '../base/transient-map.ts';
-import { mix32 } from '../base/mix32.ts';
+import { mix32 } from '../base/xxh32.ts';
 
 /** Stored result of one write. */
 export interface DedupRecord {

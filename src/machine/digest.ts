@@ -2,8 +2,7 @@
  * Digests for comparing replicas: equal states give equal digests. Their 64 bits detect accidents,
  * not forgeries.
  */
-import { hashOfBytes } from '../base/xxh32.ts';
-import { mix32 } from '../base/mix32.ts';
+import { hashOfBytes, mix32 } from '../base/xxh32.ts';
 
 /** Digest of bytes and 32-bit words. */
 export function digestOf(bytes: Uint8Array, words: readonly number[]): string {

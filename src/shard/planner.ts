@@ -7,7 +7,7 @@
  * PLANNER_VERSION.
  */
 import { bisect } from '../base/bisect.ts';
-import { mix32 } from '../base/mix32.ts';
+import { mix32 } from '../base/xxh32.ts';
 import type { LeaseNumber } from './types.ts';
 
 export const PLANNER_VERSION = 1;

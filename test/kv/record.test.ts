@@ -1,7 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { KvorumError } from '../../src/errors.ts';
-import { xxh32 } from '../../src/base/xxh32.ts';
-import { mix32 } from '../../src/base/mix32.ts';
+import { mix32, xxh32 } from '../../src/base/xxh32.ts';
 import {
   RecordReader,
   RecordWriter,

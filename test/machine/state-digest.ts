@@ -1,5 +1,4 @@
-import { hashOfBytes } from '../../src/base/xxh32.ts';
-import { mix32 } from '../../src/base/mix32.ts';
+import { hashOfBytes, mix32 } from '../../src/base/xxh32.ts';
 import type { StateRecord } from '../../src/machine/types.ts';
 
 /**

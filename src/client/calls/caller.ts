@@ -54,9 +54,9 @@ class PendingAttempt implements Attempt {
   readonly internal: boolean;
   /** Null for a wait that is no request. */
   readonly race: { readonly isOver: boolean } | null;
-  inflow: Inflow | undefined = undefined;
+  inflow: Inflow | undefined;
   prefersBatch = false;
-  onResend: (() => void) | undefined = undefined;
+  onResend: (() => void) | undefined;
   /** Time up to which an answer that is arriving extends the limit of the attempt. */
   deadline = 0;
   /** Called at the limit of the attempt. Returns the time by which the limit is extended. */
@@ -95,7 +95,7 @@ export class Caller {
   /** A call has succeeded, so the endpoints are right, and silence is an outage. */
   hasAnswered = false;
   /** Set by entities, whose cache must not hide a write. */
-  writeObserver: WriteObserver | undefined = undefined;
+  writeObserver: WriteObserver | undefined;
   readonly #hedging: Hedging;
   /** Each class of calls has its own seats, so that it never waits behind another class. */
   readonly #seats: Readonly<Record<'short' | 'stream' | 'release', Seats>>;
@@ -315,9 +315,8 @@ export class Caller {
    */
   waitFor<T>(shared: Promise<T>, { timeoutMs = this.options.timeoutMs, signal }: RunOptions): Promise<T> {
     throwIfAborted(signal);
-    const attempt = new PendingAttempt(timeoutMs, null, false);
     return this.#within(
-      attempt,
+      new PendingAttempt(timeoutMs, null, false),
       timeoutMs,
       signal,
       () => tooLate(timeoutMs),
@@ -497,7 +496,7 @@ export class Caller {
         (error: unknown) => {
           if (done) return;
           leave();
-          reject(asError(error));
+          reject(error instanceof Error ? error : new Error(String(error)));
         },
       );
     });
@@ -565,10 +564,6 @@ function noAnswer({ transport }: Endpoint, budgetMs: number): KvorumError {
   });
 }
 
-function asError(error: unknown): Error {
-  return error instanceof Error ? error : new Error(String(error));
-}
-
 function throwIfAborted(signal: AbortSignal | undefined): void {
   if (signal?.aborted === true) throw reasonOf(signal);
 }
@@ -576,6 +571,5 @@ function throwIfAborted(signal: AbortSignal | undefined): void {
 /** Any other error is a bug of a transport. A write that meets it may have been applied. */
 function asKvorumError(error: unknown): KvorumError {
   if (KvorumError.is(error)) return error;
-  const message = messageOf(error);
-  return new KvorumError('ERR_INTERNAL', message, { outcome: 'unknown', cause: error });
+  return new KvorumError('ERR_INTERNAL', messageOf(error), { outcome: 'unknown', cause: error });
 }

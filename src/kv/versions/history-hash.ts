@@ -6,8 +6,7 @@
  * all later ones. The compacted revision is known only at the end, so the hashes of superseded
  * versions are kept apart until then.
  */
-import { hashOfBytes } from '../../base/xxh32.ts';
-import { mix32 } from '../../base/mix32.ts';
+import { hashOfBytes, mix32 } from '../../base/xxh32.ts';
 import { keyToBytes, textToKey } from '../keys.ts';
 import type { DraftSource } from '../nested/draft.ts';
 import type { ByteKey, KvEntry } from '../types.ts';

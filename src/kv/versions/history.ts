@@ -14,8 +14,7 @@
  */
 import { bisect } from '../../base/bisect.ts';
 import { KvorumError, invariant } from '../../errors.ts';
-import { xxh32 } from '../../base/xxh32.ts';
-import { mix32 } from '../../base/mix32.ts';
+import { mix32, xxh32 } from '../../base/xxh32.ts';
 import { ChangeCounts } from './change-counts.ts';
 import { heapOf, liveHeapOf } from './heap-cost.ts';
 import type { KeyIndex } from './key-index.ts';
