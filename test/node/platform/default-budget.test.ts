@@ -85,7 +85,7 @@ test('on cgroup v2, the soft limit counts, because Linux throttles a group above
 });
 
 test('a budget whose peak exceeds the limit gets a warning with sizes that fit', () => {
-  expect(budgetWarning(GIB, 512 * MIB)).toMatch(/1024 MiB .* 512 MiB .* give it 1280 MiB, or .* to 409 MiB$/);
-  expect(budgetWarning(256 * MIB, 300 * MIB)).toMatch(/give it 320 MiB$/);
-  expect([budgetWarning(GIB, 1280 * MIB), budgetWarning(409 * MIB, 512 * MIB)]).toEqual([null, null]);
+  expect(budgetWarning(GIB, 512 * MIB)).toMatch(/1024 MiB .* 512 MiB .* give it 1366 MiB, or .* to 384 MiB$/);
+  expect(budgetWarning(256 * MIB, 300 * MIB)).toMatch(/give it 342 MiB$/);
+  expect([budgetWarning(GIB, 1366 * MIB), budgetWarning(384 * MIB, 512 * MIB)]).toEqual([null, null]);
 });

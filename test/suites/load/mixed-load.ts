@@ -7,8 +7,11 @@ import { longest, ObservedCluster, type Problem } from './observed-cluster.ts';
 import { ALL_KINDS, type Kind, type Step } from './steps.ts';
 import { mebibytes, milliseconds, printTable, seconds } from './table.ts';
 
-/** A member may exceed its budget by a quarter. */
-const TOLERANCE = 1.25;
+/**
+ * Most memory of a member, as a multiple of its budget. The default budget is three quarters of a
+ * container's limit, so a member that takes more is killed there.
+ */
+const TOLERANCE = 4 / 3;
 
 export interface MixedLoadOptions {
   readonly seed: number;

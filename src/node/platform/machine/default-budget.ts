@@ -8,11 +8,11 @@ const MIB = 1024 * 1024;
 /** Smallest budget: a node at rest, and room for the largest request and its answer. */
 export const MIN_BUDGET_BYTES = 256 * MIB;
 
-/** Part of the memory of a container or machine. A peak a quarter above the budget still fits. */
+/**
+ * Part of the memory of a container or machine that a budget may take. The rest is for peaks: the
+ * process stays within four thirds of its budget.
+ */
 const SHARE = 0.75;
-
-/** A peak of the process can exceed the budget by a quarter. */
-const PEAK = 1.25;
 
 /** Memory of the container or machine. The system kills a process that takes more. */
 export const MEMORY_LIMIT_BYTES = Math.min(groupLimitBytes(), totalmem());
@@ -32,12 +32,13 @@ export function defaultBudgetBytes(memory: ProcessMemory = processMemory()): num
 
 /** Returns a warning if the peak of a node with this budget exceeds the limit, and else null. */
 export function budgetWarning(budgetBytes: number, limitBytes: number): string | null {
-  if (PEAK * budgetBytes <= limitBytes) return null;
+  const fittingBytes = SHARE * limitBytes;
+  if (budgetBytes <= fittingBytes) return null;
   const mib = (bytes: number): string => `${Math.floor(bytes / MIB)} MiB`;
-  const lower = limitBytes / PEAK < MIN_BUDGET_BYTES ? '' : `, or lower --memory-budget to ${mib(limitBytes / PEAK)}`;
+  const lower = fittingBytes < MIN_BUDGET_BYTES ? '' : `, or lower --memory-budget to ${mib(fittingBytes)}`;
   return (
     `the memory budget of ${mib(budgetBytes)} does not fit into the ${mib(limitBytes)} of this container or machine, ` +
-    `so the node can be killed under load: give it ${mib(PEAK * budgetBytes + MIB - 1)}${lower}`
+    `so the node can be killed under load: give it ${mib(budgetBytes / SHARE + MIB - 1)}${lower}`
   );
 }
 
