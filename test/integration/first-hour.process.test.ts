@@ -8,11 +8,14 @@ import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
-import { readPage } from '../support/pages.ts';
+import { kvorum } from '../support/cli.ts';
+import { readPage, sampleOf } from '../support/pages.ts';
 import { freePorts } from '../support/processes/ports.ts';
 import { Cluster } from '../support/processes/node-cluster.ts';
 import { exampleDirectory, ported } from './doc-examples.ts';
 import { until } from '../../src/lab/until.ts';
+
+const PAGE = 'docs/start/quick-start.md';
 
 /** A program of the tutorial in its terminal. */
 class Terminal {
@@ -91,10 +94,31 @@ async function shareShards(run: Run): Promise<void> {
   await second.pressCtrlC();
 }
 
-async function watchSales(run: Run, cluster: Cluster): Promise<void> {
+/** Any node may lead, in any term. The ports and the id of the cluster differ too. */
+async function showStatus(cluster: Cluster): Promise<void> {
+  const shapeOf = (text: string): string =>
+    text
+      .replaceAll(/^(n\d +\S+ +)(?:leader|follower) +n\d +\d+ +(\d+) +\d+/gmu, '$1ROLE LEADER TERM $2 APPLIED')
+      .replaceAll(/\d{4,}|leader n\d, term \d+/gu, '…')
+      .replaceAll(/ +/gu, ' ');
+  const { stdout } = await kvorum(['status'], {
+    env: { KVORUM_ENDPOINTS: cluster.nodes.map(({ url }) => url).join(',') },
+  });
+  expect(shapeOf(stdout)).toBe(shapeOf(sampleOf(PAGE, 'ENDPOINT')));
+}
+
+/** Needs a new cluster, because the page shows revisions. Resolves with the running watch. */
+async function watchSales(run: Run): Promise<Terminal> {
+  expect(`$ node sell.ts\n${await run('sell.ts').end()}`).toBe(sampleOf(PAGE, '$ node sell.ts'));
   const watch = run('watch.ts');
-  await watch.shows(/^0 keys at revision/u);
-  expect(await run('sell.ts').end()).toBe('sold 3, left 0\n');
+  await watch.shows(/keys at revision/u);
+  await run('sell.ts').end();
+  await watch.shows(/put shop\/sold\/cleo.*\n/u);
+  expect(watch.output.replaceAll(' \n', '\n')).toBe(sampleOf(PAGE, 'delete shop/stock'));
+  return watch;
+}
+
+async function killLeader(run: Run, cluster: Cluster, watch: Terminal): Promise<void> {
   await (await cluster.leader()).kill('SIGKILL');
   expect(await run('sell.ts').end()).toBe('sold 3, left 0\n');
   await watch.shows(/stock 0\n[^]*stock 0\n/u);
@@ -106,10 +130,12 @@ test('the programs of the first hour do what the tutorial says', async () => {
   const cluster = await Cluster.start();
   const { directory, remove } = await exampleDirectory();
   onTestFinished(remove);
-  const files = readPage('docs/start/quick-start.md').matchAll(/^```ts (\S+\.ts)\n(.*?)^```/gmsu);
+  const files = readPage(PAGE).matchAll(/^```ts (\S+\.ts)\n(.*?)^```/gmsu);
   for (const [, name = '', code = ''] of files) await writeFile(path.join(directory, name), ported(code, cluster));
   const run: Run = (command) => new Terminal(directory, command);
 
+  await showStatus(cluster);
+  const watch = await watchSales(run);
   await Promise.all([freezeLockHolder(run), changeScheduler(run).then(() => shareShards(run))]);
-  await watchSales(run, cluster);
+  await killLeader(run, cluster, watch);
 });

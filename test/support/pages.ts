@@ -43,6 +43,14 @@ export function codeIn(cell: string): string[] {
   return [...cell.matchAll(/`([^`]+)`/gu)].map(([, code]) => code!);
 }
 
+/** Returns the first code block of a page that contains a text, without its indentation. */
+export function sampleOf(page: string, text: string): string {
+  const blocks = readPage(page).matchAll(/^( *)```.*\n([^]*?)^ *```$/gmu);
+  const [, indentation = '', sample] = blocks.find(([block]) => block.includes(text)) ?? [];
+  if (sample === undefined) throw new Error(`${page} has no code block with ${JSON.stringify(text)}`);
+  return sample.replaceAll(new RegExp(`^${indentation}`, 'gmu'), '');
+}
+
 export interface Block {
   readonly page: string;
   /** Of the first line of the code. */
