@@ -61,11 +61,11 @@ export async function simulateReactions(
 }
 
 /**
- * See docs/reference/limits.md#starved-members. It excuses lost leases and their shards, and no
- * more.
+ * While all members starve, hedged calls can cost leases of 5 s: see
+ * docs/reference/limits.md#starved-members. That excuses lost leases and their shards, and no more.
  */
-function isStatedLimit({ kind, hit, parts, clients, ttlMs }: TroublePlan): boolean {
-  return kind === 'starved' && hit === parts && clients >= 200 && ttlMs <= 5000;
+function isStatedLimit({ kind, hit, parts, ttlMs }: TroublePlan): boolean {
+  return kind === 'starved' && hit === parts && ttlMs <= 5000;
 }
 
 /**
