@@ -218,9 +218,9 @@ export const ERRORS = {
    */
   ERR_TIMEOUT: { status: 504, title: 'Timed out', retryable: true },
   /**
-   * Keys, values and history (`bytes`) have reached the quota (`quotaBytes`); or the DHT has no
-   * room for more values of this node. Remedy: Delete keys, or raise `--quota`:
-   * docs/operate/troubleshooting.md#store-full.
+   * The stored data (`bytes`) has reached the quota (`quotaBytes`), or the keys fill the heap of a
+   * member; or the DHT has no room for more values of this node. Remedy: Delete keys, or raise the
+   * limit that the message names: docs/operate/troubleshooting.md#store-full.
    */
   ERR_QUOTA: { status: 507, title: 'Store quota exceeded', retryable: false },
 

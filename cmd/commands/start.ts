@@ -179,7 +179,7 @@ const OPTIONS = {
   ...BACKUP_OPTIONS,
   memoryBudget: limit(
     '--memory-budget <size>',
-    'memory that the node stays within, at least 256MiB',
+    'memory for the work of the node, at least 256MiB; the process can peak a third higher',
     'from the limits of the container and the heap',
     256 * 1024 ** 2,
     1024 ** 4,

@@ -300,8 +300,9 @@ export interface Limits {
   /** Clients connected to the peer port at the same time. Default 10,000. */
   readonly maxClients: number;
   /**
-   * Memory that the node stays within: large answers wait until they fit. Default: three quarters
-   * of the memory of the container or machine, and at most the limit of the heap.
+   * Memory for the work of the node: large answers wait until they fit. The process can peak a
+   * third higher. Default: three quarters of the memory of the container or machine, and at most
+   * the limit of the heap.
    */
   readonly memoryBudgetBytes: number;
 }
