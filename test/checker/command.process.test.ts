@@ -2,6 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { beforeAll, expect, test, vi } from 'vitest';
+import { assertMatchesSample, sampleOf } from '../support/pages.ts';
 import { suiteDirectory } from '../support/temporary-directory.ts';
 
 // Starts processes, which takes seconds on a busy machine.
@@ -36,6 +37,17 @@ test('a verdict a file, and the exit code of the worst', () => {
   expect(status).toBe(2);
   expect(stdout).toMatch(/^good\.jsonl ok\nbad\.jsonl bad\n {2}key "a": get → 6 by client 2 .*which was not written/);
   expect(readFileSync(path.join(dir, 'out.html'), 'utf8')).toContain('<title>bad.jsonl: bad</title>');
+});
+
+test('a stale read gets the explanation that the manual shows', () => {
+  const history = [
+    { client: 1, op: 'put', key: 'a', input: 1, output: null, call: 0, return: 10 },
+    { client: 2, op: 'put', key: 'a', input: 2, output: null, call: 15, return: 20 },
+    { client: 3, op: 'get', key: 'a', input: null, output: 1, call: 30, return: 35 },
+  ];
+  writeFileSync(path.join(dir, 'history.jsonl'), history.map((each) => `${JSON.stringify(each)}\n`).join(''));
+  const { stdout } = run('--html', 'why.html', 'history.jsonl');
+  assertMatchesSample(stdout, sampleOf('docs/internals/checker.md', '$ node test/checker/check.ts'));
 });
 
 test('a history that cannot be checked is 1', () => {

@@ -8,6 +8,7 @@ import { connect, connectCells } from '../../src/client/index.ts';
 import { startNode } from '../../src/index.ts';
 import { service, sqlite } from '../../src/kit/index.ts';
 import type { Service, ServiceOptions } from '../../src/kit/index.ts';
+import { assertMatchesSample, sampleOf } from '../support/pages.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
 import { inProcess, type Ended } from '../support/in-process-cli.ts';
 
@@ -62,8 +63,15 @@ test('a service, keys and counters move from one cluster to two cells, after a m
   }
   expect((await move('--abort')).stdout).toBe('gave the move up: the old set is open. The new set is empty\n');
 
+  const moving = move(...complete, '--wait', '10m');
+  // `inProcess` has replaced `console.error`.
+  const printed = (): string => vi.mocked(console.error).mock.calls.join('\n');
+  await vi.waitUntil(() => printed().includes('stop now'), { timeout: 60_000 });
+  const untilStop = printed();
   await instance.close();
-  const { stdout, stderr } = await move(...complete);
+  const { stdout, stderr } = await moving;
+  const sample = sampleOf('docs/reference/cell-moves-and-hashing.md', '$ kvorum cells move');
+  assertMatchesSample(untilStop, sample, /\d+(?= keys)|\d+ instances?/gu);
   expect(stderr).toContain('decided the move');
   expect(stdout).toMatch(/^moved \d+ keys and 1 counter to 2 cells\nonly the old set has 1 key outside of the kit/u);
   expect(stdout).toContain(`start orders with:\n\nexport KVORUM_CELLS='${to}'\n`);

@@ -11,7 +11,7 @@ import type { Level, NodeReport } from '../../cmd/doctor/checks.ts';
 import { checkModes } from '../../cmd/doctor/file-modes.ts';
 import { Metrics } from '../../src/node/health/metrics-text.ts';
 import { KvorumError, startNode } from '../../src/index.ts';
-import { ROOT } from '../support/pages.ts';
+import { assertMatchesSample, ROOT, sampleOf } from '../support/pages.ts';
 import { needs } from '../support/needs.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
 import { FakeNode, json, proxyPage } from './fake-node.ts';
@@ -542,5 +542,28 @@ describe('kvorum doctor', () => {
     const { stdout } = await inProcess(['doctor', '--endpoints', nodes[0]!.url]);
     expect(stdout).toContain('ok    leader');
     expect(stdout).toMatch(/^fail {2}voters .*unreachable; .*\n {2,}→ start them/m);
+  });
+
+  test('shows the lines of the manual for a lost voter and a full disk', async () => {
+    const [first, second] = nodes as [FakeNode, FakeNode];
+    second.name = 'n2';
+    first.members = second.members = [
+      first.members[0]!,
+      { ...first.members[0]!, id: '102', name: 'n2', http: second.url },
+      { ...first.members[0]!, id: '103', name: 'n3', http: null, health: 'unreachable' },
+    ];
+    const serveMetrics = (fake: FakeNode, metrics: string): void => {
+      const text = `kvorum_raft_applied_index{group="1"} 9\n${metrics}`;
+      fake.failure = (request, response) => request.path === '/metrics' && Boolean(response.end(text));
+    };
+    serveMetrics(first, `kvorum_last_backup_seconds ${Date.now() / 1000 - 9.5 * 3600}\n`);
+    serveMetrics(second, `kvorum_disk_free_bytes ${410 * 2 ** 20}\nkvorum_disk_size_bytes ${40 * gib}\n`);
+    const { stdout } = await inProcess(['doctor', '--endpoints', first.url]);
+    // The manual uses the default endpoint, and shows only some checks.
+    const excerpt = stdout.match(/^\w+ +(?:leader|voters|disk|backup) .*\n(?: +→ .*\n)?/gmu)!.join('');
+    assertMatchesSample(
+      excerpt.replaceAll(` --endpoints ${first.url}`, ''),
+      sampleOf('docs/reference/command-line.md', 'n1 leads, term'),
+    );
   });
 });

@@ -1,15 +1,18 @@
 /** Commands that take the file of a node, and commands that ask all members. */
-import { writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
 import { CLIENT_OPTIONS } from '../../cmd/requests/connection.ts';
 import { resolveOptions } from '../../cmd/parsing/options.ts';
+import { auditOf } from '../../src/api/audit.ts';
 import { startNode, type KvorumNode, type NodeOptions } from '../../src/index.ts';
 import { freePorts } from '../support/processes/ports.ts';
+import { assertMatchesSample, sampleOf } from '../support/pages.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
 import { inProcess } from '../support/in-process-cli.ts';
 
+const ACCESS_PAGE = 'docs/operate/access-control.md';
 const secret = 'the secret of this test, 32 long';
 const token = 'the-http-token-of-this-test';
 
@@ -52,20 +55,34 @@ test('a restore takes the address of its member from initialCluster', async () =
 
 test('`access show` adds up the refusals of all members, and names a member that it cannot ask', async () => {
   const directory = testDirectory();
-  const first = await start(directory, 'n1');
+  const auditLog = path.join(directory, 'audit.log');
+  const first = await start(directory, 'n1', { auditLog });
   const learner = { join: [first.address], role: 'learner' } as const;
   const second = await start(directory, 'n2', learner);
   await start(directory, 'n3', { ...learner, http: false });
   const run = (...args: readonly string[]) =>
     inProcess(['access', ...args, '--endpoints', first.url!], { KVORUM_HTTP_TOKEN: token });
   const policy = path.join(directory, 'access.json');
-  writeFileSync(policy, JSON.stringify({ enforce: false, principals: { root: { roles: ['admin'] }, billing: {} } }));
+  writeFileSync(policy, sampleOf(ACCESS_PAGE, '"enforce": false'));
   await run('apply', policy);
-  const headers = { authorization: `Bearer ${(await run('token', 'billing')).stdout.trim()}` };
+  const headers = { authorization: `Bearer ${(await run('token', 'orders')).stdout.trim()}` };
   // The read waits until the learner has the policy.
   await second.get('caught-up');
   for (const { url } of [first, second]) await (await fetch(`${url}/v1/kv/stock/7`, { headers })).text();
   const { stdout } = await run('show');
-  expect(stdout).toMatch(/^2 times: billing may not read stock\/7/mu);
+  expect(stdout).toMatch(/^2 times: orders may not read stock\/7/mu);
   expect(stdout).toMatch(/^not reached, so the calls there are missing: n3;/mu);
+
+  // The manual shortens the policy, and all its members respond.
+  const refusals = stdout.replace(/^\{\n[^]*?^\}/mu, '{ … }').replace(/^not reached.*\n/mu, '');
+  assertMatchesSample(refusals, sampleOf(ACCESS_PAGE, '$ kvorum access show'), /(?<=revision )\d+|\d+(?= times)/gu);
+  writeFileSync(policy, readFileSync(policy, 'utf8').replace('"enforce": false', '"enforce": true'));
+  await run('apply', policy);
+  await (await fetch(`${first.url}/v1/kv/stock/7`, { method: 'PUT', body: '3', headers })).text();
+  await auditOf(first)!.flushed();
+  assertMatchesSample(
+    /^.*"call":"put".*$/mu.exec(readFileSync(auditLog, 'utf8'))![0],
+    sampleOf(ACCESS_PAGE, '"call":"put"'),
+    /(?<="(?:time|tokenId|address|requestId)":")[^"]+/gu,
+  );
 });

@@ -8,6 +8,7 @@ import { revisionAt } from '../../cmd/undo/time-revision.ts';
 import { runUndo } from '../../cmd/undo/undo-run.ts';
 import { accessOf } from '../../src/api/access.ts';
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
+import { assertMatchesSample, sampleOf } from '../support/pages.ts';
 import { suiteDirectory } from '../support/temporary-directory.ts';
 import { FakeNode } from './fake-node.ts';
 import { inProcess, type Ended } from '../support/in-process-cli.ts';
@@ -75,6 +76,25 @@ describe('the command that del prints', () => {
       '',
     ]);
     expect(copies()).toEqual([]);
+  });
+
+  test('asks on a terminal, with the output that the manual shows', async () => {
+    for (const key of ['config/cache', 'config/db', 'config/queue']) await node.put(key, 'old');
+    const deleted = await run('del', '--prefix', 'config/');
+    const put = await run('put', 'config/db', 'replica-2');
+    const undone = await inProcess(
+      hintOf(deleted),
+      { XDG_CACHE_HOME: directory, KVORUM_TIMEOUT: '30s' },
+      ['stdin'],
+      'yes\n',
+    );
+    // The manual uses the default endpoint, and its terminal echoes the answer.
+    const hint = deleted.stderr.replace(` --endpoints ${node.url}`, '');
+    assertMatchesSample(
+      `${deleted.stdout}${hint}${put.stdout}${undone.stderr}yes\n${undone.stdout}`,
+      sampleOf('docs/operate/undoing-a-deletion.md', 'to undo:'),
+      /(?<=revision )\d+/gu,
+    );
   });
 
   test.each([

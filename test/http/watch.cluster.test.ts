@@ -10,6 +10,7 @@ import { LAZILY } from '../../src/node/api/watch/long-batch.ts';
 import { FakeWatch } from '../support/http/fake-watch.ts';
 import { FakeNode } from '../support/http/fake-node.ts';
 import { eventually, serve, Wire } from '../support/http/wire.ts';
+import { assertMatchesSample, sampleOf } from '../support/pages.ts';
 
 const entry = (key: string, revision: number, value: string | Uint8Array = 'x'): KvEntry => ({
   key,
@@ -270,6 +271,19 @@ test('a client that hangs up closes its watch', async () => {
   await eventually(() => signal!.aborted);
   release();
   expect((await send('/metrics')).text).toContain('kvorum_http_streams 0');
+});
+
+test('a stream has the text that the manual shows', async () => {
+  const { node, port } = await serve({ streamHeartbeatMs: 20 });
+  const wire = new Wire(port);
+  wire.write('GET /v1/watch?prefix=stock/&from=7 HTTP/1.1\r\nHost: a\r\n\r\n');
+  await wire.until(({ received }) => received.includes('event: progress'));
+  node.watches[0]!.push(put('stock/7', 7, '3'));
+  await wire.until(({ received }) => received.includes(']}\n\n:') && received.endsWith('\n\n'));
+  wire.socket.destroy();
+  // The number of heartbeats depends on the time, so only the last heartbeat is compared.
+  const body = wire.received.split('\r\n\r\n')[1]!.replaceAll(/^: alive\n\n(?=.)/gmu, '');
+  assertMatchesSample(body, sampleOf('docs/reference/http-api.md', 'event: progress'));
 });
 
 test('a client that closes its sending side still gets events', async () => {

@@ -6,7 +6,10 @@ import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
+import { until } from '../../src/lab/until.ts';
+import { inProcess } from '../support/in-process-cli.ts';
 import { canRun, program } from '../support/needs.ts';
+import { assertMatchesSample, sampleOf } from '../support/pages.ts';
 import { Cluster } from '../support/processes/node-cluster.ts';
 import { blocks, exampleDirectory, ported, ROOT } from './doc-examples.ts';
 
@@ -18,10 +21,14 @@ const PAGES = [
   'docs/coordinate/service-discovery.md',
 ];
 
+const TUTORIAL = 'docs/workflows/tutorial.md';
+
+/** With `beforeCtrlC`, the program is interrupted when that function has ended. */
 async function run(
   directory: string,
   code: string,
   env: Readonly<Record<string, string>> = {},
+  beforeCtrlC?: () => Promise<unknown>,
 ): Promise<{ code: number | null; output: string }> {
   const file = path.join(directory, 'example.ts');
   await writeFile(file, code);
@@ -33,7 +40,9 @@ async function run(
   child.stdout.on('data', (chunk: Buffer) => (output += chunk.toString()));
   child.stderr.on('data', (chunk: Buffer) => (output += chunk.toString()));
   const timer = setTimeout(() => child.kill('SIGKILL'), 60_000);
-  const [exit] = (await once(child, 'close')) as [number | null];
+  const closed = once(child, 'close') as Promise<[number | null]>;
+  await beforeCtrlC?.().finally(() => child.kill('SIGINT'));
+  const [exit] = await closed;
   clearTimeout(timer);
   return { code: exit, output };
 }
@@ -60,15 +69,28 @@ test('the tutorial of the kit runs, each part with several processes in mind', {
   const { directory, remove } = await exampleDirectory();
   onTestFinished(remove);
   const env = { KVORUM_ENDPOINTS: cluster.nodes.map(({ url }) => url).join(',') };
+  const programs = blocks(TUTORIAL, 'ts');
+  const isSleeping = async (): Promise<boolean> =>
+    /^state +waiting/mu.test((await inProcess(['kit', 'run', 'orders', 'checkout', 'order-1'], env)).stdout);
+  const interrupted = await run(directory, programs[0]!.code, env, () => until(isSleeping, { what: 'the run sleeps' }));
   const outputs: string[] = [];
-  for (const { line, code } of blocks('docs/workflows/tutorial.md', 'ts')) {
+  // The text also says what the first and the third program print when they run again.
+  for (const { line, code } of [programs[0]!, ...programs, programs[2]!]) {
     const { code: exit, output } = await run(directory, code, env);
-    expect(exit, `docs/workflows/tutorial.md:${line} ended with ${exit}:\n${output}`).toBe(0);
+    expect(exit, `${TUTORIAL}:${line} ended with ${exit}:\n${output}`).toBe(0);
     outputs.push(output);
   }
-  const [flow = '', failure = '', transaction = '', recorded = '', events = ''] = outputs;
-  expect(flow).toMatch(/reserved[^]*charged 1290[^]*shipped[^]*done/u);
-  expect(failure).toMatch(/reserved\nreleased\nthe card was declined/u);
+  const [resumed = '', finished = '', failure = '', transaction = '', recorded = '', events = ''] = outputs;
+  const wordsOf = (output: string): string => output.match(/(?<=^order-1: )\w+/gmu)!.join(', ');
+  assertMatchesSample(
+    `${wordsOf(interrupted.output)}, Ctrl-C\n${wordsOf(resumed)}\n${wordsOf(finished)}`,
+    // Each command has its output as a comment, and an explanation may follow a colon.
+    sampleOf(TUTORIAL, 'Ctrl-C').replaceAll(/^.*# |:.*/gmu, ''),
+  );
+  expect(interrupted.output).toContain('charged 1290');
+  const [, comment = ''] = /error\.message\); \/\/ (.+)/u.exec(programs[1]!.code)!;
+  assertMatchesSample(failure, comment.replaceAll(', ', '\n'));
+  expect(outputs.at(-1)).toContain('the run order-3 of checkout has finished');
   expect(transaction).toContain("{ id: 'order-3', state: 'paid' }");
   expect(recorded).toContain("{ id: 'declined-1', state: 'failed' }");
   expect(events).toContain('{ total: 1290 }');

@@ -4,6 +4,7 @@
  */
 import { expect, test } from 'vitest';
 
+import { assertMatchesSample, sampleOf } from '../support/pages.ts';
 import { problem } from '../support/processes/api.ts';
 import { Cluster } from '../support/processes/node-cluster.ts';
 import { Load } from './load.ts';
@@ -43,6 +44,11 @@ test('without a majority writes fail in time, stale reads work, memory stays, an
   expect(await write()).toEqual([503, 'ERR_NO_LEADER', 'none']);
   const refused = await survivor.api.put('lost', 'x', { query: { timeout: '200ms' } });
   expect(refused.headers['retry-after']).toBeDefined();
+  assertMatchesSample(
+    JSON.stringify(problem(refused), null, 2),
+    sampleOf('docs/reference/errors.md', '"title"'),
+    /(?<="requestId": ")[^"]+/gu,
+  );
 
   const stale = await survivor.api.get('kept', { query: { consistency: 'stale' } });
   expect([stale.status, stale.body.toString()]).toEqual([200, 'safe']);

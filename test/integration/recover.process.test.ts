@@ -14,6 +14,7 @@ import { Load } from '../../src/lab/run/load.ts';
 import { becomeNew } from '../suites/jepsen/members.ts';
 import { RevisionLog } from '../suites/jepsen/revision-log.ts';
 import { chooseWorkloads } from '../suites/jepsen/workloads.ts';
+import { assertMatchesSample, sampleOf } from '../support/pages.ts';
 import { IS_THOROUGH, TEST_SEED } from '../support/seed.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
 import { report } from '../support/processes/report.ts';
@@ -72,6 +73,11 @@ test('the most advanced member recovers, two new nodes join it, and clients see 
       const { stdout } = await kvorum(['recover', '--data-dir', node.dataDir, '--inspect', '-o', 'json']);
       return { node, ...(JSON.parse(stdout) as Inspected) };
     }),
+  );
+  assertMatchesSample(
+    (await kvorum(['recover', '--data-dir', lab.nodes[2]!.dataDir, '--inspect'])).stdout,
+    sampleOf('docs/operate/backup.md', '--inspect'),
+    /(?<=cluster |term |index )\d+|\d{4}-[\d-]+T[\d:.]+Z|[\d.]+:\d+/gu,
   );
   const [best, ...others] = inspected.toSorted((a, b) => b.term - a.term || b.index - a.index);
   const survivor = best!.node;

@@ -9,6 +9,7 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { faultLab, type FaultLab, type LabClient } from '../../src/lab/index.ts';
 import { until } from '../../src/lab/until.ts';
 import { needs } from '../support/needs.ts';
+import { assertMatchesSample, sampleOf } from '../support/pages.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
 
 const FAST = { rate: 200, clients: 2 };
@@ -17,7 +18,7 @@ const FAST = { rate: 200, clients: 2 };
 const answering = (expression: string): string[] => [
   process.execPath,
   '-e',
-  `const post = (path) => fetch(process.env.BANK + path, { method: 'POST' }).then((answer) => answer.text());
+  `const post = (path) => fetch(process.env.BANK_URL + path, { method: 'POST' }).then((answer) => answer.text());
   require('http').createServer(async ({ url }, response) => response.end(await ${expression})).listen(process.env.PORT, process.env.HOST);`,
 ];
 
@@ -38,30 +39,33 @@ describe('the verdict of the lab', { ...needs('linux'), timeout: 240_000 }, () =
     });
     onTestFinished(() => void bank.close());
     await once(bank.listen(0, '127.0.0.1'), 'listening');
-    const env = { BANK: `http://127.0.0.1:${(bank.address() as AddressInfo).port}` };
-    const shop = await lab.service(answering('post(url).catch(() => post(url))'), { env, instances: 1 });
+    const env = { BANK_URL: `http://127.0.0.1:${(bank.address() as AddressInfo).port}` };
+    const shop = await lab.service(answering('post(url).catch(() => post(url))'), { env, name: 'shop', instances: 1 });
     let id = 0;
     const invariant = (): void => {
-      for (const [url, count] of calls) assert.equal(count, 1, url);
+      for (const [url, count] of calls) assert.equal(count, 1, `charges of order ${url.split('/')[2]}`);
     };
     const result = await lab.run({ ...FAST, invariant, faults: ['lose-backend-answers'], timeout: '3s' }, (client) =>
       client.record({ op: 'pay' }, () => shop.call('POST', `/charges/${++id}`)),
     );
 
     const [twice] = [...calls].find(([, count]) => count === 2)!;
-    const cause = `It had passed before lose-backend-answers: service-1 lost the answer of BANK to "POST ${twice}".`;
+    const cause = `It had passed before lose-backend-answers: shop-1 lost the answer of BANK_URL to "POST ${twice}".`;
     expect(result.verdict, result.summary).toBe('violation');
-    expect(result.summary).toContain(`The invariant failed: ${twice}.\n${cause}\n`);
+    const failure = `The invariant failed: charges of order ${twice.split('/')[2]}.\n${cause}\n`;
+    expect(result.summary).toContain(failure);
+    const sample = sampleOf('docs/coordinate/fault-tests.md', 'The invariant failed');
+    assertMatchesSample(failure, sample, /(?<=order |charges\/|shop-)[\da-f]+/gu);
     expect(result.summary).toContain('Actual: 2\nExpected: 1');
     expect(readFileSync(result.report!, 'utf8')).toContain(cause.replaceAll('"', '&#34;'));
 
-    const direct = await lab.service(answering('process.env.BANK'), {
+    const direct = await lab.service(answering('process.env.BANK_URL'), {
       env,
       backends: false,
       name: 'direct',
       instances: 1,
     });
-    expect(await direct.call('GET', '/')).toBe(env.BANK);
+    expect(await direct.call('GET', '/')).toBe(env.BANK_URL);
   });
 
   test('an assertion is excused only by a fault, and the invariant is repeated while clients rest', async () => {

@@ -23,7 +23,7 @@ export interface Ended {
 export async function inProcess(
   args: readonly string[],
   environment: Readonly<Record<string, string>> = {},
-  terminals: readonly ('stdout' | 'stderr')[] = [],
+  terminals: readonly ('stdin' | 'stdout' | 'stderr')[] = [],
   input: string | Uint8Array = '',
 ): Promise<Ended> {
   const printed = { stdout: '', stderr: '' };
@@ -36,6 +36,7 @@ export async function inProcess(
     });
   for (const name of Object.keys(process.env)) if (name.startsWith('KVORUM_')) vi.stubEnv(name, undefined);
   for (const [name, value] of Object.entries(environment)) vi.stubEnv(name, value);
+  const stdin = Object.assign(Readable.from([Buffer.from(input)]), { isTTY: terminals.includes('stdin') });
   const spies = [
     into('stdout'),
     into('stderr'),
@@ -44,7 +45,7 @@ export async function inProcess(
     }),
     // Some commands end the process to close everything that is still open. Here nothing is.
     vi.spyOn(process, 'exit').mockImplementation(() => undefined as never),
-    vi.spyOn(process, 'stdin', 'get').mockReturnValue(Readable.from([Buffer.from(input)]) as typeof process.stdin),
+    vi.spyOn(process, 'stdin', 'get').mockReturnValue(stdin as typeof process.stdin),
   ];
   const before = process.exitCode;
   const { stdout, stderr } = process;

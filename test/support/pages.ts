@@ -1,6 +1,7 @@
 /**
  * Tables, headings and links of the pages in docs/, for the tests that compare them with the code.
  */
+import assert from 'node:assert/strict';
 import { globSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 
@@ -45,10 +46,27 @@ export function codeIn(cell: string): string[] {
 
 /** Returns the first code block of a page that contains a text, without its indentation. */
 export function sampleOf(page: string, text: string): string {
-  const blocks = readPage(page).matchAll(/^( *)```.*\n([^]*?)^ *```$/gmu);
+  const blocks = [...readPage(page).matchAll(/^( *)```.*\n([^]*?)^ *```$/gmu)];
   const [, indentation = '', sample] = blocks.find(([block]) => block.includes(text)) ?? [];
   if (sample === undefined) throw new Error(`${page} has no code block with ${JSON.stringify(text)}`);
   return sample.replaceAll(new RegExp(`^${indentation}`, 'gmu'), '');
+}
+
+/**
+ * Asserts that `output` has the wording, order and layout of a sample of the manual. The commands
+ * of the sample, which begin with `$ `, are ignored. `…` in the sample stands for omitted text
+ * within its line. `varying`, with the flag `g`, matches the values that differ between runs, both
+ * in the output and in the sample.
+ */
+export function assertMatchesSample(output: string, sample: string, varying = /(?!)/gu): void {
+  const linesOf = (text: string): string[] => text.replaceAll(varying, '<varies>').trimEnd().split('\n');
+  const documented = linesOf(sample.replaceAll(/^\$ (?:.*\\\n)*.*\n/gmu, ''));
+  const actual = linesOf(output).map((line, at) => {
+    const shown = documented[at] ?? '';
+    const pattern = shown.replaceAll(/[$()*+.?[\\\]^{|}]/gu, String.raw`\$&`).replaceAll('…', '.+');
+    return new RegExp(`^${pattern}$`, 'u').test(line) ? shown : line;
+  });
+  assert.equal(actual.join('\n'), documented.join('\n'));
 }
 
 export interface Block {

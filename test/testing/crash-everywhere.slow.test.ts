@@ -5,6 +5,7 @@ import type { Client, Shard } from '../../src/client/index.ts';
 import { service } from '../../src/kit/index.ts';
 import { CrashPointError, crashEverywhere } from '../../src/testing/index.ts';
 import type { SimCluster, SimProcessMain } from '../../src/testing/index.ts';
+import { assertMatchesSample, sampleOf } from '../support/pages.ts';
 import { SimBank, startOrders, statesOf } from './orders.ts';
 import type { Order } from './orders.ts';
 
@@ -92,6 +93,9 @@ test('a charge without the idempotency key is found, and fails again at the same
   };
   const { message, seed, crashPoint, cause } = await failureOf(main, { seed: 7 });
   expect(message).toContain('with a crash of process 1, after POST https://bank.example/charges (seed 7, crashPoint');
+  // The page wraps the message. The text after the colon is that of the scenario's assertion.
+  const sample = sampleOf('docs/coordinate/testing-your-service.md', 'the scenario fails').replace('\n', ' ');
+  assertMatchesSample(message, sample, /(?<=seed |crashPoint )\d+|(?<=\): expected ).+/gu);
   expect(cause).toMatchObject({ actual: ['/charges 900', '/charges 900'] });
   expect((await failureOf(main, { seed, crashPoint })).message).toBe(message);
 });

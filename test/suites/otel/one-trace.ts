@@ -10,7 +10,7 @@ import { createRequire } from 'node:module';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { context, propagation, SpanStatusCode, trace } from '@opentelemetry/api';
+import { context, propagation, SpanKind, SpanStatusCode, trace } from '@opentelemetry/api';
 import { AsyncLocalStorageContextManager } from '@opentelemetry/context-async-hooks';
 import { W3CTraceContextPropagator } from '@opentelemetry/core';
 import { HttpInstrumentation } from '@opentelemetry/instrumentation-http';
@@ -22,6 +22,7 @@ import type Pg from 'pg';
 
 import { startNode } from '../../../src/index.ts';
 import { postgres, runInContext, service } from '../../../src/kit/index.ts';
+import { assertMatchesSample, sampleOf } from '../../support/pages.ts';
 import { PostgresServer } from '../../support/processes/postgres.ts';
 import { until } from '../../../src/lab/until.ts';
 
@@ -70,6 +71,20 @@ function print(span: ReadableSpan, indent = ''): void {
   for (const child of childrenOf(span)) print(child, `${indent}  `);
 }
 
+/**
+ * Returns the tree as the manual shortens it: without the kit's own queries, the spans of the bank,
+ * the step `notify`, and the name of the database. Only steps are marked as failed.
+ */
+function excerptOf(span: ReadableSpan, indent = ''): string {
+  const { name, status } = span;
+  const isQuery = name.startsWith('pg.query');
+  if (name === 'step notify' || (isQuery && !/(?:into|update) orders/u.test(labelOf(span)))) return '';
+  const mark = name.startsWith('step ') && status.code === SpanStatusCode.ERROR ? ' (failed)' : '';
+  const children = childrenOf(span).filter(({ kind }) => kind !== SpanKind.SERVER);
+  const line = `${indent}${isQuery ? name.split(' ')[0] : labelOf(span)}${mark}\n`;
+  return line + children.map((child) => excerptOf(child, `${indent}  `)).join('');
+}
+
 const dataDir = mkdtempSync(join(tmpdir(), 'kvorum-otel-'));
 const database = await PostgresServer.start();
 const node = await startNode({ dataDir, listen: '127.0.0.1:0' });
@@ -106,6 +121,7 @@ try {
   const root = exporter.getFinishedSpans().find((span) => labelOf(span) === 'POST /orders' && !span.parentSpanContext)!;
   print(root);
   const request = childOf(root, /^POST/u);
+  assertMatchesSample(excerptOf(request), sampleOf('docs/workflows/running-a-service.md', 'start checkout'));
   childOf(request, /insert into orders/u);
   const start = childOf(request, /^start checkout$/u);
   const charges = childrenOf(start).filter(({ name }) => name === 'step charge');
