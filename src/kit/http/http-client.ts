@@ -186,9 +186,9 @@ export class HttpClient {
       outcome: method === 'GET' ? 'none' : 'unknown',
     });
     const id = key === undefined ? Symbol(path) : [this.name, method, path, key].join(' ');
-    const answer = await sendTracked(method === 'GET' ? null : id, () =>
+    const answer = await sendTracked(method === 'GET' ? null : id, (noteUnknown) =>
       this.#within(this.#timeoutMs, late, [signal, context.signal], (ends) =>
-        this.#repeat({ isRepeatable, isRead: method === 'GET' }, ends, (ended) =>
+        this.#repeat({ isRepeatable, isRead: method === 'GET', noteUnknown }, ends, (ended) =>
           this.#attempt(path, late, { ...request, isRepeatable, signal: ended }),
         ),
       ),
@@ -198,7 +198,7 @@ export class HttpClient {
 
   /** Runs the attempts of a request, with pauses between them. */
   async #repeat(
-    { isRepeatable, isRead }: { readonly isRepeatable: boolean; readonly isRead: boolean },
+    { isRepeatable, isRead, noteUnknown }: RepeatOptions,
     signal: AbortSignal,
     attempt: (signal: AbortSignal) => Promise<HttpAnswer>,
   ): Promise<HttpAnswer> {
@@ -224,6 +224,8 @@ export class HttpClient {
         // A handoff may take seconds, so a refusal costs no attempt.
         if (KvorumError.is(error, 'ERR_NOT_OWNER')) left++;
         if (!isRepeatable || left <= 1 || isFinal || isOver) throw last;
+        // A 401 for the next request would not show that this one has had no effect.
+        if (!isRead && mayHaveTakenEffect(error)) noteUnknown();
         await sleep(environment, pauseMs, signal);
         // The error of the last attempt says more than that of the breaker.
         if (this.#parts.breaker.isOpen) throw last;
@@ -362,6 +364,13 @@ export class HttpClient {
   }
 }
 
+interface RepeatOptions {
+  readonly isRepeatable: boolean;
+  readonly isRead: boolean;
+  /** Called before a request is repeated although it may have taken effect. */
+  readonly noteUnknown: () => void;
+}
+
 interface CallRequest extends HttpRequest {
   /** A GET, or a request with an idempotency key. No other request is sent twice. */
   readonly isRepeatable: boolean;
@@ -397,6 +406,11 @@ export function checkClientOptions(options: HttpClientOptions): void {
   checkOptions('httpClient', options, OPTIONS);
   checkOptions('httpClient', retry, { attempts: true, attemptTimeout: true }, 'retry');
   checkOptions('httpClient', breaker, { failures: true, resetAfter: true }, 'breaker');
+}
+
+/** False if the request was not sent, or if the receiver has rejected it, for example with 429. */
+function mayHaveTakenEffect({ outcome, details: { status } }: KvorumError): boolean {
+  return outcome === 'unknown' && !(typeof status === 'number' && status >= 400 && status < 500);
 }
 
 /** Meaning of an error for the health of the receiver. */

@@ -25,6 +25,13 @@ export const kit = inArea('kit', [
     replace: 'false',
   },
   {
+    name: 'retry-hides-lost-response',
+    file: 'src/kit/http/http-client.ts',
+    about: 'A 401 for a retry of the client says nothing about the request whose response was lost.',
+    find: 'if (!isRead && mayHaveTakenEffect(error)) noteUnknown();',
+    replace: '',
+  },
+  {
     name: 'permit-is-no-work',
     file: 'src/kit/calls/open-requests.ts',
     about: 'A step that has got a permit may have spent it on a request.',

@@ -190,6 +190,29 @@ describe('a step with an unknown outcome', () => {
     expect((await world.order()).result).toBe(402);
   });
 
+  test.for([
+    { statuses: [504, 401, 403, 200], options: STRICT, effects: [], doubts: ['unknown_outcome'] },
+    { statuses: [504, 402], options: STRICT, effects: ['elsewhere'], doubts: [] },
+    { statuses: [429, 401], options: STRICT, effects: ['elsewhere'], doubts: [] },
+    { statuses: [504, 401], options: {}, effects: ['elsewhere'], doubts: [] },
+  ])('httpClient retries, and only a conclusive response ends a doubt: $statuses with $options', async (expected) => {
+    const world = await LedgerWorld.create();
+    const statuses = [...expected.statuses];
+    world.cluster.serve('bank.example', () => Promise.resolve(new Response(null, { status: statuses.shift()! })));
+    await world.up((orders) => {
+      const bank = orders.httpClient('bank', { url: 'https://bank.example' });
+      return orders.flow('checkout', (run) =>
+        run
+          .step('charge', () => bank.post('/charges'), { attempts: 1, irreversible: true })
+          .catch(() => run.step('elsewhere', world.effect('elsewhere'))),
+      );
+    }, expected.options);
+    await world.start();
+    await world.cluster.advance('1m');
+    expect([(await world.order()).state, statuses]).toEqual(['finished', []]);
+    expect([world.effects, [...world.doubts]]).toEqual([expected.effects, expected.doubts]);
+  });
+
   test('a longer retryFor prolongs the repetitions', async () => {
     const { world, bank } = await charge(STRICT, { attempts: 2, retryFor: '3d' });
     await world.cluster.skip('2d');
