@@ -19,12 +19,6 @@ const END_MS = 10_000;
 
 const storage = new AsyncLocalStorage<{ readonly requests: OpenRequests; readonly step: StepScope | null }>();
 
-/**
- * Makes a call, which may send its request several times. It calls `noteUnknown` before it repeats
- * a request that may have taken effect.
- */
-type TrackedCall<T> = (noteUnknown: () => void) => Promise<T>;
-
 export class OpenRequests {
   /** The step has sent a request that does not only read. */
   hasSent = false;
@@ -57,6 +51,8 @@ export class OpenRequests {
   refusesReusedKey = false;
   /** Error of such a transaction in the current attempt. */
   reusedKey: Error | null = null;
+  /** See `noteInconclusiveRetry`. */
+  onInconclusiveRetry: (() => void) | null = null;
 
   constructor(isRepetition: boolean, isStrict = false) {
     this.#isStrict = isStrict;
@@ -74,11 +70,11 @@ export class OpenRequests {
   }
 
   /** Sends a request. `request` identifies it in repetitions; null if it only reads. */
-  async send<T>(request: string | symbol | null, call: TrackedCall<T>): Promise<T> {
-    let wasOpen = request !== null && (this.#isRepetition || this.#open.has(request));
+  async send<T>(request: string | symbol | null, call: () => Promise<T>): Promise<T> {
+    const wasOpen = request !== null && (this.#isRepetition || this.#open.has(request));
     if (request !== null) this.#open.set(request, 'unknown');
     this.hasSent ||= request !== null;
-    const running = call(() => (wasOpen = true));
+    const running = call();
     this.#running.add(running);
     try {
       const answer = await running;
@@ -141,9 +137,20 @@ export class OpenRequests {
 }
 
 /** Like `OpenRequests.send`, for the step that runs. */
-export function sendTracked<T>(request: string | symbol | null, call: TrackedCall<T>): Promise<T> {
+export function sendTracked<T>(request: string | symbol | null, call: () => Promise<T>): Promise<T> {
   const requests = storage.getStore()?.requests;
-  return requests === undefined ? call(() => undefined) : requests.send(request, call);
+  return requests === undefined ? call() : requests.send(request, call);
+}
+
+/**
+ * Notes that a call has repeated a request that may have taken effect, and that the response says
+ * nothing about that request, for example with status 401.
+ *
+ * That causes only a warning, and the step counts as refused. Repeating it would harm a step that
+ * renews its token after the 401 and posts again with a new key: both requests would be booked.
+ */
+export function noteInconclusiveRetry(): void {
+  storage.getStore()?.requests.onInconclusiveRetry?.();
 }
 
 /** Notes that a transaction with the key of the running step has no record, and has thrown. */

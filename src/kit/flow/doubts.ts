@@ -17,6 +17,12 @@ const REUSED_KEY_REMEDY =
   'That transaction has had no effect, and has returned the result of the first. Unless it is a retry, ' +
   'give each transaction a key of its own, for example once: `${key}/${item}`';
 
+/** Sequel of an unknown outcome that a retry within one call of `httpClient` has hidden. */
+export const INCONCLUSIVE_RETRY =
+  'httpClient has repeated a request that may have taken effect, and has then got a status such as 401. ' +
+  'The step may count as refused, so ask the receiver about the first request. ' +
+  'If the client has retry: { attempts: 1 }, a strict service finds out the outcome instead';
+
 export const GUESSED_ORDER =
   'The code has changed, or awaits a slow promise. A race may have got another winner, ' +
   "or an added call may be skipped wrongly. With strict: 'exact', the run is held instead";

@@ -5,7 +5,7 @@ import { reasonOf, sleep } from '../../base/environment.ts';
 import { withOutcome } from '../../base/retry.ts';
 import type { Duration, Picker } from '../../client/index.ts';
 import { invalidOption, KvorumError, messageOf, type ErrorCode } from '../../errors.ts';
-import { NonRetryableError } from '../calls/non-retryable-error.ts';
+import { isDeclined, NonRetryableError } from '../calls/non-retryable-error.ts';
 import { checkOptions, type OptionNames } from '../options.ts';
 import type { KitContext } from '../types.ts';
 import { Bulkhead } from '../../base/bulkhead.ts';
@@ -13,7 +13,7 @@ import { currentContext, takeIdempotencyKey, type Trace } from '../calls/call-co
 import type { CallResult, CircuitBreaker } from './circuit-breaker.ts';
 import { exchange, retryAfterMs, urlOf, type HttpAnswer, type HttpRequest } from './http-exchange.ts';
 import { InstanceWait } from './instance-wait.ts';
-import { sendTracked, statusOf } from '../calls/open-requests.ts';
+import { noteInconclusiveRetry, sendTracked, statusOf } from '../calls/open-requests.ts';
 import { keepSingleTraceparent } from './single-traceparent.ts';
 
 /** Options of `service.httpClient`: time limit, retries, circuit breaker and concurrency. */
@@ -186,9 +186,9 @@ export class HttpClient {
       outcome: method === 'GET' ? 'none' : 'unknown',
     });
     const id = key === undefined ? Symbol(path) : [this.name, method, path, key].join(' ');
-    const answer = await sendTracked(method === 'GET' ? null : id, (noteUnknown) =>
+    const answer = await sendTracked(method === 'GET' ? null : id, () =>
       this.#within(this.#timeoutMs, late, [signal, context.signal], (ends) =>
-        this.#repeat({ isRepeatable, isRead: method === 'GET', noteUnknown }, ends, (ended) =>
+        this.#repeat({ isRepeatable, isRead: method === 'GET' }, ends, (ended) =>
           this.#attempt(path, late, { ...request, isRepeatable, signal: ended }),
         ),
       ),
@@ -198,7 +198,7 @@ export class HttpClient {
 
   /** Runs the attempts of a request, with pauses between them. */
   async #repeat(
-    { isRepeatable, isRead, noteUnknown }: RepeatOptions,
+    { isRepeatable, isRead }: { readonly isRepeatable: boolean; readonly isRead: boolean },
     signal: AbortSignal,
     attempt: (signal: AbortSignal) => Promise<HttpAnswer>,
   ): Promise<HttpAnswer> {
@@ -208,12 +208,16 @@ export class HttpClient {
     let last: KvorumError | null = null;
     /** A request was sent that may take effect later. */
     let isUncertain = false;
+    /** Like `isUncertain`, but not after a response such as 429. */
+    let mayBeBooked = false;
     for (let left = this.#attempts; ; left--) {
       try {
         return await attempt(signal);
       } catch (thrown) {
         // The request before this one may be in progress: some receivers then answer 409.
         const error = isUncertain && statusOf(thrown) === 409 ? (thrown as NonRetryableError).cause : thrown;
+        const status = statusOf(error);
+        if (mayBeBooked && status !== undefined && !isDeclined({ status })) noteInconclusiveRetry();
         // The queue has refused a repetition, but the request before it was sent.
         if (last !== null && KvorumError.is(error, 'ERR_OVERLOADED')) throw last;
         if (KvorumError.is(error) && error.outcome === 'unknown') isUncertain = !isRead;
@@ -224,8 +228,7 @@ export class HttpClient {
         // A handoff may take seconds, so a refusal costs no attempt.
         if (KvorumError.is(error, 'ERR_NOT_OWNER')) left++;
         if (!isRepeatable || left <= 1 || isFinal || isOver) throw last;
-        // A 401 for the next request would not show that this one has had no effect.
-        if (!isRead && mayHaveTakenEffect(error)) noteUnknown();
+        mayBeBooked ||= !isRead && mayHaveTakenEffect(error);
         await sleep(environment, pauseMs, signal);
         // The error of the last attempt says more than that of the breaker.
         if (this.#parts.breaker.isOpen) throw last;
@@ -362,13 +365,6 @@ export class HttpClient {
       signal.removeEventListener('abort', onAbort);
     }
   }
-}
-
-interface RepeatOptions {
-  readonly isRepeatable: boolean;
-  readonly isRead: boolean;
-  /** Called before a request is repeated although it may have taken effect. */
-  readonly noteUnknown: () => void;
 }
 
 interface CallRequest extends HttpRequest {

@@ -28,7 +28,7 @@ export const kit = inArea('kit', [
     name: 'retry-hides-lost-response',
     file: 'src/kit/http/http-client.ts',
     about: 'A 401 for a retry of the client says nothing about the request whose response was lost.',
-    find: 'if (!isRead && mayHaveTakenEffect(error)) noteUnknown();',
+    find: 'mayBeBooked ||= !isRead && mayHaveTakenEffect(error);',
     replace: '',
   },
   {

@@ -20,6 +20,7 @@ import { isRefusal } from '../../../calls/refusals.ts';
 import { inSpan } from '../../../calls/spans.ts';
 import type { StepScope } from '../../../calls/step-scope.ts';
 import { retryAfterMs } from '../../../http/http-exchange.ts';
+import { INCONCLUSIVE_RETRY } from '../../doubts.ts';
 import type { AttemptControl } from '../../repair/attempt-control.ts';
 import { CancelledError } from '../../repair/cancelled-error.ts';
 import type { DeclaredStep, FailedRun, OwnedRun, RunOwner } from '../run-types.ts';
@@ -101,6 +102,12 @@ export class AttemptLoop {
     this.#options = options;
     this.#outcomeGuard = options.guard?.ofOutcome;
     this.#evidence = new AttemptEvidence(options);
+    this.#evidence.requests.onInconclusiveRetry = () =>
+      parts.run.reportDoubt(
+        'unknown_outcome',
+        `the step ${decodeURIComponent(parts.control.name)}`,
+        INCONCLUSIVE_RETRY,
+      );
     this.#backoff = new Backoff(environment, { baseMs: BACKOFF.baseMs, maxMs: maxPauseMs });
     this.#wait = new Backoff(environment, { baseMs: WAIT.baseMs, maxMs: Math.min(WAIT.maxMs, maxPauseMs) });
     this.#beganAt = environment.wallNow();

@@ -191,22 +191,23 @@ describe('a step with an unknown outcome', () => {
   });
 
   test.for([
-    { statuses: [504, 401, 403, 200], options: STRICT, effects: [], doubts: ['unknown_outcome'] },
-    { statuses: [504, 402], options: STRICT, effects: ['elsewhere'], doubts: [] },
-    { statuses: [429, 401], options: STRICT, effects: ['elsewhere'], doubts: [] },
-    { statuses: [504, 401], options: {}, effects: ['elsewhere'], doubts: [] },
-  ])('httpClient retries, and only a conclusive response ends a doubt: $statuses with $options', async (expected) => {
+    { statuses: [504, 401], attempts: 3, effects: ['elsewhere'], doubts: ['unknown_outcome'] },
+    { statuses: [504, 429, 403], attempts: 3, effects: ['elsewhere'], doubts: ['unknown_outcome'] },
+    { statuses: [504, 402], attempts: 3, effects: ['elsewhere'], doubts: [] },
+    { statuses: [429, 401], attempts: 3, effects: ['elsewhere'], doubts: [] },
+    { statuses: [504, 401, 403, 200], attempts: 1, effects: [], doubts: ['unknown_outcome'] },
+  ])('a 401 after a possible effect is reported: $statuses, $attempts attempts of httpClient', async (expected) => {
     const world = await LedgerWorld.create();
     const statuses = [...expected.statuses];
     world.cluster.serve('bank.example', () => Promise.resolve(new Response(null, { status: statuses.shift()! })));
     await world.up((orders) => {
-      const bank = orders.httpClient('bank', { url: 'https://bank.example' });
+      const bank = orders.httpClient('bank', { url: 'https://bank.example', retry: { attempts: expected.attempts } });
       return orders.flow('checkout', (run) =>
         run
           .step('charge', () => bank.post('/charges'), { attempts: 1, irreversible: true })
           .catch(() => run.step('elsewhere', world.effect('elsewhere'))),
       );
-    }, expected.options);
+    }, STRICT);
     await world.start();
     await world.cluster.advance('1m');
     expect([(await world.order()).state, statuses]).toEqual(['finished', []]);
