@@ -37,10 +37,10 @@ test('of many tests, those with the name of the module come first, and none is l
     { length: 50 },
     (_, n) => [`test/a/${n}.test.ts`, "import '../../src/lock/queue.ts';"] as const,
   );
-  const indirect = ['test/node/api/locks.test.ts', "import '../../src/node/node.ts';"] as const;
+  const indirect = ['test/node/locks.test.ts', "import '../../src/node/node.ts';"] as const;
   const large = importGraph(new Map([...others, ...Object.entries(SOURCES), indirect]));
   const { nearest, distant } = affectedTests(large, ['src/lock/queue.ts']);
   expect(nearest).toHaveLength(12);
-  expect(nearest.slice(0, 2)).toEqual(['test/lock/queue.test.ts', 'test/node/api/locks.test.ts']);
+  expect(nearest.slice(0, 2)).toEqual(['test/lock/queue.test.ts', 'test/node/locks.test.ts']);
   expect(distant).toHaveLength(54 - 12);
 });
