@@ -21,7 +21,8 @@ const REUSED_KEY_REMEDY =
 export const INCONCLUSIVE_RETRY =
   'httpClient has repeated a request that may have taken effect, and has then got a status such as 401. ' +
   'The step may count as refused, so ask the receiver about the first request. ' +
-  'If the client has retry: { attempts: 1 }, a strict service finds out the outcome instead';
+  'If the client has retry: { attempts: 1 }, a strict service finds out the outcome instead. ' +
+  'A step that catches the error and calls again must then pass the same idempotencyKey to both calls';
 
 export const GUESSED_ORDER =
   'The code has changed, or awaits a slow promise. A race may have got another winner, ' +
