@@ -27,12 +27,11 @@ async function open(connectionString: string): Promise<Kit.Database> {
 }
 
 const db = options.database === null ? undefined : await open(options.database);
-// Another checkout may lack the option.
-const strict = options.checkout === null ? true : undefined;
 // The rows of an earlier cluster would look like a restore.
-const bench = service(db === undefined ? 'bench' : `bench-${Date.now()}`, { ...clusterOptions(options), db, strict });
+const name = db === undefined ? 'bench' : `bench-${Date.now()}`;
+const bench = service(name, { ...clusterOptions(options), db, strict: true });
 const flow = bench.flow('steps', async (run, isMeasured: boolean) => {
-  await runSteps((name, work) => run.step(name, work), isMeasured);
+  await runSteps((step, work) => run.step(step, work), isMeasured);
 });
 
 await bench.start();
