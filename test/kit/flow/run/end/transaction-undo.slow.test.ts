@@ -65,6 +65,20 @@ describe('a transaction with an undo', () => {
     expect(booked()).toEqual([]);
   });
 
+  test('is not undone if a failover of the database has lost its commit', async () => {
+    const work = async (run: Run): Promise<void> => {
+      await run.tx('reserve', book('reserve'), RELEASE);
+      db.exec('delete from books; delete from kit_done');
+      throw new Error('not packed');
+    };
+    const app = await startFlow(cluster, work, { db });
+    expect(await cluster.run(outcomeOf(app, '1'))).toMatchObject({ message: 'not packed' });
+    expect(booked()).toEqual([]);
+    expect(app.errors).toContainEqual(
+      expect.objectContaining({ code: 'ERR_COMMIT_LOST', details: { step: 'reserve' } }),
+    );
+  });
+
   test('is undone if it was committed, and the run has no room for its result', async () => {
     const large = (tx: Transaction): Promise<string> => book('reserve')(tx).then(() => 'x'.repeat(1_100_000));
     const app = await startFlow(cluster, (run) => run.tx('reserve', large, RELEASE), { db });
