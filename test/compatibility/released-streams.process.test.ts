@@ -1,5 +1,6 @@
 /** The client and the console of the last release read this node's streams, also through nginx. */
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
 
 import { expect, onTestFinished, test } from 'vitest';
@@ -31,7 +32,7 @@ test.for(['none', '1.0', '1.1'])(
     const release = releasedVersion(RELEASE, 'console');
     onTestFinished(() => release.remove());
     const load = (path: string): Promise<unknown> => import(pathToFileURL(join(release.root, path)).href);
-    const { connect } = (await load('src/client/index.ts')) as typeof client;
+    const { connect, KvorumError } = (await load('src/client/index.ts')) as typeof client;
     const { Connection } = (await load('console/net/connection.ts')) as Console;
     const options = { dataDir: testDirectory(), http: { port: (await freePorts(1))[0]! } };
     let node = await startNode(options);
@@ -51,7 +52,15 @@ test.for(['none', '1.0', '1.1'])(
     const page = new AbortController();
     const onEvent = ({ data }: { readonly data: string }): void =>
       void shown.push(...((JSON.parse(data) as { readonly events?: unknown[] }).events ?? []));
-    const followed = new Connection(url, null).follow(`/v1/watch?prefix=keys/&from=${from}`, onEvent, page.signal);
+    const connection = new Connection(url, null);
+    // A node that is still starting refuses the stream. The console then opens it anew.
+    const follow = (): Promise<void> =>
+      connection.follow(`/v1/watch?prefix=keys/&from=${from}`, onEvent, page.signal).catch((error: unknown) => {
+        if (!KvorumError.is(error, 'ERR_NO_LEADER')) throw error;
+        shown.length = 0;
+        return sleep(100).then(follow);
+      });
+    const followed = follow();
     onTestFinished(() => (page.abort(), followed));
     expect((await leaders.next()).value).toMatchObject({ value: null });
 
