@@ -188,6 +188,7 @@ export function onVoteRequest(state: RaftState, request: VoteRequest): void {
     // The sender campaigns next, perhaps because of the same crash hint. A pre-vote of this node
     // would only compete with it.
     if (state.crashHintIn !== null) state.crashHintIn = Math.max(state.crashHintIn, options.crashHintTicks);
+    if (state.role === 'preCandidate') breakTie(state, request);
     state.send({ type: 'VoteResponse', group, from: id, to, term, preVote, granted: true });
     return;
   }
@@ -206,6 +207,18 @@ export function onVoteRequest(state: RaftState, request: VoteRequest): void {
     preVote,
     granted: true,
   });
+}
+
+/**
+ * Ends this node's pre-vote if it has crossed that of a node with a better log, or with the same
+ * log and a lower id (ADR 0095). Otherwise both would campaign, and split the vote. A node yields
+ * only in its first attempt, since the other may be unable to win, for example if it hears nothing.
+ */
+function breakTie(state: RaftState, { from, lastIndex, lastTerm }: VoteRequest): void {
+  const isSameLog = lastIndex === state.log.lastIndex && lastTerm === state.log.lastTerm;
+  if (state.failedElections > 0 || (isSameLog && state.id < from)) return;
+  state.becomeFollower(state.term, null);
+  state.failedElections++;
 }
 
 /** Handles a vote response of this term, or a granted pre-vote for a later term. */

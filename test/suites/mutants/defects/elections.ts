@@ -107,6 +107,20 @@ export const elections = inArea('raft', [
     replace: '!isPassing) startElection(state, false);',
   },
   {
+    name: 'crossing-pre-votes-both-go-on',
+    file: ELECTION,
+    about: 'Only one of two nodes whose pre-votes cross campaigns (ADR 0095).',
+    find: "if (state.role === 'preCandidate') breakTie(state, request);",
+    replace: '',
+  },
+  {
+    name: 'pre-vote-always-yields',
+    file: ELECTION,
+    about: 'A node that cannot win delays another node only once (ADR 0095).',
+    find: 'state.failedElections > 0 || (isSameLog',
+    replace: '(isSameLog',
+  },
+  {
     name: 'blank-replica-votes',
     file: ELECTION,
     about: 'A replica without a configuration has forgotten how it voted, and does not vote.',
