@@ -210,13 +210,16 @@ export function onVoteRequest(state: RaftState, request: VoteRequest): void {
 }
 
 /**
- * Ends this node's pre-vote if it has crossed that of a node with a better log, or with the same
- * log and a lower id (ADR 0095). Otherwise both would campaign, and split the vote. A node yields
- * only in its first attempt, since the other may be unable to win, for example if it hears nothing.
+ * Ends this node's pre-vote after the loss of a leader, if it has crossed that of a node with a
+ * better log, or with the same log and a lower id (ADR 0095). Otherwise both would campaign, and
+ * split the vote.
  */
-function breakTie(state: RaftState, { from, lastIndex, lastTerm }: VoteRequest): void {
-  const isSameLog = lastIndex === state.log.lastIndex && lastTerm === state.log.lastTerm;
-  if (state.failedElections > 0 || (isSameLog && state.id < from)) return;
+function breakTie(state: RaftState, { from, term, lastIndex, lastTerm }: VoteRequest): void {
+  // A sender of an earlier term is about to learn the current one, which ends its pre-vote.
+  if (state.ticksSinceLeader === Infinity || term <= state.term) return;
+  // A node yields at most once: the other may be unable to win, for example if it hears nothing.
+  if (state.failedElections > 0) return;
+  if (lastIndex === state.log.lastIndex && lastTerm === state.log.lastTerm && state.id < from) return;
   state.becomeFollower(state.term, null);
   state.failedElections++;
 }

@@ -6,8 +6,14 @@ import { FIVE, Solo } from '../support/raft/solo.ts';
 
 const LOGS = [[1], [1, 1], [1, 1, 1], [1, 2], [1, 2, 2]];
 
-function preCandidate(id: NodeId, log: readonly number[]): Solo {
-  const solo = new Solo({ id, log, term: 2, members: FIVE });
+function hearLeader(solo: Solo): void {
+  const { term } = solo.status;
+  solo.step({ type: 'Append', from: '1', term, prevIndex: 1, prevTerm: 1, commit: 0, entries: [] });
+}
+
+function preCandidate(id: NodeId, log: readonly number[], { term = 2, hadLeader = true } = {}): Solo {
+  const solo = new Solo({ id, log, term, members: FIVE });
+  if (hadLeader) hearLeader(solo);
   solo.stand([]);
   expect(solo.status.role).toBe('preCandidate');
   return solo;
@@ -47,11 +53,21 @@ test('a node that keeps asking and never campaigns stops only the first attempt 
   expect(solo.status).toMatchObject({ role: 'candidate', term: 3 });
 });
 
+test.for([
+  { what: 'to a node of an earlier term', own: { term: 3 } },
+  { what: 'before it has heard any leader', own: { hadLeader: false } },
+])('a node does not yield $what', ({ own }) => {
+  const solo = preCandidate('3', [1], own);
+  solo.step(requestOf(preCandidate('2', [1]), solo));
+  expect(solo.take('VoteResponse')).toMatchObject([{ granted: true }]);
+  expect(solo.status.role).toBe('preCandidate');
+});
+
 test('a node yields again after it has followed a leader', () => {
   const solo = preCandidate('3', [1]);
   const request = requestOf(preCandidate('2', [1]), solo);
   solo.step(request);
-  solo.step({ type: 'Append', from: '1', term: 2, prevIndex: 1, prevTerm: 1, commit: 0, entries: [] });
+  hearLeader(solo);
   solo.stand([]);
   solo.step(request);
   expect(solo.status.role).toBe('follower');

@@ -117,8 +117,8 @@ export const elections = inArea('raft', [
     name: 'pre-vote-always-yields',
     file: ELECTION,
     about: 'A node that cannot win delays another node only once (ADR 0095).',
-    find: 'state.failedElections > 0 || (isSameLog',
-    replace: '(isSameLog',
+    find: 'if (state.failedElections > 0) return;',
+    replace: '',
   },
   {
     name: 'blank-replica-votes',
