@@ -107,14 +107,28 @@ async function showStatus(cluster: Cluster): Promise<void> {
   expect(shapeOf(stdout)).toBe(shapeOf(sampleOf(PAGE, 'ENDPOINT')));
 }
 
-/** Needs a new cluster, because the page shows revisions. Resolves with the running watch. */
+/** On a slow machine, other customers may get the cups, and the sales may take several commits. */
+function shapeOfSales(output: string): string[] {
+  const first = Number(/at revision (\d+)/u.exec(output)?.[1]);
+  return output
+    .replaceAll(
+      /(?<=at revision )\d+|^\d+(?= put| delete)/gmu,
+      (revision) => `+${Math.min(Number(revision) - first, 3)}`,
+    )
+    .replaceAll(/(?<=sold\/)\w+/gu, 'NAME')
+    .split(/ ?\n/u)
+    .filter((line) => !/stock [12]$/u.test(line))
+    .toSorted();
+}
+
+/** Resolves with the running watch. */
 async function watchSales(run: Run): Promise<Terminal> {
   expect(`$ node sell.ts\n${await run('sell.ts').end()}`).toBe(sampleOf(PAGE, '$ node sell.ts'));
   const watch = run('watch.ts');
   await watch.shows(/keys at revision/u);
   await run('sell.ts').end();
-  await watch.shows(/put shop\/sold\/cleo.*\n/u);
-  expect(watch.output.replaceAll(' \n', '\n')).toBe(sampleOf(PAGE, 'delete shop/stock'));
+  await watch.shows(/(?:"cup"\n[^]*){3}/u);
+  expect(shapeOfSales(watch.output)).toEqual(shapeOfSales(sampleOf(PAGE, 'delete shop/stock')));
   return watch;
 }
 
@@ -123,7 +137,7 @@ async function killLeader(run: Run, cluster: Cluster, watch: Terminal): Promise<
   expect(await run('sell.ts').end()).toBe('sold 3, left 0\n');
   await watch.shows(/stock 0\n[^]*stock 0\n/u);
   const stocks = Array.from(watch.output.matchAll(/put shop\/stock (\d)/gu), ([, left]) => left);
-  expect(stocks.join('')).toBe('3030');
+  expect(stocks.join('')).toMatch(/^(?:32?1?0){2}$/u);
 }
 
 test('the programs of the first hour do what the tutorial says', async () => {
