@@ -49,6 +49,7 @@ test('a node that keeps asking and never campaigns stops only the first attempt 
   expect(solo.status.role).toBe('follower');
   solo.stand([]);
   solo.step(request);
+  expect(solo.status.role).toBe('preCandidate');
   solo.stand(['4', '5']);
   expect(solo.status).toMatchObject({ role: 'candidate', term: 3 });
 });
