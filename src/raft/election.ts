@@ -215,8 +215,10 @@ export function onVoteRequest(state: RaftState, request: VoteRequest): void {
  * split the vote.
  */
 function breakTie(state: RaftState, { from, term, lastIndex, lastTerm }: VoteRequest): void {
+  // The first election after a start keeps its winner for each seed of a simulated cluster.
+  if (state.ticksSinceLeader === Infinity) return;
   // A sender of an earlier term is about to learn the current one, which ends its pre-vote.
-  if (state.ticksSinceLeader === Infinity || term <= state.term) return;
+  if (term <= state.term) return;
   // A node yields at most once: the other may be unable to win, for example if it hears nothing.
   if (state.failedElections > 0) return;
   if (lastIndex === state.log.lastIndex && lastTerm === state.log.lastTerm && state.id < from) return;

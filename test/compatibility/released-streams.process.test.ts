@@ -53,7 +53,7 @@ test.for(['none', '1.0', '1.1'])(
     const onEvent = ({ data }: { readonly data: string }): void =>
       void shown.push(...((JSON.parse(data) as { readonly events?: unknown[] }).events ?? []));
     const connection = new Connection(url, null);
-    // A node that is still starting refuses the stream. The console then opens it anew.
+    // A node that is still starting refuses the stream. The console then opens it again.
     const follow = (): Promise<void> =>
       connection.follow(`/v1/watch?prefix=keys/&from=${from}`, onEvent, page.signal).catch((error: unknown) => {
         if (!KvorumError.is(error, 'ERR_NO_LEADER')) throw error;

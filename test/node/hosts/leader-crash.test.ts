@@ -1,4 +1,4 @@
-/** One election replaces a crashed leader, also if the members are far apart. */
+/** One election replaces a crashed leader, even if the members are far apart. */
 import { expect, test } from 'vitest';
 
 import { TEST_SEED } from '../../support/seed.ts';
