@@ -1,5 +1,4 @@
-/** The codec of the client that a service gets makes no difference. */
-import { gunzipSync, gzipSync } from 'node:zlib';
+/** A built-in codec of a service's client makes no difference. A codec of the user stays in use. */
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { z } from 'zod';
 
@@ -11,23 +10,16 @@ import { simService } from './sim.ts';
 
 const { placed } = topic('orders', { placed: z.object({ id: z.string() }) }, { key: 'id' });
 
-const gzip: Codec<string> = {
-  contentType: 'application/gzip',
-  encode: (value) => gzipSync(value),
-  decode: (stored) => gunzipSync(stored).toString(),
-};
-/** Decodes any bytes without an error. */
-const base64: Codec<string> = {
+/** Stands for a codec that encrypts. */
+const hex: Codec<string> = {
   contentType: 'text/plain',
-  encode: (value) => Buffer.from(value).toString('base64'),
-  decode: (stored) => Buffer.from(Buffer.from(stored).toString(), 'base64').toString(),
+  encode: (value) => Buffer.from(value).toString('hex'),
+  decode: (stored) => Buffer.from(Buffer.from(stored).toString(), 'hex').toString(),
 };
 const VIEWS: Record<string, (client: Client) => unknown> = {
   json: (client) => client.with(json()),
   bytes: (client) => client.with(bytes),
   typed: (client) => client.typed(z.object({ total: z.number() })),
-  gzip: (client) => client.with(gzip),
-  base64: (client) => client.with(base64),
 };
 
 let cluster: SimCluster;
@@ -88,8 +80,7 @@ test.for(Object.keys(VIEWS))(
     await cluster.run(second.orders.send(second.checkout, 'b', 'paid', 2));
     expect(await cluster.run(second.orders.execute(second.checkout, 'b', 'pen'))).toBe('pen for 2');
     expect([second.greeting.value, second.log]).toEqual(['welcome', []]);
-    // A codec of the user may encrypt.
-    expect(warnings).toHaveLength(name === 'gzip' || name === 'base64' ? 1 : 0);
+    expect(warnings).toEqual([]);
   },
 );
 
@@ -114,11 +105,8 @@ test('a service on cells with JSON clients gets its events, and starts from the 
   expect((await startOrders(cells())).greeting.value).toBe('welcome');
 });
 
-test.for([
-  ['json', json<string>()],
-  ['gzip', gzip],
-  ['base64', base64],
-] as const)('runs and events that 0.9.0 has stored through a %s client still open', async ([, codec]) => {
+test('runs and events that 0.9.0 has stored through a JSON client still open', async () => {
+  const codec = json<string>();
   cluster = await simCluster({ nodes: 1 });
   const earlier = simService(cluster, 'orders', { cluster: asInRelease(codec) });
   const flow = earlier.flow('checkout', async (run, item: string) => {
@@ -133,9 +121,7 @@ test.for([
   await cluster.run(earlier.close());
   await publishFrom(asInRelease(codec), '1');
   const { entries } = await cluster.run(cluster.client().with(bytes).list({ prefix: 'kit/s/orders/f/' }));
-  expect(new Set(entries.map(({ value }) => String.fromCodePoint(value[0]!)))).toEqual(
-    new Set([codec === gzip ? '\u001F' : codec === base64 ? 'e' : '"']),
-  );
+  expect(new Set(entries.map(({ value }) => String.fromCodePoint(value[0]!)))).toEqual(new Set(['"']));
 
   const { orders, checkout, log } = await startOrders(cluster.client().with(codec));
   await cluster.run(orders.send(checkout, 'open', 'paid', 9));
@@ -162,3 +148,28 @@ test('a service with a text client gets the events of a producer of 0.9.0 with a
   await cluster.advance('5s');
   expect(log).toEqual(['placed 1']);
 });
+
+test.for(['this', 'an earlier'])(
+  'a codec of the user encodes every run, with a client of %s release',
+  async (release) => {
+    cluster = await simCluster({ nodes: 1 });
+    const client = cluster.client().with({ ...hex });
+    if (release === 'an earlier') Object.assign(client, { codecForKit: undefined });
+    const orders = simService(cluster, 'orders', { cluster: client, onError: () => undefined });
+    const checkout = orders.flow('checkout', async (run, card: string) => {
+      await run.step('charge', () => card);
+      return (await run.waitFor('paid'))!.data;
+    });
+    await cluster.run(orders.start());
+    for (const id of ['open', 'ended']) await cluster.run(orders.startRun(checkout, id, 'secret'));
+    for (const id of ['ended', 'early']) await cluster.run(orders.send(checkout, id, 'paid', 'secret'));
+    await cluster.advance('5s');
+
+    const { entries } = await cluster.run(cluster.client().with(bytes).list({ prefix: '' }));
+    const stored = entries.map(({ value }) => Buffer.from(value).toString()).join();
+    expect(stored).not.toContain('secret');
+    expect(stored).toContain(hex.encode('secret'));
+    expect(await cluster.run(orders.execute(checkout, 'ended', 'secret'))).toBe('secret');
+    expect(warnings).toHaveLength(release === 'this' ? 1 : 0);
+  },
+);
