@@ -28,7 +28,7 @@ export function openReplica(options: OpenReplicaOptions): Promise<Replica> {
     clusterId,
     bootEpoch: identity.bootEpoch,
     store: store.group(group),
-    raft: raftOptions(timing, limits),
+    raft: { ...raftOptions(timing, limits), neverYields: runtime.platform.isOneHost },
     limits,
     budget: runtime.budget,
     name,

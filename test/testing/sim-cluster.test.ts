@@ -13,6 +13,22 @@ function put(cluster: SimCluster, name: string, key: string, value: string): Pro
 }
 
 describe('a simulated cluster', () => {
+  // Tests of users name these nodes.
+  test.for([
+    [2, 'n2', 'n3'],
+    [7, 'n3', 'n1'],
+    [17, 'n1', 'n2'],
+    [42, 'n2', 'n1'],
+  ] as const)('with the seed %i elects %s and then %s, as 0.9.0 does', async ([seed, first, successor]) => {
+    const cluster = await simCluster({ seed });
+    await cluster.run(cluster.client().put('a', 'b'));
+    expect(cluster.leader?.name).toBe(first);
+    cluster.node(first).crash();
+    await cluster.advance('8s');
+    expect(cluster.leader?.name).toBe(successor);
+    cluster.close();
+  });
+
   test('serves from every node, and keeps acknowledged writes when all crash', async () => {
     const cluster = await simCluster({ seed: 1 });
     const { revision } = await put(cluster, 'n1', 'a', '1');
