@@ -44,7 +44,7 @@ export const init: CommandDeclaration<typeof OPTIONS> = {
   description:
     'Write the secret, a CA, an access policy, the config and token of the admin, and a folder for each member with its\n' +
     'config, certificate, systemd unit and install script. It calls no node, and refuses options that a member would refuse.\n' +
-    "Run again, it adds members, and renews the certificates and the admin's token. It keeps your changes of the files.",
+    "Run again, it adds members, and renews the certificates and the admin's token. It keeps your edits of the configs, and overwrites the other files of each member.",
   args: [['[MEMBERS...]', 'NAME=HOST, or NAME=HOST:PEER_PORT:HTTPS_PORT for other ports than 7201 and 7143']],
   options: OPTIONS,
   examples: [

@@ -98,7 +98,7 @@ export const restore: CommandDeclaration<typeof OPTIONS> = {
     'Then start all nodes: the others join with empty data directories.\n' +
     'Leases end, except those of once records, and access tokens stay valid. Revisions and fencing tokens continue above those of the old cluster.\n' +
     'FILE may be a snapshot of etcd. Its keys, history, leases, users and roles are restored, without passwords.\n' +
-    'A file that `etcdctl snapshot save` took from Kvorum loses its history and leases, like every snapshot of Kvorum.',
+    'A file that `etcdctl snapshot save` took from Kvorum is a snapshot of Kvorum, and is restored without history.',
   args: [FILE],
   options: OPTIONS,
   examples: [
