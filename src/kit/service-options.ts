@@ -14,8 +14,8 @@ import type { KitEnvironment, KitErrorContext } from './types.ts';
 export interface ServiceOptions<Db = unknown> {
   /**
    * Endpoints of the cluster, or a client of it. The service does not close that client. It ignores
-   * a built-in codec of the client, and writes through one of your own, with which events and
-   * settings do not work. Default: the variable KVORUM_ENDPOINTS, or else KVORUM_CELLS.
+   * a built-in codec of the client. A codec of your own encodes runs but not events, and causes a
+   * warning. Default: the variable KVORUM_ENDPOINTS, or else KVORUM_CELLS.
    *
    * Without them, the service starts a node in this process, with its data in `.kvorum/NAME`. It
    * warns if the option is given but undefined, and in production. If that directory exists, the

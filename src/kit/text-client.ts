@@ -1,6 +1,6 @@
 /**
  * The kit writes its keys as text, also if the client of a service has the codec `json()`, `bytes`
- * or a schema. A codec of the user stays in use, because it may encrypt.
+ * or a schema. A codec of the user stays in use for runs, because it may encrypt.
  *
  * Up to 0.9.0, the kit passed its text through every codec. With `json()`, the record
  * `{"run":"7"}` was stored as the JSON string `"{\"run\":\"7\"}"`. Such values are still read.
@@ -20,8 +20,9 @@ export function textClient(client: Client): Client {
   if (kind === 'custom' && !reported.has(codec)) {
     reported.add(codec);
     warn(
-      'a service writes its data through the codec of its client. If that codec changes the text, events, settings, ' +
-        'transact and the kvorum command cannot read that data. Give a new service client.with(text) instead',
+      'the codec of a client that you give to service() encodes its runs, but not its events. If the codec changes ' +
+        'the text, then tx.start and setting.set store values that the service cannot read, and the kvorum command ' +
+        'cannot show its runs. Give a new service client.with(text) instead',
     );
   }
   return client;
