@@ -25,6 +25,8 @@ export function charts(): Record<string, string> {
   const caption = `Commit ${commit}. Servers and load share ${cores} cores: ${cpu.replaceAll('(R)', '')}`;
   return {
     [join(IMAGES, 'against-etcd.svg')]: pairedBars('Kvorum and etcd 3.5, three members each', caption, [
+      { title: 'Write at a follower, 30 ms away', ...ofHosts('follower-far', 'putMs'), format: duration },
+      { title: 'Write at a follower, 2 ms away', ...ofHosts('follower-near', 'putMs'), format: duration },
       { title: 'Writes per second (more is better)', ...ofCase('put', 'perSecond'), format: count },
       { title: 'p99 latency of those writes', ...ofCase('put', 'p99Ms'), format: duration },
       { title: 'Latency of a single caller', ...ofCase('lone-put', 'p50Ms'), format: duration },
@@ -70,7 +72,7 @@ function ofCase(name: string, figure: string): Values {
 }
 
 function ofHosts(name: Summary['case'], figure: string): Values {
-  const { summaries } = outputOf('hosts');
+  const summaries = ['hosts', 'follower'].flatMap((output) => outputOf(output).summaries);
   const of = (system: keyof Values): number => {
     const summary = summaries.find((each) => each.case === name && each.system === system);
     return measured(summary?.figures[figure]?.median, `${name} of ${system}`);

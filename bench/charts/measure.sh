@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Measures all figures of docs/reference/benchmarks.md, in about 40 minutes. It needs root, an idle
+# Measures all figures of docs/reference/benchmarks.md, in about 50 minutes. It needs root, an idle
 # machine, a checkout without changes, and the programs of `.ci/setup nightly`.
 #
 #   bench/charts/measure.sh FOLDER                writes FOLDER/NAME.json for each case
