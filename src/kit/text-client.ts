@@ -1,6 +1,6 @@
 /**
- * The kit writes its keys as text, also if the client of a service has the codec `json()`, `bytes`
- * or a schema. A codec of the user stays in use for runs, because it may encrypt.
+ * The kit stores its values as text, even if the client of a service has the codec `json()`,
+ * `bytes` or a schema. A custom codec still encodes the runs, because it may encrypt.
  *
  * Up to 0.9.0, the kit passed its text through every codec. With `json()`, the record
  * `{"run":"7"}` was stored as the JSON string `"{\"run\":\"7\"}"`. Such values are still read.

@@ -1,4 +1,4 @@
-/** A built-in codec of a service's client makes no difference. A codec of the user stays in use. */
+/** A built-in codec of a service's client makes no difference. A custom codec stays in use. */
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { z } from 'zod';
 
@@ -150,12 +150,13 @@ test('a service with a text client gets the events of a producer of 0.9.0 with a
 });
 
 test.for(['this', 'an earlier'])(
-  'a codec of the user encodes every run, with a client of %s release',
+  'a custom codec encodes inputs, results and messages, with a client of %s release',
   async (release) => {
     cluster = await simCluster({ nodes: 1 });
     const client = cluster.client().with({ ...hex });
     if (release === 'an earlier') Object.assign(client, { codecForKit: undefined });
-    const orders = simService(cluster, 'orders', { cluster: client, onError: () => undefined });
+    const failedParts = new Set<string>();
+    const orders = simService(cluster, 'orders', { cluster: client, onError: (_, { part }) => failedParts.add(part) });
     const checkout = orders.flow('checkout', async (run, card: string) => {
       await run.step('charge', () => card);
       return (await run.waitFor('paid'))!.data;
@@ -171,5 +172,6 @@ test.for(['this', 'an earlier'])(
     expect(stored).toContain(hex.encode('secret'));
     expect(await cluster.run(orders.execute(checkout, 'ended', 'secret'))).toBe('secret');
     expect(warnings).toHaveLength(release === 'this' ? 1 : 0);
+    expect([...failedParts]).toEqual([]);
   },
 );
