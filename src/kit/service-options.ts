@@ -13,9 +13,10 @@ import type { KitEnvironment, KitErrorContext } from './types.ts';
 /** Options of `service`. */
 export interface ServiceOptions<Db = unknown> {
   /**
-   * Endpoints of the cluster, or a client of it. The service does not close that client. It ignores
-   * a built-in codec of the client. A codec of your own encodes runs but not events, and causes a
-   * warning. Default: the variable KVORUM_ENDPOINTS, or else KVORUM_CELLS.
+   * Endpoints of the cluster, or a client of it. The service does not close that client. Give a new
+   * service a client with the default codec, `text`: `json()` or a codec of your own also encodes
+   * the stored runs, and causes a warning. Default: the variable KVORUM_ENDPOINTS, or else
+   * KVORUM_CELLS.
    *
    * Without them, the service starts a node in this process, with its data in `.kvorum/NAME`. It
    * warns if the option is given but undefined, and in production. If that directory exists, the

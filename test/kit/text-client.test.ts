@@ -1,23 +1,29 @@
-/** A built-in codec of a service's client makes no difference. A custom codec stays in use. */
+/** A service works with a client of any codec, and its runs stay in the form that 0.9.0 stored. */
+import { DatabaseSync } from 'node:sqlite';
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { z } from 'zod';
 
 import { Cells } from '../../src/client/cells/cells.ts';
 import { bytes, json, text, type Client, type Codec } from '../../src/client/index.ts';
-import { topic } from '../../src/kit/index.ts';
+import { sqlite, topic, type ServiceOptions } from '../../src/kit/index.ts';
 import { simCluster, type SimCluster } from '../../src/testing/index.ts';
-import { simService } from './sim.ts';
+import { kitEnvironment, simService } from './sim.ts';
 
 const { placed } = topic('orders', { placed: z.object({ id: z.string() }) }, { key: 'id' });
 
-/** Stands for a codec that encrypts. */
+/** Stands for a codec that encrypts, which refuses a value that it has not written. */
 const hex: Codec<string> = {
   contentType: 'text/plain',
-  encode: (value) => Buffer.from(value).toString('hex'),
-  decode: (stored) => Buffer.from(Buffer.from(stored).toString(), 'hex').toString(),
+  encode: (value) => `#${Buffer.from(value).toString('hex')}`,
+  decode(stored) {
+    const written = Buffer.from(stored).toString();
+    if (!written.startsWith('#')) throw new Error(`not encoded: ${written}`);
+    return Buffer.from(written.slice(1), 'hex').toString();
+  },
 };
 const VIEWS: Record<string, (client: Client) => unknown> = {
   json: (client) => client.with(json()),
+  string: (client) => client.typed(z.string()),
   bytes: (client) => client.with(bytes),
   typed: (client) => client.typed(z.object({ total: z.number() })),
 };
@@ -31,10 +37,10 @@ beforeEach(() => {
 });
 afterEach(() => cluster.close());
 
-async function startOrders(given: unknown) {
+async function startOrders(given: unknown, db?: ServiceOptions['db']) {
   const log: string[] = [];
   const onError = (error: unknown): void => void log.push(String(error));
-  const orders = simService(cluster, 'orders', { cluster: given as Client, onError });
+  const orders = simService(cluster, 'orders', { cluster: given as Client, db, onError });
   const greeting = orders.setting('greeting', z.string(), 'hello');
   const checkout = orders.flow('checkout', async (run, item: string) => {
     const reserved = await run.step('reserve', () => (log.push(`reserve ${item}`), item));
@@ -59,8 +65,14 @@ async function publishFrom(client: Client, id: string): Promise<void> {
   await cluster.run(producer.close());
 }
 
+/** Returns the first characters of the values that flows have stored. */
+async function formsOfRuns(): Promise<Set<string>> {
+  const { entries } = await cluster.run(cluster.client().with(bytes).list({ prefix: 'kit/s/orders/f/' }));
+  return new Set(entries.map(({ value }) => String.fromCodePoint(value[0]!)));
+}
+
 test.for(Object.keys(VIEWS))(
-  'a service and a producer with a %s client store what a text client does',
+  'a service and a producer with a %s client get their events, settings and results',
   async (name) => {
     cluster = await simCluster({ nodes: 1 });
     const first = await startOrders(VIEWS[name]!(cluster.client()));
@@ -76,13 +88,27 @@ test.for(Object.keys(VIEWS))(
     await cluster.run(first.orders.close());
     expect(first.log.toSorted()).toEqual(['placed 1', 'placed 2', 'reserve book', 'reserve pen']);
 
-    const second = await startOrders(cluster.client());
+    const second = await startOrders(VIEWS[name]!(cluster.client()));
     await cluster.run(second.orders.send(second.checkout, 'b', 'paid', 2));
     expect(await cluster.run(second.orders.execute(second.checkout, 'b', 'pen'))).toBe('pen for 2');
     expect([second.greeting.value, second.log]).toEqual(['welcome', []]);
-    expect(warnings).toEqual([]);
   },
 );
+
+test.for([
+  ['json', '"', 1],
+  ['string', '"', 1],
+  ['bytes', '{', 0],
+  ['typed', '{', 0],
+] as const)('with a %s client, runs begin with %s, and there are %i warnings', async ([name, form, count]) => {
+  cluster = await simCluster({ nodes: 1 });
+  const { orders, checkout } = await startOrders(VIEWS[name]!(cluster.client()));
+  for (const id of ['open', 'ended']) await cluster.run(orders.startRun(checkout, id, 'book'));
+  for (const id of ['ended', 'early']) await cluster.run(orders.send(checkout, id, 'paid', 3));
+  await cluster.advance('5s');
+  expect(await formsOfRuns()).toEqual(new Set([form]));
+  expect(warnings).toEqual(Array.from({ length: count }, () => expect.stringContaining('client.with(text)')));
+});
 
 test('a service on cells with JSON clients gets its events, and starts from the copies of its settings', async () => {
   cluster = await simCluster({ nodes: 1, cells: 2 });
@@ -120,8 +146,7 @@ test('runs and events that 0.9.0 has stored through a JSON client still open', a
   await cluster.advance('5s');
   await cluster.run(earlier.close());
   await publishFrom(asInRelease(codec), '1');
-  const { entries } = await cluster.run(cluster.client().with(bytes).list({ prefix: 'kit/s/orders/f/' }));
-  expect(new Set(entries.map(({ value }) => String.fromCodePoint(value[0]!)))).toEqual(new Set(['"']));
+  expect(await formsOfRuns()).toEqual(new Set(['"']));
 
   const { orders, checkout, log } = await startOrders(cluster.client().with(codec));
   await cluster.run(orders.send(checkout, 'open', 'paid', 9));
@@ -149,6 +174,26 @@ test('a service with a text client gets the events of a producer of 0.9.0 with a
   expect(log).toEqual(['placed 1']);
 });
 
+test.for(['with', 'without'])(
+  'a custom codec causes no errors of events and settings, %s a database',
+  async (variant) => {
+    cluster = await simCluster({ nodes: 1 });
+    using connection = new DatabaseSync(':memory:');
+    const db = variant === 'with' ? sqlite(connection, { environment: kitEnvironment(cluster) }) : undefined;
+    for (const id of ['1', '2']) {
+      const { orders, greeting, checkout, log } = await startOrders(cluster.client().with(hex), db);
+      expect(greeting.value).toBe(id === '1' ? 'hello' : 'welcome');
+      await cluster.run(greeting.set('welcome'));
+      await cluster.run(orders.publish(placed, { id }));
+      await cluster.run(orders.startRun(checkout, id, 'book'));
+      await cluster.run(orders.send(checkout, id, 'paid', 3));
+      await cluster.advance('5m');
+      await cluster.run(orders.close());
+      expect(log.toSorted()).toEqual([`placed ${id}`, 'reserve book']);
+    }
+  },
+);
+
 test.for(['this', 'an earlier'])(
   'a custom codec encodes inputs, results and messages, with a client of %s release',
   async (release) => {
@@ -169,7 +214,7 @@ test.for(['this', 'an earlier'])(
     const { entries } = await cluster.run(cluster.client().with(bytes).list({ prefix: '' }));
     const stored = entries.map(({ value }) => Buffer.from(value).toString()).join();
     expect(stored).not.toContain('secret');
-    expect(stored).toContain(hex.encode('secret'));
+    expect(stored).toContain(Buffer.from('secret').toString('hex'));
     expect(await cluster.run(orders.execute(checkout, 'ended', 'secret'))).toBe('secret');
     expect(warnings).toHaveLength(release === 'this' ? 1 : 0);
     expect([...failedParts]).toEqual([]);

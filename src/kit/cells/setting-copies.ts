@@ -3,7 +3,7 @@
  * instance can start during an outage of the home cell.
  */
 import { pause } from '../../base/environment.ts';
-import { put, text, type Shard } from '../../client/index.ts';
+import { put, type Shard } from '../../client/index.ts';
 import type { Settings } from '../setting/settings.ts';
 import type { KitContext, ServicePart, ShardWork } from '../types.ts';
 import { firstShardOf } from './cell-place.ts';
@@ -16,8 +16,7 @@ const COMPARE_MS = 1000;
 export async function readSettingCopies({ client, keys }: KitContext): Promise<Map<string, string>> {
   const prefix = keys.settingCopies;
   const copies = new Map<string, string>();
-  // A setting may be a JSON string, which the client of the service would unwrap (text-client.ts).
-  for await (const { key, value } of client.with(text).entries({ prefix })) copies.set(key.slice(prefix.length), value);
+  for await (const { key, value } of client.entries({ prefix })) copies.set(key.slice(prefix.length), value);
   return copies;
 }
 

@@ -3,7 +3,7 @@
  * Otherwise a subscriber looks for some events in a cell that does not have them. The keys of the
  * topic show how each service runs, so a service needs no further permission to find out.
  */
-import type { Client } from '../../client/index.ts';
+import { text, type Client } from '../../client/index.ts';
 import { readCellRecord } from '../../client/cells/cell-tools.ts';
 import { KvorumError } from '../../errors.ts';
 import { inParallel } from '../in-parallel.ts';
@@ -34,7 +34,7 @@ export async function readTopicLayout(client: Client, topic: string): Promise<To
   const { publisher, subscribers } = await servicesOfTopic(client, topic);
   // No cell has both of these shards, and one commit writes their first positions.
   const hasBoth = await inParallel(subscribers, async (name) => {
-    const entries = await Promise.all([0, 1].map((shard) => client.get(keys.position(name, shard))));
+    const entries = await Promise.all([0, 1].map((shard) => client.with(text).get(keys.position(name, shard))));
     return !entries.includes(null);
   });
   return {

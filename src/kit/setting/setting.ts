@@ -3,7 +3,7 @@ import { Backoff } from '../../base/backoff.ts';
 import { pause } from '../../base/environment.ts';
 import { isTransient } from '../../base/retry.ts';
 import { textOf, utf8 } from '../../base/utf8.ts';
-import type { StandardSchema } from '../../client/index.ts';
+import { text, type StandardSchema } from '../../client/index.ts';
 import { KvorumError, messageOf } from '../../errors.ts';
 import { inBackground } from '../background-context.ts';
 import { ownCopy } from '../own-copy.ts';
@@ -84,7 +84,8 @@ export class Setting<Value, Input = Value> {
    */
   async set(value: Input): Promise<void> {
     const { json } = this.#parse(jsonOf(this.name, value));
-    const { revision } = await this.#context.client.put(this.#key, json, { contentType: 'application/json' });
+    const client = this.#context.client.with(text);
+    const { revision } = await client.put(this.#key, json, { contentType: 'application/json' });
     this.#store.apply(this.#key, utf8(json), revision);
   }
 

@@ -6,7 +6,7 @@
  * Only this move can make the old cluster a cell. New kinds of keys need no code here: they are for
  * the move to a new set, in move/.
  */
-import { json, type Client } from '../../client/index.ts';
+import { json, text, type Client } from '../../client/index.ts';
 import { readCellRecord } from '../../client/cells/cell-tools.ts';
 import { KvorumError } from '../../errors.ts';
 import { ServiceKeys } from '../keys.ts';
@@ -87,7 +87,7 @@ async function checkOldClusters(move: StartMove): Promise<OldCluster[]> {
     const work = await explainRefusal(service, workLeft(client, service, [...topics.published, ...topics.subscribed]));
     if (work.length > 0) throw notDrained(service, name, work);
     if (!(await isOnCluster(client, service))) continue;
-    const published = Number((await client.get(new ServiceKeys(service).published))?.value ?? 0);
+    const published = Number((await client.with(text).get(new ServiceKeys(service).published))?.value ?? 0);
     old.push({ ...cluster, topics: await topicsOfService(client, service), published });
   }
   if (isDatabaseMoved || previous?.length === 0) return old;

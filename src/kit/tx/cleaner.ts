@@ -1,5 +1,6 @@
 /** Deletes old rows of the kit's tables, in small batches: other transactions wait only briefly. */
 import { pause, type ClientEnvironment } from '../../base/environment.ts';
+import { text } from '../../client/index.ts';
 import { nameInCell } from '../cells/cell-place.ts';
 import { formerOutboxes } from '../cells/late-rows.ts';
 import type { Database } from '../database/types.ts';
@@ -49,7 +50,7 @@ export class Cleaner implements ShardWork {
       const now = Math.floor(environment.wallNow());
       try {
         // Positions are times in microseconds. A row after `o` is not published, however old it is.
-        const published = Number((await client.get(keys.published, { signal }))?.value ?? 0);
+        const published = Number((await client.with(text).get(keys.published, { signal }))?.value ?? 0);
         const before = Math.min(published, (now - this.#retentionMs) * 1000);
         const outbox = nameInCell(service, cell);
         // First, so that a relay never misses a deletion.

@@ -5,6 +5,7 @@
 import { Gauge } from 'prom-client';
 
 import { within } from '../../base/environment.ts';
+import { text } from '../../client/index.ts';
 import { nameInCell } from '../cells/cell-place.ts';
 import type { Database } from '../database/types.ts';
 import type { KitContext } from '../types.ts';
@@ -111,7 +112,7 @@ export class OutboxGauge {
     for (const consistency of ['linearizable', 'stale'] as const) {
       try {
         const { client, keys } = this.#context;
-        const entry = await client.get(keys.published, { consistency, timeout: READ_TIMEOUT });
+        const entry = await client.with(text).get(keys.published, { consistency, timeout: READ_TIMEOUT });
         this.#published = Number(entry?.value ?? 0);
         break;
       } catch {

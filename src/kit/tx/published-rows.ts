@@ -7,7 +7,7 @@
  */
 import { crc32 } from 'node:zlib';
 
-import { delRange, json, put, type Operation, type Shard } from '../../client/index.ts';
+import { delRange, json, put, text, type Operation, type Shard } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import { nameInCell } from '../cells/cell-place.ts';
 import type { Database, Sql } from '../database/types.ts';
@@ -135,7 +135,7 @@ export class PublishedRows {
     const { rows, listedAfter } = await this.#read(kept, published, shard.signal);
     // The service has had no database so far.
     if (rows.length === 0 && kept === 0) return present;
-    const entry = await client.get(keys.publishedWithoutDatabase, { signal: shard.signal });
+    const entry = await client.with(text).get(keys.publishedWithoutDatabase, { signal: shard.signal });
     // An instance without a database has published since. Its events never had rows.
     const hasGap = listedAfter > kept && Number(entry?.value ?? 0) <= kept;
     const repaired = await this.#database.transaction(

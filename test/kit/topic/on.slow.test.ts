@@ -1,7 +1,8 @@
 import { DatabaseSync } from 'node:sqlite';
-import { afterEach, beforeEach, expect, test, vi } from 'vitest';
+import { afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest';
 import * as z from 'zod';
 
+import { Client } from '../../../src/client/client.ts';
 import { KvorumError } from '../../../src/errors.ts';
 import { sqlite, topic } from '../../../src/kit/index.ts';
 import type { Database, Service } from '../../../src/kit/index.ts';
@@ -267,15 +268,14 @@ test('an older instance that restarts does not bring back a handler that was rem
 });
 
 test('an instance that cannot store its list of events while it starts reports the cluster', async () => {
-  const client = cluster.client();
-  const put = client.put.bind(client);
-  vi.spyOn(client, 'put').mockImplementation((key, ...rest) =>
-    String(key).startsWith('kit/s/billing/h/')
+  const { put } = Client.prototype;
+  const spy = vi.spyOn(Client.prototype, 'put').mockImplementation(function (this: Client, key, ...rest) {
+    return String(key).startsWith('kit/s/billing/h/')
       ? Promise.reject(new KvorumError('ERR_UNAVAILABLE', 'no majority'))
-      : put(key, ...rest),
-  );
+      : put.call(this, key, ...rest);
+  });
+  onTestFinished(() => spy.mockRestore());
   const service = simService(cluster, 'billing', {
-    cluster: client,
     onError: (error) => errors.push((error as Error).message),
   });
   service.on(orderEvents.placed, () => undefined);

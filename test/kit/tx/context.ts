@@ -27,7 +27,8 @@ export async function contextWithDatabase(
   onTestFinished(() => connection.close());
   const database = sqlite(connection, { environment });
   await time.settle(database.createTables());
-  const client = {
+  const client: Client = {
+    with: () => client,
     get: (key: string) => Promise.resolve(key in entries ? { value: entries[key] } : null),
   } as unknown as Client;
   return {

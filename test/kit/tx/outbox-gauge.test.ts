@@ -72,7 +72,7 @@ test('without the cluster, the last known position counts', async () => {
   let isReachable = true;
   const get = (key: string): Promise<unknown> =>
     isReachable ? client.get(key) : Promise.reject(new Error('no node answers'));
-  void new OutboxGauge({ ...context, client: { get } as unknown as typeof client }, database);
+  void new OutboxGauge({ ...context, client: { with: () => ({ get }) } as unknown as typeof client }, database);
   await addRow(database, 9000, PUBLISHED);
   expect(await lagOf(context)).toEqual(['kvorum_kit_outbox_lag_seconds 0']);
   isReachable = false;

@@ -4,6 +4,7 @@
  * itself, and no more: a child may hang, or retry for hours.
  */
 import { isTransient } from '../../../base/retry.ts';
+import { text } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
 import { nameInCell } from '../../cells/cell-place.ts';
 import { shardOf } from '../../keys.ts';
@@ -116,7 +117,7 @@ export class ChildGrace {
     if (database === null) return () => false;
     if (!this.#backlogs.has(context)) {
       const recovered = await recoveredShards(context);
-      const published = Number((await client.get(keys.published))?.value ?? 0);
+      const published = Number((await client.with(text).get(keys.published))?.value ?? 0);
       const messages = await unpublishedMessages(database, nameInCell(service, cell), published);
       this.#backlogs.set(context, (shard) => messages.has(shard) || !recovered.has(shard));
     }

@@ -8,15 +8,17 @@ import type { KitContext } from '../../types.ts';
 import { listTopics } from '../topic-list.ts';
 
 /** Adds a topic. The relay does so before it publishes the first event. */
-export async function addOwnTopic({ client, keys }: KitContext, topic: string): Promise<void> {
-  const key = keys.topic(topic);
+export async function addOwnTopic(context: KitContext, topic: string): Promise<void> {
+  const client = context.client.with(json());
+  const key = context.keys.topic(topic);
   // Reading is cheaper than a commit, and the key usually exists.
-  if ((await client.get(key)) === null) await client.with(json()).put(key, true);
+  if ((await client.get(key)) === null) await client.put(key, true);
 }
 
 /** Returns the names of the topics. */
 export async function readOwnTopics(context: KitContext, signal: AbortSignal): Promise<string[]> {
-  const { client, keys } = context;
+  const { keys } = context;
+  const client = context.client.with(json());
   // The prefix itself is the key of no topic. It exists if the list is complete.
   if ((await client.get(keys.topics, { signal })) === null) await addEarlierTopics(context, signal);
   const names: string[] = [];

@@ -3,7 +3,7 @@
  * owner of shard 0 of the publishing service.
  */
 import { pause } from '../../../base/environment.ts';
-import { del, json, put, type Operation, type Shard } from '../../../client/index.ts';
+import { del, json, put, text, type Operation, type Shard } from '../../../client/index.ts';
 import { hasShard } from '../../cells/cell-place.ts';
 import { ownedShard } from '../../cells/cell-shard.ts';
 import { TopicKeys } from '../../keys.ts';
@@ -164,7 +164,7 @@ export class TopicCleaner implements ShardWork {
 
   /** Stores `TopicKeys.deletedEarly` before the deletion. Returns false as `#delete` does. */
   async #noteEarly({ deletedEarly }: TopicKeys, position: number): Promise<boolean> {
-    const before = Number((await this.#context.client.get(deletedEarly))?.value ?? 0);
+    const before = Number((await this.#context.client.with(text).get(deletedEarly))?.value ?? 0);
     return position <= before || (await this.#delete([put(deletedEarly, String(position))]));
   }
 
@@ -185,7 +185,8 @@ export class TopicCleaner implements ShardWork {
   /** Returns false if the next owner of the shard deletes the events. */
   async #delete(operations: readonly Operation[]): Promise<boolean> {
     if (this.#end.signal.aborted) return false;
-    const { succeeded } = await this.#context.client.txn({ if: [ownedShard(this.#shard)], then: operations });
+    const client = this.#context.client.with(text);
+    const { succeeded } = await client.txn({ if: [ownedShard(this.#shard)], then: operations });
     return succeeded;
   }
 

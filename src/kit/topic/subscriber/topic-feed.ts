@@ -79,7 +79,7 @@ export class TopicFeed {
 
   /** One commit writes the newest events and their position. */
   async #check(isMissing: IsMissing, signal: AbortSignal): Promise<void> {
-    const entry = await this.#context.client.get(this.#keys.last, { signal });
+    const entry = await this.#context.client.with(bytes).get(this.#keys.last, { signal });
     if (entry !== null) isMissing(entry.modRevision);
   }
 

@@ -8,6 +8,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { isTransient } from '../../../base/retry.ts';
 import { KvorumError } from '../../../errors.ts';
 import { keepTrying } from '../../keep-trying.ts';
+import { text } from '../../../client/index.ts';
 import { followPrefix, type KeyBatch, type PrefixWatch } from '../../follow-prefix.ts';
 import { parseRecord } from '../../text-client.ts';
 import type { KitContext } from '../../types.ts';
@@ -252,7 +253,7 @@ export class HandledEvents {
     const { topics, offer } = this.#options;
     const value: InstanceEvents = { since: this.#since ?? 0, topics, seen: this.#seen, version: this.#version, offer };
     const { signal } = this.#end;
-    await client.put(this.#keyOf(instance.name), JSON.stringify(value), { lease: instance.lease, signal });
+    await client.with(text).put(this.#keyOf(instance.name), JSON.stringify(value), { lease: instance.lease, signal });
   }
 
   async #close(): Promise<void> {

@@ -9,6 +9,7 @@
 import { Backoff } from '../../../../base/backoff.ts';
 import { pause, within } from '../../../../base/environment.ts';
 import { isTransient } from '../../../../base/retry.ts';
+import { text } from '../../../../client/index.ts';
 import { KvorumError } from '../../../../errors.ts';
 import { nameInCell } from '../../../cells/cell-place.ts';
 import { formerOutboxes } from '../../../cells/late-rows.ts';
@@ -97,7 +98,7 @@ export class Deliveries {
     const { cell, client, database, environment, keys, service } = this.#context;
     if (database === null) return new Map();
     // Before the table: the relay may publish further rows meanwhile, but takes none back.
-    const published = Number((await client.get(keys.published, { signal: this.#end.signal }))?.value ?? 0);
+    const published = Number((await client.with(text).get(keys.published, { signal: this.#end.signal }))?.value ?? 0);
     let hasAnswered = false;
     const answer = formerOutboxes(database, service, cell).then(({ names }) =>
       unpublishedMessages(database, nameInCell(service, cell), published, names),
