@@ -28,7 +28,7 @@ export function openReplica(options: OpenReplicaOptions): Promise<Replica> {
     clusterId,
     bootEpoch: identity.bootEpoch,
     store: store.group(group),
-    raft: { ...raftOptions(timing, limits), neverYields: runtime.platform.isOneHost },
+    raft: raftOptions(timing, limits),
     limits,
     budget: runtime.budget,
     name,

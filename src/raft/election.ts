@@ -215,7 +215,6 @@ export function onVoteRequest(state: RaftState, request: VoteRequest): void {
  * split the vote.
  */
 function breakTie(state: RaftState, { from, term, lastIndex, lastTerm }: VoteRequest): void {
-  // Tests of users name the leaders that a seed of a simulated cluster elects, above all the first.
   if (state.options.neverYields === true || state.ticksSinceLeader === Infinity) return;
   // A sender of an earlier term is about to learn the current one, which ends its pre-vote.
   if (term <= state.term) return;

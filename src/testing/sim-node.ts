@@ -274,7 +274,8 @@ export class SimNode {
       createTransport: async ({ listen, credential, wallTime, handlers }) =>
         network.createTransport({ address: listen, credential, wallTime, handlers, process }),
       createKey: () => Promise.resolve(seededKey(random.bytes(32))),
-      createCore: createRaft,
+      // Tests of users name the leaders that a seed elects (ADR 0095).
+      createCore: (options, log, initial) => createRaft({ ...options, neverYields: true }, log, initial),
     };
     return this.#spec.platform?.(this, platform) ?? platform;
   }
