@@ -47,7 +47,7 @@ export const upgrade: CommandDeclaration<typeof OPTIONS> = {
   options: OPTIONS,
   examples: [
     ['kvorum upgrade', 'after the upgrade of each member'],
-    ['kvorum upgrade --finish', 'after the last member'],
+    ['kvorum upgrade --finish', 'when you no longer need a rollback'],
     ['kvorum upgrade -o json', 'for programs'],
   ],
   run: async ({ values }) => {

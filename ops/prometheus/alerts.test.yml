@@ -147,7 +147,7 @@ tests:
             exp_annotations:
               summary: 'n1 applies nothing: it waits for its disk'
               description: >-
-                The member does not count for the majority. Check its disk and its network, and see its log.
+                Treat the member as if it were down. Check its disk and its network, and see its log.
 
   - name: a disk fills up
     interval: 1m

@@ -149,7 +149,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.instance }} applies nothing: it waits for its {{ $labels.subject }}'
-          description: The member does not count for the majority. Check its disk and its network, and see its log.
+          description: Treat the member as if it were down. Check its disk and its network, and see its log.
 
       - alert: KvorumMemberSick
         expr: kvorum_finding{alert="KvorumMemberSick"}
