@@ -18,8 +18,8 @@ const WARNINGS = {
     'command cannot show them. Keep that codec if the service has stored runs. Give a new service client.with(text)',
   custom:
     'the codec of a client that you give to service() encodes its runs, but not its events and settings. If the ' +
-    'codec changes the text, then tx.start stores runs that the service cannot read, and the kvorum command cannot ' +
-    'show its runs. Give a new service client.with(text) instead',
+    'codec changes the text, then tx.start and tx.send store values that the service cannot read, and the kvorum ' +
+    'command cannot show its runs. Give a new service client.with(text) instead',
 };
 
 /** Returns the client through which a service reads and writes its own keys. */

@@ -194,6 +194,44 @@ test.for(['with', 'without'])(
   },
 );
 
+/** Stores strings unchanged, and returns an object for JSON. */
+const lenient: Codec<unknown> = {
+  contentType: 'text/plain',
+  encode: (value) => (typeof value === 'string' ? value : JSON.stringify(value)),
+  decode(stored) {
+    const written = Buffer.from(stored).toString();
+    return written.startsWith('{') ? (JSON.parse(written) as unknown) : written;
+  },
+};
+/** Stands for a codec that encrypts into a JSON object. */
+const envelope: Codec<string> = {
+  contentType: 'application/json',
+  encode: (value) => JSON.stringify({ sealed: hex.encode(value) }),
+  decode: (stored) =>
+    hex.decode(Buffer.from((JSON.parse(Buffer.from(stored).toString()) as { sealed: string }).sealed)),
+};
+
+test.for(Object.entries({ hex, lenient, envelope }))(
+  'a publisher with the codec %s restarts, and relays its own events and those of a text client',
+  async ([, codec]) => {
+    cluster = await simCluster({ nodes: 1 });
+    const log: string[] = [];
+    const billing = simService(cluster, 'billing');
+    billing.on(placed, ({ data }) => void log.push(data.id));
+    await cluster.run(billing.start());
+    for (const id of ['1', '2']) {
+      const client = cluster.client().with(codec as Codec<string>);
+      const orders = simService(cluster, 'orders', { cluster: client, onError: (error) => log.push(String(error)) });
+      await cluster.run(orders.start());
+      await cluster.run(orders.publish(placed, { id: `own ${id}` }));
+      await publishFrom(cluster.client(), `plain ${id}`);
+      await cluster.advance('10s');
+      await cluster.run(orders.close());
+    }
+    expect(log.toSorted()).toEqual(['own 1', 'own 2', 'plain 1', 'plain 2']);
+  },
+);
+
 test.for(['this', 'an earlier'])(
   'a custom codec encodes inputs, results and messages, with a client of %s release',
   async (release) => {

@@ -2,7 +2,7 @@
  * Declarations tell operators which flows and settings the code of a service has. The service keeps
  * that of its last start. Each running instance with settings also has its own, on its lease.
  */
-import type { Client } from '../../client/index.ts';
+import { text, type Client } from '../../client/index.ts';
 import { ServiceKeys } from '../keys.ts';
 import type { JsonSchema } from '../schema/schema-tree.ts';
 
@@ -56,7 +56,7 @@ export async function readDeclaration(
   service: string,
   signal?: AbortSignal,
 ): Promise<ServiceDeclaration | null> {
-  const entry = await client.get(new ServiceKeys(service).declaration, { signal });
+  const entry = await client.with(text).get(new ServiceKeys(service).declaration, { signal });
   return entry === null ? null : (withSettings(entry.value) as ServiceDeclaration | null);
 }
 

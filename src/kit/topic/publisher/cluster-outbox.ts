@@ -2,7 +2,8 @@
  * Outbox of a service without a database: keys in the cluster. The relay moves an event from there
  * to its topic in one transaction, so no event is lost or doubled.
  */
-import { del, json, put, type KeyEntry, type Operation } from '../../../client/index.ts';
+import { textOf } from '../../../base/utf8.ts';
+import { bytes, del, json, put, type KeyEntry, type Operation } from '../../../client/index.ts';
 import { currentContext } from '../../calls/call-context.ts';
 import { getMarks, notMoved, throwIfMoved } from '../../cells/moved-mark.ts';
 import { followPrefix, type PrefixWatch } from '../../follow-prefix.ts';
@@ -152,24 +153,45 @@ export class ClusterOutbox implements RelaySource {
   }
 
   async #read(keys: readonly string[]): Promise<OutboxRow[]> {
-    const { client } = this.#context;
+    const client = this.#context.client.with(bytes);
     // Usually the keys follow each other, so that one request is enough.
     const sorted = keys.toSorted();
     const page = await client.list({ start: sorted[0]!, end: `${sorted.at(-1)}0`, limit: keys.length });
     const listed = new Map(page.entries.map((entry) => [entry.key, entry]));
-    const entries = await Promise.all(keys.map(async (key) => listed.get(key) ?? (await client.get(key))));
+    const events = await Promise.all(
+      keys.map(async (key) => {
+        const entry = listed.get(key) ?? (await client.get(key));
+        return entry && (plainEvent(entry.value) ?? (await this.#readEncoded(key)));
+      }),
+    );
     // An operator may have deleted a key.
-    return entries.flatMap((entry) => {
-      if (entry === null) return [];
-      const { topic, event } = parseRecord(entry.value) as WaitingEvent;
+    return events.flatMap((waiting, index) => {
+      if (waiting === null) return [];
+      const { topic, event } = waiting;
       const id = this.#nextId++;
-      this.#keys.set(id, entry.key);
+      this.#keys.set(id, keys[index]!);
       return [{ id, position: 0, topic, shard: shardOf(event.key), body: JSON.stringify(event) }];
     });
+  }
+
+  /** Reads an event that an instance has written through a codec of the user. */
+  async #readEncoded(key: string): Promise<WaitingEvent | null> {
+    const entry = await this.#context.client.get(key);
+    return entry && (JSON.parse(entry.value) as WaitingEvent);
   }
 
   #wake(): void {
     this.#hasMore = true;
     this.onRows();
+  }
+}
+
+/** Returns null unless the value is an event in JSON. A producer may lack the service's codec. */
+function plainEvent(stored: Uint8Array): WaitingEvent | null {
+  try {
+    const waiting = parseRecord(textOf(stored) ?? '') as Partial<WaitingEvent>;
+    return typeof waiting.topic === 'string' && typeof waiting.event === 'object' ? (waiting as WaitingEvent) : null;
+  } catch {
+    return null;
   }
 }
