@@ -19,7 +19,7 @@ const WARNINGS = {
   custom:
     'the codec of a client that you give to service() encodes its runs, but not its events and settings. If the ' +
     'codec changes the text, then tx.start and tx.send store values that the service cannot read, and the kvorum ' +
-    'command cannot show its runs. Give a new service client.with(text) instead',
+    'command cannot show its runs. Keep that codec if the service has stored runs. Give a new service client.with(text)',
 };
 
 /** Returns the client through which a service reads and writes its own keys. */
@@ -34,7 +34,7 @@ export function textClient(client: Client): Client {
     warn(WARNINGS[kind]);
   }
   if (kind === 'custom') return client;
-  // The leader writes the runs of `tx.start` as plain JSON.
+  // The relay writes the runs of `tx.start` as plain JSON.
   return client.with({ ...json<string>(), decode: async (stored) => unquoted(await text.decode(stored)) });
 }
 

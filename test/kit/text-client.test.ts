@@ -232,6 +232,17 @@ test.for(Object.entries({ hex, lenient, envelope }))(
   },
 );
 
+test.for(['{oops', 'null'])('the relay names the key of the value %s in its outbox', async (value) => {
+  cluster = await simCluster({ nodes: 1 });
+  const key = 'kit/s/orders/i/0-by-hand';
+  await cluster.run(cluster.client().put(key, value));
+  const errors: unknown[] = [];
+  const orders = simService(cluster, 'orders', { onError: (error) => errors.push(error) });
+  await cluster.run(orders.start());
+  await cluster.advance('10s');
+  expect(errors[0]).toMatchObject({ code: 'ERR_INVALID_ARGUMENT', details: { key } });
+});
+
 test.for(['this', 'an earlier'])(
   'a custom codec encodes inputs, results and messages, with a client of %s release',
   async (release) => {

@@ -4,6 +4,7 @@
  */
 import { textOf } from '../../../base/utf8.ts';
 import { bytes, del, json, put, type KeyEntry, type Operation } from '../../../client/index.ts';
+import { KvorumError } from '../../../errors.ts';
 import { currentContext } from '../../calls/call-context.ts';
 import { getMarks, notMoved, throwIfMoved } from '../../cells/moved-mark.ts';
 import { followPrefix, type PrefixWatch } from '../../follow-prefix.ts';
@@ -153,6 +154,7 @@ export class ClusterOutbox implements RelaySource {
   }
 
   async #read(keys: readonly string[]): Promise<OutboxRow[]> {
+    // A producer may lack the codec of the service.
     const client = this.#context.client.with(bytes);
     // Usually the keys follow each other, so that one request is enough.
     const sorted = keys.toSorted();
@@ -161,7 +163,7 @@ export class ClusterOutbox implements RelaySource {
     const events = await Promise.all(
       keys.map(async (key) => {
         const entry = listed.get(key) ?? (await client.get(key));
-        return entry && (plainEvent(entry.value) ?? (await this.#readEncoded(key)));
+        return entry && (eventOf(textOf(entry.value) ?? '') ?? (await this.#readEncoded(key)));
       }),
     );
     // An operator may have deleted a key.
@@ -177,7 +179,11 @@ export class ClusterOutbox implements RelaySource {
   /** Reads an event that an instance has written through a codec of the user. */
   async #readEncoded(key: string): Promise<WaitingEvent | null> {
     const entry = await this.#context.client.get(key);
-    return entry && (JSON.parse(entry.value) as WaitingEvent);
+    if (entry === null) return null;
+    const waiting = eventOf(entry.value);
+    if (waiting !== null) return waiting;
+    const message = `the value in the outbox is not the JSON of an event (key ${JSON.stringify(key)})`;
+    throw new KvorumError('ERR_INVALID_ARGUMENT', message, { details: { key } });
   }
 
   #wake(): void {
@@ -186,10 +192,10 @@ export class ClusterOutbox implements RelaySource {
   }
 }
 
-/** Returns null unless the value is an event in JSON. A producer may lack the service's codec. */
-function plainEvent(stored: Uint8Array): WaitingEvent | null {
+/** Returns null unless the value is an event in JSON. */
+function eventOf(stored: string): WaitingEvent | null {
   try {
-    const waiting = parseRecord(textOf(stored) ?? '') as Partial<WaitingEvent>;
+    const waiting = parseRecord(stored) as Partial<WaitingEvent>;
     return typeof waiting.topic === 'string' && typeof waiting.event === 'object' ? (waiting as WaitingEvent) : null;
   } catch {
     return null;
