@@ -61,7 +61,7 @@ export class HttpConnection {
 
   #open(): Socket {
     const socket = connect({ host: this.#host, port: this.#port, noDelay: true });
-    socket.on('data', (chunk) => {
+    socket.on('data', (chunk: Buffer) => {
       if (socket === this.#socket) this.#read(chunk);
     });
     socket.on('error', (error) => {

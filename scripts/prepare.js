@@ -15,7 +15,7 @@ const wanted = Number(/\d+/.exec(devDependencies.node)[0]);
 if (Number.parseInt(process.versions.node, 10) < wanted) {
   console.log(
     `The Node.js ${wanted} in node_modules does not run here, so npm scripts use ${process.version} ` +
-      `(${process.execPath}). Kvorum and the shop need Node.js 22.18; the tests need Node.js ${wanted}.`,
+      `(${process.execPath}). Kvorum needs Node.js ${wanted}.`,
   );
 }
 

@@ -25,7 +25,7 @@ jobs:
     timeout-minutes: ${{ github.event_name == 'schedule' && 150 || 60 }}
     container:
       # .ci/setup needs root on Debian 12.
-      image: node:24-bookworm
+      image: node:26-bookworm
       # Tests create namespaces and mounts, and leave killed processes to an init.
       options: --privileged --init
     steps:

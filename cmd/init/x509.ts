@@ -88,7 +88,7 @@ async function create(
   });
   return {
     certificate: `${certificate.toString('pem').trimEnd()}\n`,
-    key: privateKey.export({ type: 'pkcs8', format: 'pem' }).toString(),
+    key: privateKey.export({ type: 'pkcs8', format: 'pem' }),
   };
 }
 

@@ -8,12 +8,12 @@
 # loopback of the container. To reach it from outside, set KVORUM_HTTP=0.0.0.0:7101 and
 # KVORUM_HTTP_TOKEN_FILE.
 
-FROM node:24-slim AS build
+FROM node:26-slim AS build
 WORKDIR /kvorum
 COPY . .
 RUN npm ci && npm run build && npm prune --omit=dev
 
-FROM node:24-slim
+FROM node:26-slim
 COPY --from=build /kvorum/package.json /kvorum/LICENSE /opt/kvorum/
 COPY --from=build /kvorum/dist /opt/kvorum/dist
 COPY --from=build /kvorum/docs /opt/kvorum/docs

@@ -42,11 +42,5 @@ for (const { file, expectedName, imports } of misnamed) {
   console.error(`${file}:1  test-kind  rename it to ${expectedName}: ${reason}`);
 }
 
-// These examples must run on the oldest supported Node.js, like the product.
-const tooNew = [...readSources('examples/{peers,shop}/**/*.ts')].filter(([, source]) =>
-  /^ *(?:await )?using \w/m.test(source),
-);
-for (const [file] of tooNew) console.error(`${file}:1  no-using  \`using\` is a syntax error on Node 22`);
-
-if ([violations, faults, misnamed, tooNew].some(({ length }) => length > 0)) process.exitCode = 1;
+if ([violations, faults, misnamed].some(({ length }) => length > 0)) process.exitCode = 1;
 else console.log(`architecture: ${sources.size} files keep to the layers`);

@@ -261,7 +261,7 @@ function checkSource(
   walk(program, (node, parent, slot, inType) => {
     const { type, start } = node;
     if (type === 'VariableDeclaration' && String(node['kind']).endsWith('using') && (inSrc || module.path === 'cmd/')) {
-      report(start, 'no-using', '`using` is a syntax error on Node 22');
+      report(start, 'no-using', '`using` hides the message for an old Node.js behind a syntax error');
     }
     if (inSrc && type === 'MemberExpression' && isNamed(node['object'], 'process')) {
       const property = node['property'] as AstNode;

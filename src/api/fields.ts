@@ -60,7 +60,7 @@ export type ValuesOf<F extends Fields> = {
 } & { readonly [K in keyof F as F[K] extends IsRequired ? never : K]?: ValueOf<F[K]> };
 
 /** A field for each option of a call. An option without its field is a compile error. */
-type FieldsOf<O> = { readonly [K in keyof OwnOptions<O>]-?: Field<Exclude<O[K], undefined>> };
+type FieldsOf<O> = { readonly [K in keyof OwnOptions<O>]-?: Field<Exclude<OwnOptions<O>[K], undefined>> };
 
 function id(description: string): Field<string> {
   return { type: 'id', description };

@@ -16,7 +16,7 @@ export type RegularMethod<G extends Group> = keyof CallGroups[G] &
   { [M in keyof Table[G]]: Table[G][M] extends { readonly http: string } ? M : never }[keyof Table[G]];
 
 /** Options of a call, without those that every call has. */
-export type OwnOptions<O> = Omit<O, keyof MutationOptions>;
+export type OwnOptions<O> = Omit<NonNullable<O>, keyof MutationOptions>;
 
 /** Arguments of a call, and its own options. Options may be left out if none is required. */
 export type ArgumentsOf<F> = F extends (...args: infer P) => unknown

@@ -1,7 +1,4 @@
-/** Decides whether a version of Node.js is supported. */
-
-/** Oldest supported version, as in `engines` of package.json. */
-const OLDEST = [22, 18] as const;
+/** Decides whether a version of Node.js is refused. */
 
 /** The parts of `process` that name the runtime. */
 export interface Runtime {
@@ -15,6 +12,7 @@ export function oldNodeMessage({ versions, execPath }: Runtime = {}): string | n
   // Bun and Deno name a version of Node.js that they resemble.
   if (versions?.node === undefined || versions.bun !== undefined || versions.deno !== undefined) return null;
   const [major = 0, minor = 0] = versions.node.split('.').map(Number);
-  if (major > OLDEST[0] || (major === OLDEST[0] && minor >= OLDEST[1])) return null;
-  return `Node ${OLDEST.join('.')} or newer is needed; this is v${versions.node} (${execPath})`;
+  // Kvorum requires 26, but does not stop a program on a version that can run it (ADR 0096).
+  if (major > 22 || (major === 22 && minor >= 18)) return null;
+  return `Node 26 or newer is needed; this is v${versions.node} (${execPath})`;
 }

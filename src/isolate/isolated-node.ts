@@ -117,6 +117,7 @@ export async function startIsolated({
 // oxlint-disable-next-line typescript/no-unsafe-declaration-merging -- added by the constructor
 interface IsolatedNode extends DirectCalls, CallGroups {}
 
+// oxlint-disable-next-line typescript/no-unsafe-declaration-merging -- added by the constructor
 class IsolatedNode implements KvorumNode {
   name: string;
   id: string;

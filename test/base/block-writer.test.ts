@@ -4,8 +4,8 @@ import * as fc from '../support/property.ts';
 
 const size = fc.oneof(fc.nat(100), fc.constantFrom(BLOCK_BYTES - 1, BLOCK_BYTES, 2 * BLOCK_BYTES + 1));
 
-test('writers side by side return their own bytes, also in blocks that others have used', () => {
-  fc.assert(
+test('writers side by side return their own bytes, also in blocks that others have used', async () => {
+  await fc.assert(
     fc.property(fc.array(fc.tuple(fc.nat(2), size, fc.constantFrom('keep', 'take', 'recycle'))), (steps) => {
       const runs = [0, 1, 2].map(() => ({
         writer: new BlockWriter(),

@@ -12,7 +12,7 @@ const MAX_MS = Number.MAX_SAFE_INTEGER;
 const UNITS = { '': 1n, ms: 1n, s: 1000n, m: 60_000n, h: 3_600_000n, d: 86_400_000n } as const;
 const context = { base: '/' };
 
-test('the command line, a body, a query and the client read every text as the same duration', () => {
+test('the command line, a body, a query and the client read every text as the same duration', async () => {
   const digits = (maxLength: number) =>
     fc.string({ unit: fc.constantFrom(...'0123456789'.split('')), minLength: 1, maxLength });
   const units = fc.constantFrom(...(Object.keys(UNITS) as (keyof typeof UNITS)[]));
@@ -27,16 +27,16 @@ test('the command line, a body, a query and the client read every text as the sa
     expect(durationField('', 0, MAX_MS, '1s').parse(text, 'ttl')).toBe(ms);
     expect(durationOption('', 0, MAX_MS).parse(text)).toBe(ms);
   });
-  fc.assert(property, { numRuns: 1000 });
+  await fc.assert(property, { numRuns: 1000 });
 });
 
-test('a body and the client round every number in the same way, and its shown form reads back', () => {
+test('a body and the client round every number in the same way, and its shown form reads back', async () => {
   const property = fc.property(fc.double({ min: 0, max: 1e14, noNaN: true }), (value) => {
     const ms = Math.round(value);
     expect([durationMs('ttl', value), durationField('', 0, MAX_MS, '1s').parse(value, 'ttl')]).toEqual([ms, ms]);
     expect(parseDuration(showDuration(ms))).toBe(ms);
   });
-  fc.assert(property, { numRuns: 300 });
+  await fc.assert(property, { numRuns: 300 });
 });
 
 /** Writes nanoseconds as `time.Duration.String` of Go does. */
@@ -52,7 +52,7 @@ function printedByGo(ns: bigint): string {
   return `${before}${decimal(ns % 60_000_000_000n, 9)}s`;
 }
 
-test('all that Go prints is a duration, wherever one is read', () => {
+test('all that Go prints is a duration, wherever one is read', async () => {
   const property = fc.property(fc.bigInt(0n, 2n ** 63n - 1n), fc.integer({ min: 0, max: 62 }), (bits, shift) => {
     const ns = bits >> BigInt(shift);
     const text = printedByGo(ns);
@@ -63,7 +63,7 @@ test('all that Go prints is a duration, wherever one is read', () => {
     expect(durationField('', 0, MAX_MS, '1s').parse(text, 'ttl')).toBe(ms);
     expect(durationOption('', 0, MAX_MS).parse(text)).toBe(ms);
   });
-  fc.assert(property, { numRuns: 1000 });
+  await fc.assert(property, { numRuns: 1000 });
 });
 
 test('a wait may last forever, on the command line and in the client', () => {

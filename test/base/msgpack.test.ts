@@ -49,14 +49,14 @@ describe('strings', () => {
     }
   });
 
-  it('have U+FFFD in place of a lone surrogate and of all else that is not UTF-8', () => {
+  it('have U+FFFD in place of a lone surrogate and of all else that is not UTF-8', async () => {
     for (const length of [1, 63, 64, 70]) {
       const read = unpack(pack('\ud800'.repeat(length))) as string;
       expect(read).toMatch(/^\ufffd+$/);
       expect(unpack(pack(read))).toBe(read);
     }
     const standard = new TextDecoder('utf-8', { ignoreBOM: true });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 100 }), (bytes) => {
         expect(unpack(written(bytes))).toBe(standard.decode(bytes));
       }),
@@ -65,8 +65,8 @@ describe('strings', () => {
 });
 
 describe('a value', () => {
-  it('comes back as it was', () => {
-    fc.assert(
+  it('comes back as it was', async () => {
+    await fc.assert(
       fc.property(plainData, (value) => {
         expect(unpack(new Uint8Array(pack([value])))).toEqual([value]);
       }),
@@ -74,9 +74,9 @@ describe('a value', () => {
     );
   });
 
-  it('equals msgpackr’s result, except for byte order marks', () => {
+  it('equals msgpackr’s result, except for byte order marks', async () => {
     const other = new Unpackr({ useRecords: false });
-    fc.assert(
+    await fc.assert(
       fc.property(plainData, (value) => {
         const bytes = pack([value]);
         if (bytes.some((byte, at) => byte === 0xef && bytes[at + 1] === 0xbb)) return;
@@ -131,9 +131,9 @@ describe('a large buffer', () => {
     expect(unpack(pack('é'.repeat(100)))).toBe('é'.repeat(100));
   });
 
-  it('changes no result when it grows, is reused or is dropped', () => {
+  it('changes no result when it grows, is reused or is dropped', async () => {
     const call = fc.tuple(plainData, fc.integer({ min: 0, max: 255 }), fc.constantFrom('grow', 'drop', 'stay'));
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(call), (calls) => {
         const results = calls.map(([value, headBytes, change]) => {
           if (change === 'drop') expect(packSmallValues().every((bytes, i) => unpack(bytes) === i)).toBe(true);
@@ -149,8 +149,8 @@ describe('a large buffer', () => {
 });
 
 describe('invalid bytes', () => {
-  it('are refused if they are cut off, or have a suffix, at any position', () => {
-    fc.assert(
+  it('are refused if they are cut off, or have a suffix, at any position', async () => {
+    await fc.assert(
       fc.property(plainData, fc.nat(), (value, at) => {
         const bytes = pack([value]);
         expect(() => unpack(bytes.subarray(0, at % bytes.length))).toThrow(RangeError);

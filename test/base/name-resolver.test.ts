@@ -60,7 +60,7 @@ test('silent names take one thread, and each dial gets the newest known address 
     event: fc.constantFrom('dial', 'dial', 'dial', 'move', 'silence'),
     pauseMs: fc.constantFrom(0, 0, 3000, 15_000),
   });
-  const property = fc.asyncProperty(fc.array(step, { minLength: 30, maxLength: 60 }), async (steps) => {
+  const property = fc.property(fc.array(step, { minLength: 30, maxLength: 60 }), async (steps) => {
     const { addresses, silent, counts, dial } = machine();
     const known = new Map<string, string | undefined>();
     for (const [at, { name: host, event, pauseMs }] of steps.entries()) {

@@ -4,9 +4,9 @@ import { TransientMap } from '../../src/base/transient-map.ts';
 import { oldBytesOf } from '../support/heap.ts';
 import * as fc from '../support/property.ts';
 
-test('has the entries of a Map in the same order, across moves', () => {
+test('has the entries of a Map in the same order, across moves', async () => {
   const step = fc.tuple(fc.boolean(), fc.nat(20));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { minLength: 600, maxLength: 900 }), (steps) => {
       const map = new TransientMap<number, number>();
       const model = new Map<number, number>();

@@ -201,10 +201,14 @@ describe.for([
     );
     for (const way of ways) {
       let served = 0;
-      const property = fc.asyncProperty(rangeIn(way), cursors, edits, disguises, async (range, other, ...change) => {
+      const property = fc.property(rangeIn(way), cursors, edits, disguises, async (range, other, edit, disguise) => {
         const source = other ?? (await pageOrRefusal(way, { ...range, limit: 1 }))?.nextCursor;
         if (!source) return;
-        const page = await pageOrRefusal(way, { ...range, limit: 100, cursor: edited(source, way.scope, ...change) });
+        const page = await pageOrRefusal(way, {
+          ...range,
+          limit: 100,
+          cursor: edited(source, way.scope, edit, disguise),
+        });
         if (page !== null) served++;
         expect(page?.names.filter((name) => !isInside(name, way, range)) ?? [], way.name).toEqual([]);
       });
@@ -216,7 +220,7 @@ describe.for([
   test('the cursors of a list continue it, with its range, a moved start, or alone', options, async () => {
     for (const way of ways.filter(({ hasDelimiter }) => !hasDelimiter)) {
       const styles = fc.constantFrom('same', 'alone', 'moved');
-      const property = fc.asyncProperty(
+      const property = fc.property(
         rangeIn(way),
         fc.integer({ min: 1, max: 4 }),
         styles,
@@ -255,7 +259,7 @@ describe.for([
   test('any name as `after` keeps a list of locks in its prefix and its scope', options, async () => {
     const locks = await Promise.all(KEYS.map((name) => root.lock(name)));
     const bound = fc.constantFrom(...BOUNDS, 'bob/', 'x/');
-    const property = fc.asyncProperty(fc.constantFrom(...SCOPES), bound, bound, async (scope, prefix, after) => {
+    const property = fc.property(fc.constantFrom(...SCOPES), bound, bound, async (scope, prefix, after) => {
       const listed = await (scope === '' ? root : root.scoped(scope)).locks.list({ prefix, after });
       const expected = KEYS.filter((name) => name.startsWith(scope + prefix) && name > scope + after);
       expect(listed.map(({ name }) => scope + name)).toEqual(expected);

@@ -75,7 +75,7 @@ describe('codecs', () => {
   test('text by default', async () => {
     const made = scene();
     await fc.assert(
-      fc.asyncProperty(fc.string({ unit: 'grapheme' }), async (written) => {
+      fc.property(fc.string({ unit: 'grapheme' }), async (written) => {
         const entry = await roundTrip(made.client, made, written);
         expect(entry.value).toBe(written);
         expect(entry.contentType).toBe('text/plain; charset=utf-8');
@@ -89,7 +89,7 @@ describe('codecs', () => {
     const made = scene();
     const client = made.client.with(bytes);
     await fc.assert(
-      fc.asyncProperty(fc.uint8Array(), async (written) => {
+      fc.property(fc.uint8Array(), async (written) => {
         expect((await roundTrip(client, made, written)).value).toEqual(written);
       }),
       { numRuns: 50 },
@@ -373,15 +373,15 @@ describe('lists', () => {
 });
 
 describe('bytes', () => {
-  test('keys of any bytes are sent and returned unchanged; a key that is not UTF-8 has no text', () => {
-    fc.assert(
+  test('keys of any bytes are sent and returned unchanged; a key that is not UTF-8 has no text', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array(), (key) => {
         expect(bytesOfByteKey(byteKeyOf(key))).toEqual(key);
         expect(bytesOfBase64(base64(key))).toEqual(key);
         expect(bytesOfBase64(base64url(key))).toEqual(key);
       }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.string({ unit: 'grapheme' }), (key) => {
         expect(textOfByteKey(byteKeyOfText(key))).toBe(key);
       }),
@@ -391,14 +391,14 @@ describe('bytes', () => {
     expect(bytesOfBase64(base64(large))).toEqual(large);
   });
 
-  test('bytes have a text if and only if they are UTF-8, also with U+FFFD or a byte order mark', () => {
+  test('bytes have a text if and only if they are UTF-8, also with U+FFFD or a byte order mark', async () => {
     const valid = fc.constantFrom('a', 'é', '½', '\uFFFD', '\uFEFF', '😀', 'x'.repeat(250));
     const invalid = fc.constantFrom('ff', 'bd', 'efbf', 'f09080', 'eda080', 'c080');
     const part = fc.oneof(
       { arbitrary: valid.map((each) => Buffer.from(each)), weight: 4 },
       invalid.map((each) => Buffer.from(each, 'hex')),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(part), (parts) => {
         const given = Buffer.concat(parts);
         expect(textOf(given)).toBe(isUtf8(given) ? given.toString() : null);

@@ -37,9 +37,9 @@ test.each([
   for (const bytes of [Buffer.from(text), wide(), wide().swap16()]) expect(parseEnvFile(bytes)).toEqual(expected);
 });
 
-test('a shell and the parser find each generated value in the shipped form', needs('posix'), () => {
+test('a shell and the parser find each generated value in the shipped form', needs('posix'), async () => {
   const unit = fc.constantFrom(...'aA0 \t\n\r$`"\'\\#;=~*!&(){}é'.split(''));
-  const values = fc.sample(fc.string({ unit }), 500);
+  const values = await fc.sample(fc.string({ unit }), { numRuns: 500 });
   const variables = Object.fromEntries(values.map((value, at) => [`V${at}`, value]));
   const text = envFileText(variables);
   expect(parseEnvFile(Buffer.from(text))).toEqual({ variables, exported: [], warnings: [] });

@@ -20,8 +20,8 @@ test('comments and trailing commas are accepted, and text that looks like them s
   expect(parseJsonText(text)).toEqual({ url: 'http://a/*b*/', read: ['a,]', 'b'] });
 });
 
-test('plain JSON has the value that JSON.parse gives it', () => {
-  fc.assert(
+test('plain JSON has the value that JSON.parse gives it', async () => {
+  await fc.assert(
     fc.property(fc.jsonValue({ stringUnit: 'binary' }), fc.nat(4), (value, indent) => {
       const text = JSON.stringify(value, null, indent);
       expect(parseJsonText(text)).toEqual(JSON.parse(text));

@@ -57,12 +57,12 @@ test('the last line needs no newline', () => {
   expect(sift('a\nreleased 17')).toEqual(['a\nreleased 17', []]);
 });
 
-test('the result does not depend on where the output is cut', () => {
+test('the result does not depend on where the output is cut', async () => {
   const line = fc.oneof(
     fc.constantFrom('released 17 5', 'released 17 5\r', 'released', 'r', '', 'released 17 5 ', 'released 99999 1'),
     fc.string(),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(line), fc.array(fc.nat(400)), (lines, cuts) => {
       const whole = Buffer.from(lines.join('\n'));
       const ends = [...cuts.filter((cut) => cut < whole.length).sort((a, b) => a - b), whole.length];

@@ -40,7 +40,7 @@ test('generated keys, values and content types come back byte for byte, and only
     texts.map((text) => Buffer.from(text)),
   );
   const entry = fc.tuple(data, data, fc.constantFrom('application/octet-stream', 'text/plain; charset="x"'));
-  const generated = fc.sample(entry, 600);
+  const generated = await fc.sample(entry, { numRuns: 600 });
   const keyOf = (prefix: string, at: number): Buffer =>
     Buffer.concat([Buffer.from(`${prefix}${at}:`), generated[at]![0]]);
   const raw = client.with(bytes);

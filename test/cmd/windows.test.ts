@@ -54,9 +54,9 @@ test('the first match in the PATH decides whether cmd.exe is needed', () => {
   }
 });
 
-test('any arguments reach the program unchanged, and cmd.exe sees no operator outside quotes', () => {
+test('any arguments reach the program unchanged, and cmd.exe sees no operator outside quotes', async () => {
   const unit = fc.constantFrom(...'ab \t"\\&|<>^%!(),;=ö'.split(''));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.string({ unit })), (args) => {
       const line = lineOf('npm', ...args)!;
       expect(argumentsOf(line).slice(1)).toEqual(args);

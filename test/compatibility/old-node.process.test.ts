@@ -18,7 +18,7 @@ function importOn(version: string, entry: string): string {
 }
 
 const refusal = (version: string): string =>
-  `ERR_CONFIG Node 22.18 or newer is needed; this is v${version} (${process.execPath})`;
+  `ERR_CONFIG Node 26 or newer is needed; this is v${version} (${process.execPath})`;
 
 test('on Node 20 the import of the client fails, and names the needed version', () => {
   expect(importOn('20.20.2', 'client/index.ts')).toBe(refusal('20.20.2'));

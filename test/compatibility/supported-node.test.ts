@@ -7,13 +7,14 @@ const runtime = (versions: { node?: string; bun?: string; deno?: string }) => ({
 
 test('an old Node.js is refused with its version and path', () => {
   for (const node of ['18.20.8', '20.20.2', '22.17.1']) {
-    const message = `Node 22.18 or newer is needed; this is v${node} (/usr/bin/node)`;
+    const message = `Node 26 or newer is needed; this is v${node} (/usr/bin/node)`;
     expect(oldNodeMessage(runtime({ node }))).toBe(message);
   }
 });
 
-test('supported versions, browsers, Bun and Deno are accepted', () => {
-  for (const node of ['22.18.0', '22.20.1', '24.0.0', '100.0.0']) expect(oldNodeMessage(runtime({ node }))).toBeNull();
+test('versions that can run Kvorum, browsers, Bun and Deno are accepted', () => {
+  for (const node of ['22.18.0', '22.20.1', '24.0.0', '26.0.0', '100.0.0'])
+    expect(oldNodeMessage(runtime({ node }))).toBeNull();
   expect(oldNodeMessage(undefined)).toBeNull();
   expect(oldNodeMessage({})).toBeNull();
   expect(oldNodeMessage(runtime({}))).toBeNull();
@@ -23,8 +24,7 @@ test('supported versions, browsers, Bun and Deno are accepted', () => {
 
 test('package.json names the same version', () => {
   const { engines } = JSON.parse(readFileSync('package.json', 'utf8')) as { engines: { node: string } };
-  const [oldest = ''] = /\d+\.\d+/.exec(engines.node) ?? [];
-  expect(oldNodeMessage(runtime({ node: `${oldest}.0` }))).toBeNull();
-  const [major, minor] = oldest.split('.').map(Number) as [number, number];
-  expect(oldNodeMessage(runtime({ node: `${major}.${minor - 1}.0` }))).toContain('or newer');
+  const required = engines.node.replace('>=', '');
+  expect(oldNodeMessage(runtime({ node: `${required}.0.0` }))).toBeNull();
+  expect(oldNodeMessage(runtime({ node: '20.20.2' }))).toContain(`Node ${required} or newer`);
 });

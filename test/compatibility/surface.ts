@@ -7,7 +7,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { pathToFileURL } from 'node:url';
 import type { Command } from 'commander';
-import { API, SymbolFlags, type Checker, type Type } from 'typescript/unstable/sync';
+import { API, SymbolFlags, type Checker, type Type } from 'typescript/sync';
 
 import type * as program from '../../cmd/program.ts';
 import type * as errors from '../../src/errors.ts';
@@ -61,7 +61,7 @@ function* exportsOf(root: string, home: string): Generator<[string, Set<string>]
   );
   const api = new API({ cwd: root });
   try {
-    const project = api.updateSnapshot({ openProjects: [config] }).getProject(config);
+    const project = api.createSnapshot({ openProjects: [config] }).getConfiguredProject(config);
     if (project === undefined) throw new Error(`TypeScript does not open ${config}`);
     const { checker } = project;
     for (const [entry, file] of Object.entries(ENTRIES)) {

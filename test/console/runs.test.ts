@@ -121,7 +121,7 @@ test('every filter lists the most urgent or newest of its runs, whatever the siz
     limit: fc.integer({ min: 1, max: 6 }),
   });
   const order: readonly RunState[] = OPEN_STATES;
-  const property = fc.asyncProperty(cases, async ({ runs, messages, pageSize, flow, state, limit }) => {
+  const property = fc.property(cases, async ({ runs, messages, pageSize, flow, state, limit }) => {
     const stored = storeOf(runs);
     // Messages may wait for a run that has not started.
     for (let i = 0; i <= messages; i++) stored[`${keys.run('a', 'early')}m/${i}`] = {};

@@ -15,8 +15,8 @@ test('JSON is shown with the numbers and strings that are stored', () => {
   );
 });
 
-test('JSON is laid out as by JSON.stringify', () => {
-  fc.assert(
+test('JSON is laid out as by JSON.stringify', async () => {
+  await fc.assert(
     fc.property(fc.jsonValue({ maxDepth: 6 }), fc.constantFrom(undefined, 1, '\t'), (value, space) => {
       const json = JSON.stringify([value], null, space);
       expect(showValue(bytes(json), 'json').text).toBe(showValue(bytes(JSON.stringify([value], null, 2)), 'text').text);
@@ -57,12 +57,12 @@ test('a change after the first 64 KB is shown', () => {
   expect(compare(long, long.replaceAll('line', 'word'))!.isCut).toBe(true);
 });
 
-test('an edit keeps the line ends that it does not touch', () => {
+test('an edit keeps the line ends that it does not touch', async () => {
   expect(applyEdit('a\r\nb\r\nc', 'a\nbx\nc')).toBe('a\r\nbx\r\nc');
   expect(applyEdit('a\r\nb\nc\rd', 'a\nb\nc\nd\ne')).toBe('a\r\nb\nc\rd\r\ne');
   expect(applyEdit('', 'a\n')).toBe('a\n');
   const texts = fc.string({ unit: fc.constantFrom('a', 'b', '\r', '\n', '\r\n'), maxLength: 8 });
-  fc.assert(
+  await fc.assert(
     fc.property(texts, texts, texts, texts, (start, removed, added, end) => {
       const edited = applyEdit(start + removed + end, areaText(start + added + end));
       expect(areaText(edited)).toBe(areaText(start + added + end));

@@ -93,9 +93,9 @@ describe('a k-bucket (§2.2)', () => {
     expect(names(bucket.entries)).toEqual(['5']);
   });
 
-  it('random changes: at most k contacts, in the order of their last messages, without duplicates', () => {
+  it('random changes: at most k contacts, in the order of their last messages, without duplicates', async () => {
     const step = fc.record({ what: fc.constantFrom('heard', 'heard', 'heard', 'failed', 'remove'), who: fc.nat(9) });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 120 }), fc.integer({ min: 1, max: 4 }), (steps, k) => {
         const bucket = new Bucket(k, 2, 2, 0);
         let nowMs = 0;

@@ -67,8 +67,8 @@ const step: fc.Arbitrary<Step> = fc.oneof(
 ) as fc.Arbitrary<Step>;
 
 describe('a node among peers that send anything', () => {
-  it('stays within its limits, with any messages in any order', () => {
-    fc.assert(
+  it('stays within its limits, with any messages in any order', async () => {
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 200 }), (steps) => {
         const dht = nodeOf();
         let nowMs = 0;
@@ -100,8 +100,8 @@ describe('a node among peers that send anything', () => {
     );
   });
 
-  it('keeps nothing that is not signed, and believes nothing of it', () => {
-    fc.assert(
+  it('keeps nothing that is not signed, and believes nothing of it', async () => {
+    await fc.assert(
       fc.property(fc.array(message, { maxLength: 100 }), (messages) => {
         const dht = nodeOf();
         for (const one of messages) dht.receive(contactOf('m1'), one, 0);
@@ -110,8 +110,8 @@ describe('a node among peers that send anything', () => {
     );
   });
 
-  it('ignores frames that the parser refuses, and survives the accepted ones', () => {
-    fc.assert(
+  it('ignores frames that the parser refuses, and survives the accepted ones', async () => {
+    await fc.assert(
       fc.property(fc.array(frame, { maxLength: 50 }), (frames) => {
         const dht = nodeOf();
         for (const one of frames) {

@@ -10,8 +10,8 @@ const distance = (x: Uint8Array, y: Uint8Array): bigint => numberOf(x) ^ numberO
 const sign = (value: number | bigint): number => (value > 0 ? 1 : value < 0 ? -1 : 0);
 
 describe('the XOR metric (§2.1)', () => {
-  it('d(x, x) = 0, and d(x, y) > 0 for another y', () => {
-    fc.assert(
+  it('d(x, x) = 0, and d(x, y) > 0 for another y', async () => {
+    await fc.assert(
       fc.property(someId, someId, (x, y) => {
         expect(compareDistance(x, x, y) <= 0).toBe(true);
         expect(compareDistance(x, x, y) === 0).toBe(equalBytes(x, y));
@@ -20,8 +20,8 @@ describe('the XOR metric (§2.1)', () => {
     );
   });
 
-  it('is symmetric', () => {
-    fc.assert(
+  it('is symmetric', async () => {
+    await fc.assert(
       fc.property(someId, someId, (x, y) => {
         expect(log2Distance(x, y)).toBe(log2Distance(y, x));
         expect(distanceHead(x, y)).toBe(distanceHead(y, x));
@@ -29,16 +29,16 @@ describe('the XOR metric (§2.1)', () => {
     );
   });
 
-  it('obeys the triangle inequality', () => {
-    fc.assert(
+  it('obeys the triangle inequality', async () => {
+    await fc.assert(
       fc.property(someId, someId, someId, (x, y, z) => {
         expect(distance(x, y) + distance(y, z) >= distance(x, z)).toBe(true);
       }),
     );
   });
 
-  it('is unidirectional: for a key and two ids, one is closer, unless they are the same', () => {
-    fc.assert(
+  it('is unidirectional: for a key and two ids, one is closer, unless they are the same', async () => {
+    await fc.assert(
       fc.property(someId, someId, someId, (key, x, y) => {
         expect(sign(compareDistance(key, x, y))).toBe(sign(distance(key, x) - distance(key, y)));
         expect(compareDistance(key, x, y) === 0).toBe(equalBytes(x, y));
@@ -48,8 +48,8 @@ describe('the XOR metric (§2.1)', () => {
 });
 
 describe('positions', () => {
-  it('log2Distance is the logarithm', () => {
-    fc.assert(
+  it('log2Distance is the logarithm', async () => {
+    await fc.assert(
       fc.property(someId, someId, (x, y) => {
         const d = distance(x, y);
         expect(log2Distance(x, y)).toBe(d === 0n ? -1 : d.toString(2).length - 1);
@@ -57,8 +57,8 @@ describe('positions', () => {
     );
   });
 
-  it('bitAt counts from the last bit', () => {
-    fc.assert(
+  it('bitAt counts from the last bit', async () => {
+    await fc.assert(
       fc.property(anyId, fc.nat(255), (id, position) => {
         expect(bitAt(id, position)).toBe(Number((numberOf(id) >> BigInt(position)) & 1n));
         expect(log2Distance(id, flipped(id, position))).toBe(position);
@@ -66,8 +66,8 @@ describe('positions', () => {
     );
   });
 
-  it('the head of a distance never contradicts it', () => {
-    fc.assert(
+  it('the head of a distance never contradicts it', async () => {
+    await fc.assert(
       fc.property(someId, someId, someId, (key, x, y) => {
         const heads = distanceHead(key, x) - distanceHead(key, y);
         if (heads !== 0) expect(sign(heads)).toBe(sign(compareDistance(key, x, y)));
@@ -76,8 +76,8 @@ describe('positions', () => {
     );
   });
 
-  it('a random id lies in the bucket it was made for', () => {
-    fc.assert(
+  it('a random id lies in the bucket it was made for', async () => {
+    await fc.assert(
       fc.property(anyId, fc.nat(255), fc.nat(), (id, position, seed) => {
         const random = new Random(seed);
         expect(
@@ -107,8 +107,8 @@ describe('positions', () => {
 });
 
 describe('bytes', () => {
-  it('compare as words in a dictionary', () => {
-    fc.assert(
+  it('compare as words in a dictionary', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 4, max: 2 }), fc.uint8Array({ maxLength: 4, max: 2 }), (x, y) => {
         expect(sign(compareBytes(x, y))).toBe(sign(Buffer.compare(x, y)));
         expect(equalBytes(x, y)).toBe(Buffer.compare(x, y) === 0);
@@ -116,8 +116,8 @@ describe('bytes', () => {
     );
   });
 
-  it('have one text each', () => {
-    fc.assert(
+  it('have one text each', async () => {
+    await fc.assert(
       fc.property(someId, someId, (x, y) => {
         expect(idText(x) === idText(y)).toBe(equalBytes(x, y));
         expect(Buffer.from(idText(x), 'latin1')).toEqual(Buffer.from(x));

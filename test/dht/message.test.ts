@@ -28,16 +28,16 @@ const store = (change: Record<string, unknown>): unknown => ({
 });
 
 describe('parsing messages', () => {
-  it('gives back every message as it was', () => {
-    fc.assert(
+  it('gives back every message as it was', async () => {
+    await fc.assert(
       fc.property(message, (given) => {
         expect(parseDhtMessage(structuredClone(given))).toEqual(given);
       }),
     );
   });
 
-  it('never throws, and accepted messages have only their fields', () => {
-    fc.assert(
+  it('never throws, and accepted messages have only their fields', async () => {
+    await fc.assert(
       fc.property(frame, (given) => {
         const parsed = parseDhtMessage(given);
         if (parsed !== null) expect(parseDhtMessage(parsed)).toEqual(parsed);

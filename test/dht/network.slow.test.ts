@@ -68,7 +68,7 @@ describe('a network that grew', () => {
   // alone leave gaps if k is tiny. A node that is alone in its half of a range informs only the k
   // closest nodes of the other half. The rest of that half learns of it with their next look-up
   // there.
-  it('finds the exact k closest of any key, from anywhere, as sorting all nodes does, where tables are as they should be', () => {
+  it('finds the exact k closest of any key, from anywhere, as sorting all nodes does, where tables are as they should be', async () => {
     const settings = fc.record({
       seed: fc.nat(),
       size: fc.integer({ min: 2, max: 40 }),
@@ -76,7 +76,7 @@ describe('a network that grew', () => {
       alpha: fc.integer({ min: 1, max: 4 }),
       paths: fc.integer({ min: 1, max: 3 }),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(settings, ({ seed, size, k, alpha, paths }) => {
         const { network, nodes } = grown(size, { seed, tuning: { k, alpha } });
         introduceAll(network, nodes);

@@ -107,41 +107,44 @@ describe('records kept for others', () => {
     expect(store.size).toBe(1);
   });
 
-  it.each(['value', 'provider'] as const)('random records, %s: the reported contents match the stored ones', (kind) => {
-    const offers = fc.array(
-      fc.record({
-        key: fc.nat(9),
-        peer: fc.constantFrom('p', 'q', 'r', 's'),
-        seq: fc.nat(3),
-        bytes: fc.nat(6),
-        lifeMs: fc.integer({ min: 1, max: 40 }),
-        expire: fc.boolean(),
-      }),
-      { maxLength: 80 },
-    );
-    fc.assert(
-      fc.property(offers, (steps) => {
-        const store = new RecordStore(kind, SELF, TUNING);
-        for (const [nowMs, { key, peer, seq, bytes, lifeMs, expire }] of steps.entries()) {
-          const record = recordOf(key, { kind, peerId: peer, seq, bytes, notAfter: nowMs + lifeMs });
-          const before = store.find(record.key, nowMs).find((kept) => kind === 'value' || kept.peerId === peer);
-          const refused = offer(store, record, nowMs);
-          const after = store.find(record.key, nowMs).find((kept) => kind === 'value' || kept.peerId === peer);
-          if (refused === null) expect(after).toEqual(record);
-          else expect(after).toBe(before);
-          // A record is never replaced by an older one.
-          if (before !== undefined && after !== undefined) {
-            expect(compareRecords(after, before)).toBeGreaterThanOrEqual(0);
+  it.each(['value', 'provider'] as const)(
+    'random records, %s: the reported contents match the stored ones',
+    async (kind) => {
+      const offers = fc.array(
+        fc.record({
+          key: fc.nat(9),
+          peer: fc.constantFrom('p', 'q', 'r', 's'),
+          seq: fc.nat(3),
+          bytes: fc.nat(6),
+          lifeMs: fc.integer({ min: 1, max: 40 }),
+          expire: fc.boolean(),
+        }),
+        { maxLength: 80 },
+      );
+      await fc.assert(
+        fc.property(offers, (steps) => {
+          const store = new RecordStore(kind, SELF, TUNING);
+          for (const [nowMs, { key, peer, seq, bytes, lifeMs, expire }] of steps.entries()) {
+            const record = recordOf(key, { kind, peerId: peer, seq, bytes, notAfter: nowMs + lifeMs });
+            const before = store.find(record.key, nowMs).find((kept) => kind === 'value' || kept.peerId === peer);
+            const refused = offer(store, record, nowMs);
+            const after = store.find(record.key, nowMs).find((kept) => kind === 'value' || kept.peerId === peer);
+            if (refused === null) expect(after).toEqual(record);
+            else expect(after).toBe(before);
+            // A record is never replaced by an older one.
+            if (before !== undefined && after !== undefined) {
+              expect(compareRecords(after, before)).toBeGreaterThanOrEqual(0);
+            }
+            if (refused === 'older') expect(before).toBeDefined();
+            if (expire) store.expire(nowMs);
+            checkBounds(store, kind);
           }
-          if (refused === 'older') expect(before).toBeDefined();
-          if (expire) store.expire(nowMs);
-          checkBounds(store, kind);
-        }
-        store.expire(1_000);
-        expect([store.size, store.bytes]).toEqual([0, 0]);
-      }),
-    );
-  });
+          store.expire(1_000);
+          expect([store.size, store.bytes]).toEqual([0, 0]);
+        }),
+      );
+    },
+  );
 });
 
 function checkBounds(store: RecordStore, kind: RecordKind): void {

@@ -17,8 +17,8 @@ const record: fc.Arbitrary<SignedRecord> = fc.record({
 const cluster = fc.string({ maxLength: 3 });
 
 describe('the signed bytes', () => {
-  it('is different for any two records that differ, and for any two clusters', () => {
-    fc.assert(
+  it('is different for any two records that differ, and for any two clusters', async () => {
+    await fc.assert(
       fc.property(record, record, cluster, cluster, (left, right, ours, theirs) => {
         const same = ours === theirs && sameRecord(left, right);
         expect(Buffer.compare(recordBytes(ours, left), recordBytes(theirs, right)) === 0).toBe(same);
@@ -73,8 +73,8 @@ describe('which of two records is chosen', () => {
     expect(compareRecords(base, { ...base, ...change })).toBeLessThan(0);
   });
 
-  it('is a total order: every node ends with the same record, in any order of arrival', () => {
-    fc.assert(
+  it('is a total order: every node ends with the same record, in any order of arrival', async () => {
+    await fc.assert(
       fc.property(fc.array(record, { minLength: 1, maxLength: 8 }), fc.nat(), (records, turn) => {
         const best = (list: readonly SignedRecord[]): SignedRecord =>
           list.reduce((kept, one) => (compareRecords(one, kept) > 0 ? one : kept));

@@ -10,9 +10,9 @@ import { closestBySorting } from './network.ts';
 const TUNING = { k: 3, maxReplacements: 2, maxFailures: 2 };
 
 describe('the routing table', () => {
-  it('names the closest of all it knows, as sorting everything does', () => {
+  it('names the closest of all it knows, as sorting everything does', async () => {
     const ids = fc.uniqueArray(fc.oneof(someId, nearId), { maxLength: 60, selector: (id) => numberOf(id) });
-    fc.assert(
+    await fc.assert(
       fc.property(someId, ids, someId, fc.integer({ min: 1, max: 70 }), (self, others, target, count) => {
         // The buckets are large enough for all contacts.
         const table = new RoutingTable(self, { ...TUNING, k: 100 });

@@ -77,8 +77,8 @@ const settings = fc.record({
 });
 
 describe('an iterative look-up (§2.3)', () => {
-  it('ends, and then the k closest that it heard of and that live have answered', () => {
-    fc.assert(
+  it('ends, and then the k closest that it heard of and that live have answered', async () => {
+    await fc.assert(
       fc.property(settings, ({ seed, size, knows, deadShare, k, alpha, paths }) => {
         const random = new Random(seed);
         const world = worldOf(size, knows, deadShare, k, random);
@@ -108,8 +108,8 @@ describe('an iterative look-up (§2.3)', () => {
     );
   });
 
-  it('finds the exact k closest in a network where every node knows all others', () => {
-    fc.assert(
+  it('finds the exact k closest in a network where every node knows all others', async () => {
+    await fc.assert(
       fc.property(settings, ({ seed, size, k, alpha, paths }) => {
         const random = new Random(seed);
         const world = worldOf(size, 1, 0, k, random);
@@ -122,8 +122,8 @@ describe('an iterative look-up (§2.3)', () => {
     );
   });
 
-  it('asks no node twice', () => {
-    fc.assert(
+  it('asks no node twice', async () => {
+    await fc.assert(
       fc.property(settings, ({ seed, size, knows, deadShare, k, alpha, paths }) => {
         const random = new Random(seed);
         const world = worldOf(size, knows, deadShare, k, random);
@@ -148,8 +148,8 @@ describe('an iterative look-up (§2.3)', () => {
 });
 
 describe('disjoint paths (S/Kademlia §4.4)', () => {
-  it('share no node that they ask, and none hears of a node from another', () => {
-    fc.assert(
+  it('share no node that they ask, and none hears of a node from another', async () => {
+    await fc.assert(
       fc.property(settings, ({ seed, size, knows, deadShare, k, alpha, paths }) => {
         const random = new Random(seed);
         const world = worldOf(size, knows, deadShare, k, random);

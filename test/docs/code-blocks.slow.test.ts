@@ -5,7 +5,7 @@
  */
 import { symlinkSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import { API } from 'typescript/unstable/sync';
+import { API } from 'typescript/sync';
 import { expect, test } from 'vitest';
 
 import { ENTRY_POINTS } from '../../scripts/api-reference/entry-points.ts';
@@ -66,7 +66,7 @@ function errorsIn(blocks: readonly Block[]): string[] {
   const config = write('tsconfig.json', JSON.stringify({ compilerOptions, files: checked.map(({ file }) => file) }));
   const api = new API({ cwd: folder });
   try {
-    const { program } = api.updateSnapshot({ openProjects: [config] }).getProject(config)!;
+    const { program } = api.createSnapshot({ openProjects: [config] }).getConfiguredProject(config)!;
     return checked.flatMap(({ page, line, code, file }) =>
       [...program.getSyntacticDiagnostics(file), ...program.getSemanticDiagnostics(file)]
         .filter((error) => !OF_FRAGMENTS.has(error.code))

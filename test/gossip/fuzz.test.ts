@@ -71,8 +71,8 @@ const plausible = fc
   .map((sent): WireValue => toWire(sent));
 
 describe('fuzzed frames', () => {
-  it('are messages within the limits, or are refused', () => {
-    fc.assert(
+  it('are messages within the limits, or are refused', async () => {
+    await fc.assert(
       fc.property(fc.oneof(anything, damaged), (frame) => {
         let refused = false;
         const parsed = parseGossipMessage(frame, () => (refused = true));
@@ -84,8 +84,8 @@ describe('fuzzed frames', () => {
     );
   });
 
-  it('a core that receives them stays whole and within its bounds', () => {
-    fc.assert(
+  it('a core that receives them stays whole and within its bounds', async () => {
+    await fc.assert(
       fc.property(
         fc.array(
           fc.record({

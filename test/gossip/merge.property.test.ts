@@ -53,8 +53,8 @@ function held(solo: Solo): unknown[] {
 }
 
 describe('updates', () => {
-  it('in any order, repeated, in any company, give the same table', () => {
-    fc.assert(
+  it('in any order, repeated, in any company, give the same table', async () => {
+    await fc.assert(
       fc.property(retold, ({ updates, order, batch }) => {
         const [first, second] = [new Solo(MEMBERS + 1), new Solo(MEMBERS + 1, {}, 2)];
         for (const update of updates) first.hear(1, update);
@@ -64,9 +64,9 @@ describe('updates', () => {
     );
   });
 
-  it('the table has the strongest update of each member', () => {
+  it('the table has the strongest update of each member', async () => {
     const rank = { alive: 0, suspect: 1, dead: 2, left: 3 };
-    fc.assert(
+    await fc.assert(
       fc.property(retold, ({ order }) => {
         const solo = new Solo(MEMBERS + 1);
         solo.hear(1, ...order);
@@ -85,8 +85,8 @@ describe('updates', () => {
     );
   });
 
-  it('a repeated update is passed on and verified once', () => {
-    fc.assert(
+  it('a repeated update is passed on and verified once', async () => {
+    await fc.assert(
       fc.property(history, (updates) => {
         const solo = new Solo(MEMBERS + 1);
         for (const update of updates) solo.hear(1, update);
@@ -106,12 +106,12 @@ describe('updates', () => {
     );
   });
 
-  it('this node refutes every update against it, and has a higher incarnation in the end', () => {
+  it('this node refutes every update against it, and has a higher incarnation in the end', async () => {
     const against = fc.array(
       fc.record({ death: fc.boolean(), by: fc.integer({ min: 1, max: MEMBERS }), counter: fc.nat({ max: 6 }) }),
       { maxLength: 20 },
     );
-    fc.assert(
+    await fc.assert(
       fc.property(against, (said) => {
         const solo = new Solo(MEMBERS + 1);
         for (const { death, by, counter } of said) {

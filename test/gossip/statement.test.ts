@@ -7,8 +7,8 @@ import { alive, dead, left, suspect } from './solo.ts';
 const text = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 
 describe('the bytes that are signed', () => {
-  it('no two updates have the same, and the cluster counts', () => {
-    fc.assert(
+  it('no two updates have the same, and the cluster counts', async () => {
+    await fc.assert(
       fc.property(update, update, fc.string(), fc.string(), (left, right, one, other) => {
         const same = text(signedBytes(one, left)) === text(signedBytes(other, right));
         const { signature: _a, ...first } = left;

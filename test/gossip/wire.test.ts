@@ -20,16 +20,16 @@ function refusalOf(value: unknown): GossipRefusal | null {
 }
 
 describe('messages on the wire', () => {
-  it('come out as they went in', () => {
-    fc.assert(
+  it('come out as they went in', async () => {
+    await fc.assert(
       fc.property(message, (sent) => {
         expect(parseGossipMessage(travel(toWire(sent)))).toEqual(sent);
       }),
     );
   });
 
-  it('take about the room that is reckoned with', () => {
-    fc.assert(
+  it('take about the room that is reckoned with', async () => {
+    await fc.assert(
       fc.property(update, (one) => {
         const bytes = packr.pack(toWire({ type: 'gossip', updates: [one] })).length;
         // Strings are counted in characters, and a character beyond ASCII takes up to three bytes.

@@ -236,9 +236,10 @@ describe.concurrent('PostgreSQL', needs('postgres'), () => {
       'COPY in': (db) => db.unsafe(COPY_IN).writable(),
       'COPY out': (db) => db.unsafe('copy (select generate_series(1, 100000)) to stdout').readable(),
     };
+    const connected = await client(context);
     await Promise.all([
       throwBeside('pool', single, read),
-      throwBeside('client', await client(context), read),
+      throwBeside('client', connected, read),
       ...Object.entries(DRIVERS).map(async ([name, driver]) => {
         const sql = driver(server.url, { max: 1 });
         context.onTestFinished(() => sql.end({ timeout: 0 }));

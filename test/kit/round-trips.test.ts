@@ -100,7 +100,8 @@ const handoff: Call = async ({ client }, name) => {
   await settle();
   const released = held.release();
   const ms = await timeOf(() => waiting);
-  await Promise.all([released, (await waiting).release()]);
+  const lock = await waiting;
+  await Promise.all([released, lock.release()]);
   return ms;
 };
 

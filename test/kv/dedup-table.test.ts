@@ -535,7 +535,7 @@ const stepArbitrary = fc.record({
 });
 
 describe('DedupTable and a model that keeps lists', () => {
-  it('agree on every verdict, restarts at any point included', () => {
+  it('agree on every verdict, restarts at any point included', async () => {
     const limits = fc.record({
       maxWindow: fc.constantFrom(2, 5, 100),
       maxKeys: fc.constantFrom(2, 100),
@@ -543,7 +543,7 @@ describe('DedupTable and a model that keeps lists', () => {
     });
     const steps = fc.array(stepArbitrary, { minLength: 1, maxLength: 100, size: 'max' });
     const seen = new Set<string>();
-    fc.assert(
+    await fc.assert(
       fc.property(limits, steps, (limits, steps) => {
         const once = new Harness(limits);
         const model = new Model(limits);

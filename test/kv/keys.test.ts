@@ -6,8 +6,8 @@ import { keyArbitrary } from './arbitraries.ts';
 const utf8 = new TextDecoder('utf-8', { ignoreBOM: true });
 
 describe('keys', () => {
-  it('any bytes are converted to a byte string and back', () => {
-    fc.assert(
+  it('any bytes are converted to a byte string and back', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => {
         expect(keyToBytes(bytesToKey(bytes))).toEqual(bytes);
       }),
@@ -19,8 +19,8 @@ describe('keys', () => {
     }
   });
 
-  it('orders byte strings as unsigned bytes', () => {
-    fc.assert(
+  it('orders byte strings as unsigned bytes', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 4 }), fc.uint8Array({ maxLength: 4 }), (a, b) => {
         const keyA = bytesToKey(a);
         const keyB = bytesToKey(b);
@@ -29,10 +29,10 @@ describe('keys', () => {
     );
   });
 
-  it('text becomes UTF-8 and comes back', () => {
+  it('text becomes UTF-8 and comes back', async () => {
     expect(textToKey('plain')).toBe('plain');
     expect(keyToBytes(textToKey('é€😀'))).toEqual(new TextEncoder().encode('é€😀'));
-    fc.assert(
+    await fc.assert(
       fc.property(fc.string({ unit: 'binary' }), (text) => {
         expect(utf8.decode(keyToBytes(textToKey(text)))).toBe(text);
       }),
@@ -44,12 +44,12 @@ describe('keys', () => {
     expect(() => textToKey('\udc00')).toThrow(expect.objectContaining({ code: 'ERR_BAD_KEY' }));
   });
 
-  it('the end of a prefix is the first key after all that have it', () => {
+  it('the end of a prefix is the first key after all that have it', async () => {
     expect(prefixEnd('a')).toBe('b');
     expect(prefixEnd('a\xff\xff')).toBe('b');
     expect(prefixEnd('\xff')).toBeNull();
     expect(prefixEnd('')).toBeNull();
-    fc.assert(
+    await fc.assert(
       fc.property(keyArbitrary, keyArbitrary, (prefix, key) => {
         const end = prefixEnd(prefix);
         expect(key >= prefix && (end === null || key < end)).toBe(key.startsWith(prefix));

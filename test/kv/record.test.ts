@@ -51,8 +51,8 @@ const record = fc
   .map(({ age, ...rest }) => Object.assign(rest, { createRevision: Math.max(1, rest.revision - age) }));
 
 describe('history records', () => {
-  it('come back as they were, one after the other out of one slab', () => {
-    fc.assert(
+  it('come back as they were, one after the other out of one slab', async () => {
+    await fc.assert(
       fc.property(fc.array(record, { minLength: 1, maxLength: 20 }), (records) => {
         const writer = new RecordWriter();
         const reader = new RecordReader();
@@ -123,8 +123,8 @@ describe('history records', () => {
     expect(() => new RecordReader().read(1, 0, later)).toThrow(expect.objectContaining({ code: 'ERR_DATA_VERSION' }));
   });
 
-  it('never crash on bytes that pass the checksum and are nonsense', () => {
-    fc.assert(
+  it('never crash on bytes that pass the checksum and are nonsense', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ minLength: 4, maxLength: 40 }), (body) => {
         const data = new Uint8Array(5 + body.length);
         data[0] = 1 + (body[0]! % 2);

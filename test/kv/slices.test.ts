@@ -12,9 +12,9 @@ import { ALL, del, put, randomTxn, range, txn } from '../support/kv/steps.ts';
 
 const CONTEXT = { leaseExists: () => true, lockToken: () => 0 };
 
-test(`Sorter returns the first items of a stable sort, seed ${TEST_SEED}`, () => {
+test(`Sorter returns the first items of a stable sort, seed ${TEST_SEED}`, async () => {
   const counts = fc.oneof(fc.nat(20), fc.nat(3000));
-  fc.assert(
+  await fc.assert(
     fc.property(counts, fc.option(fc.integer({ min: 1, max: 2000 })), fc.nat(), (count, limit, seed) => {
       const random = new Random(seed);
       const items = Array.from({ length: count }, (_, at) => ({ rank: random.between(0, 50), at }));

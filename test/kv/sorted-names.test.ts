@@ -4,9 +4,9 @@ import * as fc from '../support/property.ts';
 
 const compare = (left: string, right: string): number => Number(left) - Number(right);
 
-test('lists the same names as a sorted set, whenever it is first read', () => {
+test('lists the same names as a sorted set, whenever it is first read', async () => {
   const step = fc.record({ name: fc.nat(40), remove: fc.boolean(), read: fc.boolean(), after: fc.nat(45) });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 80 }), (steps) => {
       const names = new Set<string>();
       const sorted = new SortedNames({

@@ -83,8 +83,8 @@ function withoutMessage(result: object | null): object | null {
 const EVERYTHING = { start: '', end: null, limit: 1000, after: null, keysOnly: false, countOnly: false };
 
 describe('KvStore against the obvious model', () => {
-  it('gives the same results, and reads the same now and at every revision that is kept', () => {
-    fc.assert(
+  it('gives the same results, and reads the same now and at every revision that is kept', async () => {
+    await fc.assert(
       fc.property(
         fc.array(stepsArbitrary, { minLength: 1, maxLength: 60 }),
         fc.array(queryArbitrary, { minLength: 3, maxLength: 3 }),
@@ -130,8 +130,8 @@ describe('KvStore against the obvious model', () => {
     );
   });
 
-  it('returns every change above the compacted revision, with the previous values, after every step', () => {
-    fc.assert(
+  it('returns every change above the compacted revision, with the previous values, after every step', async () => {
+    await fc.assert(
       fc.property(
         fc.array(fc.tuple(timedStepsArbitrary, fc.integer({ min: 0, max: 9 })), { minLength: 1, maxLength: 40 }),
         fc.nat(10),
@@ -167,8 +167,8 @@ describe('KvStore against the obvious model', () => {
     );
   });
 
-  it('keeps exactly the records that readable revisions need, once it has caught up', () => {
-    fc.assert(
+  it('keeps exactly the records that readable revisions need, once it has caught up', async () => {
+    await fc.assert(
       fc.property(
         fc.array(operationArbitrary, { minLength: 1, maxLength: 80 }),
         fc.nat(10),
@@ -191,8 +191,8 @@ describe('KvStore against the obvious model', () => {
     );
   });
 
-  it('is the same store after a restart at any point: answers, later outcomes, and bytes', () => {
-    fc.assert(
+  it('is the same store after a restart at any point: answers, later outcomes, and bytes', async () => {
+    await fc.assert(
       fc.property(
         fc.array(fc.tuple(timedStepsArbitrary, fc.integer({ min: 0, max: 9 })), { minLength: 1, maxLength: 80 }),
         fc.nat(12),
@@ -228,8 +228,8 @@ describe('KvStore against the obvious model', () => {
     );
   });
 
-  it('reads all pages of a pinned revision during further writes', () => {
-    fc.assert(
+  it('reads all pages of a pinned revision during further writes', async () => {
+    await fc.assert(
       fc.property(
         fc.array(operationArbitrary, { minLength: 1, maxLength: 40 }),
         fc.array(operationArbitrary, { minLength: 1, maxLength: 40 }),

@@ -52,8 +52,8 @@ describe('A counter', () => {
     expect(counters.names('', 'b/2', 10)).toEqual(['c']);
   });
 
-  it('is the sum of all additions', () => {
-    fc.assert(
+  it('is the sum of all additions', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.tuple(fc.constantFrom('a', 'b'), fc.maxSafeInteger())), (additions) => {
         const table = new CounterTable(new MemoryRecords());
         const sums = new Map<string, bigint>();

@@ -249,8 +249,8 @@ function grantedTokens(replica: Replica, effects: readonly LockEffect[]) {
 }
 
 describe('LockTable against the obvious model', () => {
-  it('grants to the same leases in the same order, with growing tokens', () => {
-    fc.assert(
+  it('grants to the same leases in the same order, with growing tokens', async () => {
+    await fc.assert(
       fc.property(steps, (all) => {
         const replica = new Replica();
         const model = new Model();
@@ -306,8 +306,8 @@ describe('LockTable against the obvious model', () => {
     );
   });
 
-  it('has the same future after a restart', () => {
-    fc.assert(
+  it('has the same future after a restart', async () => {
+    await fc.assert(
       fc.property(steps, (all) => {
         const steady = new Replica();
         const restless = new Replica();
@@ -327,8 +327,8 @@ describe('LockTable against the obvious model', () => {
     );
   });
 
-  it('keeps no records of unused names, but a common floor if necessary', () => {
-    fc.assert(
+  it('keeps no records of unused names, but a common floor if necessary', async () => {
+    await fc.assert(
       fc.property(steps, (all) => {
         const replica = new Replica();
         const end: Step[] = [

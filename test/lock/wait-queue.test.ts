@@ -8,9 +8,9 @@ function waiterOf(waitId: number): Waiter {
 }
 
 describe('WaitQueue', () => {
-  it('contains all waiters that have not left', () => {
+  it('contains all waiters that have not left', async () => {
     const leaving = fc.oneof({ weight: 3, arbitrary: fc.constant(0) }, { weight: 1, arbitrary: fc.nat(200) });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(fc.option(leaving, { freq: 2 }), { maxLength: 300 }), fc.nat(100), (steps, ahead) => {
         const queue = new WaitQueue();
         let list: Waiter[] = [];

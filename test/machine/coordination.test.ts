@@ -398,7 +398,7 @@ describe('invalid commands', () => {
     expect(d.machine.revision).toBe(0);
   });
 
-  it('every valid command has a result, and the state can be read again', () => {
+  it('every valid command has a result, and the state can be read again', async () => {
     const once = fc.constantFrom<Once | null>(
       null,
       null,
@@ -414,7 +414,7 @@ describe('invalid commands', () => {
       maxLength: 60,
       size: 'max',
     });
-    fc.assert(
+    await fc.assert(
       fc.property(steps, (steps) => {
         const d = new Driver();
         // Creates lease 1, which most of the following operations use.

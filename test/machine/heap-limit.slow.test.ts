@@ -42,7 +42,7 @@ function putMany(d: Driver, prefix: string, count: number, lease: string | null 
   }
 }
 
-test('generated writes are refused exactly if the model says so, also across restarts', () => {
+test('generated writes are refused exactly if the model says so, also across restarts', async () => {
   const key = fc.tuple(fc.constantFrom('a', 'bb', 'c'.repeat(90)), fc.nat(12)).map(([name, number]) => name + number);
   const write = fc.record({ key, size: fc.constantFrom(null, 0, 0, 0, 5000) });
   const step = fc.oneof(
@@ -86,7 +86,7 @@ test('generated writes are refused exactly if the model says so, also across res
     }
     expect(d.machine.digest()).toBe(twin.machine.digest());
   });
-  fc.assert(property, { numRuns: 40 });
+  await fc.assert(property, { numRuns: 40 });
 });
 
 test('the next feature level takes every write that this one takes', () => {

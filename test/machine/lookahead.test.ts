@@ -22,10 +22,10 @@ function question(lagging: Machine, random: number): Operation {
   return { type: 'leaseRenew', leases: [ids[(random >> 2) % ids.length]!] };
 }
 
-test('a result that is told early equals the result of the applied entry', () => {
+test('a result that is told early equals the result of the applied entry', async () => {
   const counts = { told: 0, open: 0 };
   const steps = (length: number) => fc.array(stepArbitrary, { minLength: length, maxLength: length });
-  fc.assert(
+  await fc.assert(
     fc.property(steps(60), steps(30), (applied, waiting) => {
       const [machine, lagging] = [start(new MemoryView()), start(new MemoryView())];
       const log = new RandomLog();

@@ -86,8 +86,8 @@ describe('Machine', () => {
     expect(() => start(view)).toThrow(expect.objectContaining({ code: 'ERR_CORRUPT' }));
   });
 
-  it('keeps all fields of its meta record, also unknown ones', () => {
-    fc.assert(
+  it('keeps all fields of its meta record, also unknown ones', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.maxSafeNat(), { minLength: 9, maxLength: 9 }), fc.uint8Array(), (n, data) => {
         const [appliedIndex, appliedTerm, time, revision, compactedRevision, keepRevisions] = n as [
           number,
@@ -110,8 +110,8 @@ describe('Machine', () => {
 });
 
 describe('replicas with the same log', () => {
-  it('have the same results and the same bytes, with any batches and restarts', () => {
-    fc.assert(
+  it('have the same results and the same bytes, with any batches and restarts', async () => {
+    await fc.assert(
       fc.property(
         fc.array(stepArbitrary, { minLength: 1, maxLength: 150, size: 'max' }),
         fc.nat(15),

@@ -54,8 +54,8 @@ function numbersOf({ kv, coordinator }: Machine): Record<'revision' | 'lease' | 
 }
 
 describe('a state that continues in another cluster', () => {
-  it('gives no number that the old cluster gives after the snapshot, at any time', () => {
-    fc.assert(
+  it('gives no number that the old cluster gives after the snapshot, at any time', async () => {
+    await fc.assert(
       fc.property(
         fc.array(stepArbitrary, { maxLength: 80 }),
         fc.array(stepArbitrary, { maxLength: 40 }),

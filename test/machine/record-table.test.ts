@@ -34,12 +34,12 @@ const NAMES = ['', 'a', '\ufeffa', '\ufeff', 'a\0b', 'ünï𝔽', '#', 'x'.repea
 const byName = ([a]: readonly [string, unknown], [b]: readonly [string, unknown]) => (a < b ? -1 : 1);
 
 describe('RecordTable', () => {
-  it('restores all records under any name, with the digest of the set', () => {
+  it('restores all records under any name, with the digest of the set', async () => {
     const change = fc.record({
       name: fc.constantFrom(...NAMES),
       value: fc.option(fc.constantFrom(0, 1, -1, Number.MAX_SAFE_INTEGER)),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(change, { maxLength: 40, size: 'max' }), (changes) => {
         const { view, table, restarted } = counters();
         const wanted = new Map<string, { value: number }>();
@@ -158,7 +158,7 @@ describe('the records of each table', () => {
     waitId: count,
   });
 
-  it('are restored unchanged, with any clock of a leader', () => {
+  it('are restored unchanged, with any clock of a leader', async () => {
     const codecs = [
       [LEASE_CODEC, fc.record({ ttlMs: count, owner: text, counter: count, remainingMs: count, ofLock: fc.boolean() })],
       [COUNTER_CODEC, fc.record({ value: fc.maxSafeInteger() })],
@@ -188,7 +188,7 @@ describe('the records of each table', () => {
       ],
     ] as const;
     for (const [codec, records] of codecs) {
-      fc.assert(
+      await fc.assert(
         fc.property(records as fc.Arbitrary<unknown>, (record) => {
           const view = new MemoryView();
           const table = new RecordTable<unknown>(view, 1, codec);

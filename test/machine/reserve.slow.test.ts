@@ -77,7 +77,7 @@ function joinAsOwner(d: Driver): (...then: TxnStep[]) => Operation {
 }
 
 describe.for([QUOTA, HEAP])('with a full $name', (limit) => {
-  test('generated writes are refused exactly if the model says so, and history stays bounded', () => {
+  test('generated writes are refused exactly if the model says so, and history stays bounded', async () => {
     const key = fc.tuple(fc.constantFrom('a', '_', 'c'.repeat(90)), fc.nat(12)).map(([name, number]) => name + number);
     const write = fc.record({ key, size: fc.constantFrom(null, 0, 20, 60, 200) });
     const step = fc.oneof(
@@ -122,7 +122,7 @@ describe.for([QUOTA, HEAP])('with a full $name', (limit) => {
       }
       expect(d.machine.digest()).toBe(twin.machine.digest());
     });
-    fc.assert(property, { numRuns: 40 });
+    await fc.assert(property, { numRuns: 40 });
   });
 
   test('a key that a nested transaction deletes and puts again frees no room', () => {

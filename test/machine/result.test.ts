@@ -6,8 +6,8 @@ import { anyResult } from './arbitraries.ts';
 import { plain } from './harness.ts';
 
 describe('results on the wire', () => {
-  it('are decoded unchanged, and an absent prev differs from null', () => {
-    fc.assert(
+  it('are decoded unchanged, and an absent prev differs from null', async () => {
+    await fc.assert(
       fc.property(anyResult, (result) => {
         expect(plain(decodeResult(encodeResult(result)))).toStrictEqual(plain(result));
       }),
@@ -15,7 +15,7 @@ describe('results on the wire', () => {
     );
   });
 
-  it('are refused with a KvorumError when they are malformed', () => {
+  it('are refused with a KvorumError when they are malformed', async () => {
     const refusedOrDecoded = (data: Uint8Array) => {
       try {
         decodeResult(data);
@@ -23,14 +23,14 @@ describe('results on the wire', () => {
         if (!KvorumError.is(error)) throw error;
       }
     };
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 40 }), (tail) => {
         refusedOrDecoded(tail);
         refusedOrDecoded(new Uint8Array([1, ...tail]));
       }),
       { numRuns: 5000 },
     );
-    fc.assert(
+    await fc.assert(
       fc.property(anyResult, fc.nat(), fc.nat(255), (result, place, byte) => {
         const data = encodeResult(result).slice();
         data[place % data.length] = byte;

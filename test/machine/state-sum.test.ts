@@ -33,8 +33,8 @@ function statesOf(steps: readonly Step[]): { readonly records: StateRecord[]; re
   });
 }
 
-test('the records of a state add up to the sum of its machine, also after a restart', () => {
-  fc.assert(
+test('the records of a state add up to the sum of its machine, also after a restart', async () => {
+  await fc.assert(
     fc.property(logs, (steps) => {
       for (const { records, sum } of statesOf(steps)) {
         expect(sumOf(records)).toBe(sum);
@@ -47,8 +47,8 @@ test('the records of a state add up to the sum of its machine, also after a rest
   );
 });
 
-test('a state without one record, or with an older form of it, has another sum', () => {
-  fc.assert(
+test('a state without one record, or with an older form of it, has another sum', async () => {
+  await fc.assert(
     fc.property(logs, (steps) => {
       const states = statesOf(steps);
       const { records, sum } = states.at(-1)!;

@@ -8,13 +8,13 @@ function entries(from: number, sizes: readonly number[]): Entry[] {
 }
 
 describe('committed entries on their way through the state machine', () => {
-  test('are counted by their bytes, batch by batch, as a plain list does', () => {
+  test('are counted by their bytes, batch by batch, as a plain list does', async () => {
     const action = fc.oneof(
       fc.record({ type: fc.constant('out' as const), sizes: fc.array(fc.nat(30), { minLength: 1, maxLength: 4 }) }),
       fc.record({ type: fc.constant('done' as const), share: fc.double({ min: 0, max: 1, noNaN: true }) }),
       fc.record({ type: fc.constant('skip' as const), by: fc.integer({ min: 1, max: 5 }) }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.nat(100), fc.array(action, { maxLength: 60 }), (start, actions) => {
         const applying = new Applying(50, start);
         let batches: { last: number; bytes: number }[] = [];

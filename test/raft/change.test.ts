@@ -61,8 +61,8 @@ function canPart(a: Configuration, b: Configuration): boolean {
 }
 
 describe('a change', () => {
-  test('matches a simple second implementation, in one step if the voters stay the same and in two otherwise', () => {
-    fc.assert(
+  test('matches a simple second implementation, in one step if the voters stay the same and in two otherwise', async () => {
+    await fc.assert(
       fc.property(plain, change, (current, asked) => {
         const { voters, learners, unknown } = twin(current, asked);
         const next = nextConfiguration(current, asked);
@@ -98,8 +98,8 @@ describe('a change', () => {
     );
   });
 
-  test('after another, any quorum of each configuration meets any of itself and of the next', () => {
-    fc.assert(
+  test('after another, any quorum of each configuration meets any of itself and of the next', async () => {
+    await fc.assert(
       fc.property(plain, fc.array(change, { minLength: 1, maxLength: 6 }), (first, changes) => {
         const chain = [first];
         for (const asked of changes) {

@@ -32,16 +32,16 @@ function codeOf(work: () => unknown): string | undefined {
 describe('the bytes of a configuration', () => {
   const ids = fc.uniqueArray(fc.bigInt({ min: 0n, max: 2n ** 64n - 1n }).map(String), { maxLength: 5 });
 
-  test('are decoded unchanged, context included', () => {
+  test('are decoded unchanged, context included', async () => {
     const some = fc.record({
       voters: ids,
       votersOutgoing: ids,
       learners: ids,
       learnersNext: ids,
       autoLeave: fc.boolean(),
-      context: fc.jsonValue({ noUnicodeString: false }),
+      context: fc.jsonValue({ stringUnit: 'binary' }),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(some, (configuration) => {
         // -0 is the one number that JSON does not preserve.
         const plain = JSON.parse(JSON.stringify(configuration)) as Configuration;
@@ -112,14 +112,14 @@ describe('configurations along the log', () => {
     expect(codeOf(() => configurations.append(entry(3, of('2'))))).toBe('ERR_INVARIANT');
   });
 
-  test('append, truncation, compaction and snapshots give the same list as a plain array of the log', () => {
+  test('append, truncation, compaction and snapshots give the same list as a plain array of the log', async () => {
     const action = fc.oneof(
       fc.record({ type: fc.constant('append' as const), isConfig: fc.boolean() }),
       fc.record({ type: fc.constant('truncate' as const), back: fc.nat(6) }),
       fc.record({ type: fc.constant('compact' as const), ahead: fc.nat(6) }),
       fc.record({ type: fc.constant('snapshot' as const), ahead: fc.nat(3) }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(action, { maxLength: 60 }), (actions) => {
         let name = 0;
         let base: IndexedConfiguration = { index: 0, configuration: of('0') };

@@ -3,9 +3,9 @@ import { UncommittedBytes } from '../../src/raft/leadership.ts';
 import * as fc from '../support/property.ts';
 
 describe('uncommitted bytes', () => {
-  test('are counted to the byte, as a plain list does, however many there are', () => {
+  test('are counted to the byte, as a plain list does, however many there are', async () => {
     const step = fc.record({ bytes: fc.nat(5), commit: fc.boolean(), back: fc.nat(3000) });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { minLength: 1, maxLength: 4000, size: 'max' }), (steps) => {
         const counted = new UncommittedBytes(40);
         let list: { index: number; bytes: number }[] = [];

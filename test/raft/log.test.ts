@@ -63,7 +63,7 @@ type Step =
   | { type: 'compact' | 'snapshot'; ahead: number };
 
 describe('the log', () => {
-  test('appends, truncations, writes in flight, compactions and snapshots have the same result as with a plain array', () => {
+  test('appends, truncations, writes in flight, compactions and snapshots have the same result as with a plain array', async () => {
     // Plain assertions, because these run some ten thousand times.
     const action: fc.Arbitrary<Step> = fc.oneof(
       { weight: 4, arbitrary: fc.record({ type: fc.constant('append' as const), count: fc.nat(4), size: fc.nat(40) }) },
@@ -177,7 +177,7 @@ describe('the log', () => {
         }
       }
     };
-    fc.assert(
+    await fc.assert(
       fc.property(fc.constantFrom(0, 100, 300, 1e6), fc.array(action, { maxLength: 50 }), (maxCachedBytes, actions) => {
         run(maxCachedBytes, actions);
       }),
@@ -185,9 +185,9 @@ describe('the log', () => {
     );
   });
 
-  test('the hint search finds the same entry as a scan', () => {
+  test('the hint search finds the same entry as a scan', async () => {
     const terms = fc.array(fc.nat(5), { minLength: 1, maxLength: 40 }).map((list) => list.toSorted((a, b) => a - b));
-    fc.assert(
+    await fc.assert(
       fc.property(terms, fc.nat(6), fc.nat(40), fc.nat(40), (list, term, a, b) => {
         const { log } = logOf(list);
         const low = Math.min(a, b, list.length);

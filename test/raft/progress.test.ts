@@ -4,13 +4,13 @@ import { Inflights, Progress } from '../../src/raft/progress.ts';
 import * as fc from '../support/property.ts';
 
 describe('the window of Appends in flight', () => {
-  test('counts messages and bytes as a plain list does', () => {
+  test('counts messages and bytes as a plain list does', async () => {
     const action = fc.oneof(
       fc.record({ type: fc.constant('add' as const), bytes: fc.nat(30) }),
       fc.record({ type: fc.constant('free' as const), index: fc.nat(100) }),
       fc.record({ type: fc.constant('reset' as const) }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.integer({ min: 1, max: 20 }),
         fc.integer({ min: 1, max: 100 }),
@@ -121,7 +121,7 @@ describe('progress of a follower', () => {
     expect(progress).toMatchObject({ state: 'probe', paused: true, next });
   });
 
-  test('next is always behind match', () => {
+  test('next is always behind match', async () => {
     const action = fc.oneof(
       fc.record({ type: fc.constant('sent' as const), count: fc.nat(3) }),
       fc.record({ type: fc.constant('advance' as const), index: fc.nat(40) }),
@@ -131,7 +131,7 @@ describe('progress of a follower', () => {
       fc.record({ type: fc.constant('snapshot' as const) }),
       fc.record({ type: fc.constant('ended' as const), index: fc.nat(40), ok: fc.boolean() }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(action, { maxLength: 60 }), (actions) => {
         const progress = new Progress('2', 11, 1000, 1e9);
         let match = 0;

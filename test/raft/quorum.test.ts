@@ -46,8 +46,8 @@ const values = fc.dictionary(fc.constantFrom(...IDS), fc.nat(6)).map((record) =>
 const votes = fc.dictionary(fc.constantFrom(...IDS), fc.boolean()).map((record) => new Map(Object.entries(record)));
 
 describe('quorum', () => {
-  test('the index of a quorum is that of a slow twin, joint or not', () => {
-    fc.assert(
+  test('the index of a quorum is that of a slow twin, joint or not', async () => {
+    await fc.assert(
       fc.property(voters, outgoing, values, (incoming, old, reached) => {
         const sets = old.length > 0 ? [incoming, old] : [incoming];
         const index = quorumIndex(configuration(incoming, old), (id) => reached.get(id) ?? 0);
@@ -57,8 +57,8 @@ describe('quorum', () => {
     );
   });
 
-  test('the result of a vote is that of a slow twin, joint or not', () => {
-    fc.assert(
+  test('the result of a vote is that of a slow twin, joint or not', async () => {
+    await fc.assert(
       fc.property(voters, outgoing, votes, (incoming, old, cast) => {
         const sets = old.length > 0 ? [incoming, old] : [incoming];
         expect(voteResult(configuration(incoming, old), cast)).toBe(slowVoteResult(sets, cast));
@@ -67,8 +67,8 @@ describe('quorum', () => {
     );
   });
 
-  test('two quorums of one configuration always share a voter', () => {
-    fc.assert(
+  test('two quorums of one configuration always share a voter', async () => {
+    await fc.assert(
       fc.property(voters, outgoing, fc.subarray(IDS), (incoming, old, some) => {
         const inside = new Set(some);
         const others = new Map(IDS.map((id) => [id, !inside.has(id)]));

@@ -39,8 +39,8 @@ function run(h: ShardHarness, { what, random, passMs }: Step): void {
 }
 
 describe('a shard space', () => {
-  it('has one owner for each shard and tokens that only grow, and continues the same after a restart', () => {
-    fc.assert(
+  it('has one owner for each shard and tokens that only grow, and continues the same after a restart', async () => {
+    await fc.assert(
       fc.property(fc.array(step, { minLength: 20, maxLength: 120 }), (steps) => {
         const h = new ShardHarness();
         const restarted = new ShardHarness();
@@ -82,8 +82,8 @@ describe('a shard space', () => {
     );
   });
 
-  it('comes to rest with exact quotas, and every shard owned', () => {
-    fc.assert(
+  it('comes to rest with exact quotas, and every shard owned', async () => {
+    await fc.assert(
       fc.property(fc.array(step, { minLength: 5, maxLength: 60 }), (steps) => {
         const h = new ShardHarness();
         for (const one of steps) run(h, one);

@@ -29,8 +29,8 @@ function encodeEntry(entry: Entry): Uint8Array {
 }
 
 describe('entry record', () => {
-  it('comes back as it was', () => {
-    fc.assert(
+  it('comes back as it was', async () => {
+    await fc.assert(
       fc.property(anyEntry, ({ index, term, kind, data }) => {
         const decoded = decodeEntry(encodeEntry({ index, term, kind, data }));
         expect({ ...decoded, data: Buffer.from(decoded.data), encoded: null }).toEqual({
@@ -116,16 +116,16 @@ describe('other records', () => {
 
 describe('keys', () => {
   const compare = (a: Uint8Array, b: Uint8Array): number => Buffer.compare(a, b);
-  it('order as their indexes do', () => {
-    fc.assert(
+  it('order as their indexes do', async () => {
+    await fc.assert(
       fc.property(fc.maxSafeNat(), fc.maxSafeNat(), (a, b) => {
         expect(compare(indexKey(0x10, 7, a), indexKey(0x10, 7, b))).toBe(Math.sign(a - b));
         expect(keyIndex(indexKey(0x10, 7, a))).toBe(a);
       }),
     );
   });
-  it('of states order as the keys within', () => {
-    fc.assert(
+  it('of states order as the keys within', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array(), fc.uint8Array(), (a, b) => {
         expect(compare(stateKey(1, 2, a), stateKey(1, 2, b))).toBe(compare(a, b));
       }),
@@ -141,8 +141,8 @@ describe('CRC-32C', () => {
     expect(of(Array.from({ length: 32 }, (_, i) => i))).toBe(0x46dd794e);
     expect(of([...Buffer.from('123456789')])).toBe(0xe3069283);
   });
-  it('is the same for any cut and offset', () => {
-    fc.assert(
+  it('is the same for any cut and offset', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 64 }), fc.nat(9), (bytes, shift) => {
         const shifted = new Uint8Array(shift + bytes.length);
         shifted.set(bytes, shift);
@@ -150,9 +150,9 @@ describe('CRC-32C', () => {
       }),
     );
   });
-  it('is unmasked as LevelDB masks it', () => {
+  it('is unmasked as LevelDB masks it', async () => {
     const mask = (crc: number): number => ((((crc >>> 15) | (crc << 17)) >>> 0) + 0xa282ead8) >>> 0;
-    fc.assert(
+    await fc.assert(
       fc.property(fc.nat(0xffff_ffff), (crc) => {
         expect(unmask(mask(crc))).toBe(crc);
       }),

@@ -3,13 +3,13 @@ import { SizeLedger } from '../../src/storage/size-ledger.ts';
 import * as fc from '../support/property.ts';
 
 /** Simple model: one number for each entry. */
-it('is exact without compaction and never far off with it', () => {
+it('is exact without compaction and never far off with it', async () => {
   const step = fc.oneof(
     fc.record({ type: fc.constant('add' as const), count: fc.integer({ min: 1, max: 600 }) }),
     fc.record({ type: fc.constant('cut' as const), share: fc.double({ min: 0, max: 1, noNaN: true }) }),
     fc.record({ type: fc.constant('compact' as const), share: fc.double({ min: 0, max: 1, noNaN: true }) }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 30 }), fc.integer({ min: 0, max: 1000 }), (steps, start) => {
       const ledger = new SizeLedger();
       let sizes: number[] = [];

@@ -113,14 +113,14 @@ function levelPlace(): Place {
 describe('random appends, applies, compactions, snapshots and crashes match a simple model', () => {
   it('in memory, where a power loss takes any suffix of the unsynced data', async () => {
     await fc.assert(
-      fc.asyncProperty(steps, share, (steps, keep) => follow(memoryPlace(keep), steps)),
+      fc.property(steps, share, (steps, keep) => follow(memoryPlace(keep), steps)),
       { numRuns: 300 },
     );
   });
 
   it('on LevelDB', async () => {
     await fc.assert(
-      fc.asyncProperty(steps, (steps) => follow(levelPlace(), steps)),
+      fc.property(steps, (steps) => follow(levelPlace(), steps)),
       { numRuns: 25 },
     );
   });

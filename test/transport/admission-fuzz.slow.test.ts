@@ -108,8 +108,8 @@ const lock = fc
   );
 
 describe('a handshake', () => {
-  test('with a peer without a valid credential admits no one, with any messages', () => {
-    fc.assert(
+  test('with a peer without a valid credential admits no one, with any messages', async () => {
+    await fc.assert(
       fc.property(lock, edits, ([own, bad, role], changes) => {
         const sides = { [role]: party(role, own), [otherOf(role)]: party(otherOf(role), bad) } as Record<
           Side,
@@ -123,7 +123,7 @@ describe('a handshake', () => {
     );
   });
 
-  test('admits no one with messages of other handshakes, its own ones sent back, or invalid bytes', () => {
+  test('admits no one with messages of other handshakes, its own ones sent back, or invalid bytes', async () => {
     const said = fc.oneof(
       fc.tuple(fc.constantFrom(...recorded), edit).map(
         ([message, change]) =>
@@ -137,7 +137,7 @@ describe('a handshake', () => {
       fc.uint8Array({ maxLength: 60 }).map((bytes) => (): Uint8Array => bytes),
       fc.json({ maxDepth: 2 }).map((text) => (): Uint8Array => new TextEncoder().encode(text)),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(lock, fc.array(said, { maxLength: 8 }), ([own, , role], messages) => {
         const victim = party(role, own);
         const told = victim.start().send.map((bytes) => decodeControl(bytes)!);
@@ -152,12 +152,12 @@ describe('a handshake', () => {
     );
   });
 
-  test('of two valid peers ends without an admission if a nonce, a claim or a proof is changed', () => {
+  test('of two valid peers ends without an admission if a nonce, a claim or a proof is changed', async () => {
     const good: readonly Credential[] = [{ secret: SECRET }, { token: token() }];
     const bytes = (text: unknown): string =>
       typeof text === 'string' ? Buffer.from(text, 'base64').toString('hex') : '';
     const counts = { admitted: 0, changed: 0 };
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.constantFrom(...good),
         fc.constantFrom<Side>('dialer', 'listener'),

@@ -8,8 +8,8 @@ function cutUp(bytes: Uint8Array, cuts: readonly number[]): Uint8Array[] {
 }
 
 describe('frames', () => {
-  test('are decoded unchanged, with any cuts in the stream', () => {
-    fc.assert(
+  test('are decoded unchanged, with any cuts in the stream', async () => {
+    await fc.assert(
       fc.property(
         fc.array(fc.uint8Array({ maxLength: 40 })),
         fc.array(fc.nat(1000)),

@@ -20,8 +20,8 @@ function seal(plaintext: Bytes): Bytes {
 }
 
 describe('messages of noise', () => {
-  test('are read as written, with any cuts in the stream', () => {
-    fc.assert(
+  test('are read as written, with any cuts in the stream', async () => {
+    await fc.assert(
       fc.property(
         fc.array(fc.uint8Array({ minLength: 1, maxLength: 40 })),
         fc.integer({ min: 1, max: 70 }),
@@ -82,7 +82,7 @@ async function cuttingProxy(port: number, size: number): Promise<number> {
     sockets.add(from.setNoDelay(true));
     from.on('error', () => to.destroy()).on('close', () => to.destroy());
     let last = Promise.resolve();
-    from.on('data', (data) => {
+    from.on('data', (data: Buffer) => {
       last = last.then(async () => {
         for (let at = 0; at < data.length; at += size) {
           to.write(data.subarray(at, at + size));

@@ -142,7 +142,7 @@ export type OptionsKind = keyof OptionTypes;
 /** Options of a call: its last argument. */
 type OptionsOf<F> = F extends (...args: infer P) => unknown
   ? Required<P> extends readonly [...unknown[], infer O]
-    ? O
+    ? NonNullable<O>
     : never
   : unknown;
 

@@ -102,10 +102,9 @@ function sqliteHandle(db: Sqlite, gateOf: GateOf): never {
  * for an object of named values, and silently shifts the others, so an update finds no row.
  */
 function refuseShift(statement: object, first: unknown): void {
-  const { toJSON } = (typeof first === 'object' && !ArrayBuffer.isView(first) ? (first ?? {}) : {}) as {
-    toJSON?: Call;
-  };
-  if (typeof toJSON !== 'function' || statement.constructor.name !== 'StatementSync') return;
+  const toJSON = typeof first === 'object' && !ArrayBuffer.isView(first) && (first as { toJSON?: Call } | null)?.toJSON;
+  // Only statements of `node:sqlite` have this method. The name of their class has changed.
+  if (typeof toJSON !== 'function' || !('setReadBigInts' in statement)) return;
   if (typeof toJSON.call(first) === 'object') return;
   throw new TypeError('SQLite cannot bind the object that is the first value of the statement: pass its text');
 }

@@ -54,6 +54,7 @@ type MethodsOf<T> = Pick<T, keyof T>;
 // oxlint-disable-next-line typescript/no-unsafe-declaration-merging
 export interface FetchTransport extends MethodsOf<StoreAndClusterRequests & ShardRequests> {}
 
+// oxlint-disable-next-line typescript/no-unsafe-declaration-merging
 export class FetchTransport implements ClientTransport {
   readonly #link: HttpLink;
 

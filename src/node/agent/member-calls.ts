@@ -44,6 +44,7 @@ import type { Forwarding, MemberAction } from './upstream.ts';
 // oxlint-disable-next-line typescript/no-unsafe-declaration-merging -- added by the constructor
 export interface MemberCalls extends Omit<TableCalls, 'members' | 'dht'> {}
 
+// oxlint-disable-next-line typescript/no-unsafe-declaration-merging -- added by the constructor
 export abstract class MemberCalls {
   abstract readonly budget: Budget;
   /** The agent lists the members by itself. */

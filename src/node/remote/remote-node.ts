@@ -36,6 +36,7 @@ import { decodeShardMap, decodeShardUpdate } from './shard-updates.ts';
 // oxlint-disable-next-line typescript/no-unsafe-declaration-merging -- added by the constructor
 export interface RemoteNode extends TableCalls {}
 
+// oxlint-disable-next-line typescript/no-unsafe-declaration-merging -- added by the constructor
 export class RemoteNode {
   readonly #requester: Requester;
 

@@ -27,7 +27,7 @@ test('a drain cuts off no request that ends in time, serves the others meanwhile
     shortPart: fc.integer({ min: 0, max: 200 }),
     everyPart: fc.integer({ min: 10, max: 60 }),
   });
-  const property = fc.asyncProperty(cases, async ({ drainMs, hasEnd, isClosed, longs, shortPart, everyPart }) => {
+  const property = fc.property(cases, async ({ drainMs, hasEnd, isClosed, longs, shortPart, everyPart }) => {
     const unit = drainMs / 1000;
     const made = await owner(drainMs, hasEnd ? 150 * unit : null);
     const { time, send, flow } = made;
@@ -217,7 +217,7 @@ test('work that a prolonged drain accepts has the whole drain timeout, and the s
       { minLength: 1, maxLength: 4 },
     ),
   });
-  const property = fc.asyncProperty(cases, async ({ drainMs, isClosed, method, works }) => {
+  const property = fc.property(cases, async ({ drainMs, isClosed, method, works }) => {
     const { send, call, rebalance, time, cluster, instance, errors, isInGoodOrder } = await owner(drainMs);
     const unit = drainMs / 1000;
     send({ ms: Infinity, kind: 'events', method });
@@ -397,7 +397,7 @@ test('with waitForStreams, a drain admits nothing, has one deadline, and waits t
     handlerPart: part,
     streams: fc.array(fc.record({ method: fc.constantFrom('GET', 'POST'), part: fc.option(part) }), { maxLength: 3 }),
   });
-  const property = fc.asyncProperty(cases, async ({ drainMs, waitPart, agePart, handlerPart, streams, ...flags }) => {
+  const property = fc.property(cases, async ({ drainMs, waitPart, agePart, handlerPart, streams, ...flags }) => {
     const unit = drainMs / 1000;
     const made = await owner(drainMs, null, flags.hasAnswered, waitPart * unit);
     const { time, send } = made;

@@ -84,7 +84,7 @@ test('whatever the drain waits for, no request times out, and none goes to the d
     hangsUpMs: fc.integer({ min: 0, max: 400 }),
     isAbandoned: fc.boolean(),
   });
-  const property = fc.asyncProperty(cases, async ({ drainMs, kind, method, hangsUpMs, isAbandoned }) => {
+  const property = fc.property(cases, async ({ drainMs, kind, method, hangsUpMs, isAbandoned }) => {
     const made = await owner(drainMs);
     const send = await senderTo(made);
     made.send({ ms: Infinity, kind, method, hangsUpMs: isAbandoned || kind === 'plain' ? hangsUpMs : null });

@@ -56,7 +56,7 @@ describe('HTML standard, §9.2.6', () => {
   });
 });
 
-test('encoded events are decoded unchanged, with any line ends, comments in between, and chunks cut anywhere', () => {
+test('encoded events are decoded unchanged, with any line ends, comments in between, and chunks cut anywhere', async () => {
   const line = fc.string({ unit: 'grapheme' }).filter((text) => !/[\r\n]/u.test(text));
   const event = fc.record({
     event: fc.oneof(
@@ -68,7 +68,7 @@ test('encoded events are decoded unchanged, with any line ends, comments in betw
     comment: fc.option(line),
     end: fc.constantFrom('\n', '\r', '\r\n'),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(event, { maxLength: 8 }), fc.array(fc.nat({ max: 2000 }), { maxLength: 30 }), (list, cuts) => {
       let stream = '';
       let last = '';
@@ -94,7 +94,7 @@ test('encoded events are decoded unchanged, with any line ends, comments in betw
   );
 });
 
-test('any bytes at all are read without an error, and the same however they are cut', () => {
+test('any bytes at all are read without an error, and the same however they are cut', async () => {
   const noise = fc.array(
     fc.oneof(
       fc.uint8Array({ maxLength: 8 }),
@@ -102,7 +102,7 @@ test('any bytes at all are read without an error, and the same however they are 
     ),
     { maxLength: 60 },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(noise, fc.array(fc.nat({ max: 400 }), { maxLength: 20 }), (pieces, cuts) => {
       const stream = new Uint8Array(pieces.flatMap((piece) => [...piece]));
       const whole = parse(stream);

@@ -102,7 +102,7 @@ const LIST_CHANGES: readonly ((list: Any[]) => unknown)[] = [
 describe('with generated schemas and values', () => {
   test('old => old changes nothing that is stored', async () => {
     await fc.assert(
-      fc.asyncProperty(CASES, async ({ schema, text }) => {
+      fc.property(CASES, async ({ schema, text }) => {
         for (const change of [(old: Any) => old, (old: Any) => ({ ...old }), structuredClone]) {
           expect(await update(schemaCodec(schema), text, change)).toBe(text);
         }
@@ -113,7 +113,7 @@ describe('with generated schemas and values', () => {
 
   test('a change of one field changes no other', async () => {
     await fc.assert(
-      fc.asyncProperty(CASES, async ({ schema, text, pick }) => {
+      fc.property(CASES, async ({ schema, text, pick }) => {
         const seen = schema.parse(JSON.parse(text));
         const paths = containersOf(seen).filter((path) => !Array.isArray(at(seen, path)));
         const path = paths[pick % paths.length]!;
@@ -136,7 +136,7 @@ describe('with generated schemas and values', () => {
       }),
     );
     await fc.assert(
-      fc.asyncProperty(cases, async ({ schema, list, change }) => {
+      fc.property(cases, async ({ schema, list, change }) => {
         const text = JSON.stringify(list);
         const expected = change(JSON.parse(text));
         // A list that looks the same afterwards is untouched.
@@ -149,7 +149,7 @@ describe('with generated schemas and values', () => {
 
   test('with replace, the result is stored as it is, or refused if it would read differently', async () => {
     await fc.assert(
-      fc.asyncProperty(CASES, async ({ schema, text }) => {
+      fc.property(CASES, async ({ schema, text }) => {
         const result = JSON.stringify(setNumber(schema.parse(JSON.parse(text))));
         const isStable = JSON.stringify(schema.parse(JSON.parse(result))) === result;
         const replaced = await update(schemaCodec(schema), text, setNumber, true).catch(({ code }) => code);
@@ -161,7 +161,7 @@ describe('with generated schemas and values', () => {
 
   test('a function gets what `get` gives, unless a list has an object with hidden stored data', async () => {
     await fc.assert(
-      fc.asyncProperty(CASES, fc.boolean(), async ({ schema, text }, replace) => {
+      fc.property(CASES, fc.boolean(), async ({ schema, text }, replace) => {
         // The stored value has only what the schema gives, but lacks its defaults.
         const stored = JSON.stringify(schema.parse(JSON.parse(text)), (_, part) =>
           part === 'free' ? undefined : part,
@@ -177,7 +177,7 @@ describe('with generated schemas and values', () => {
 
   test('a saved row reads as the update has resolved, and keeps its unknown fields', async () => {
     await fc.assert(
-      fc.asyncProperty(CASES, async ({ schema, text }) => {
+      fc.property(CASES, async ({ schema, text }) => {
         const codec = schemaCodec(schema);
         const next = await update(codec, text, (old) => ({ ...old, n: 77, isAdmin: true }));
         const row = JSON.parse(JSON.stringify(await rowToSave(codec, 'k', JSON.parse(text), utf8(next))));

@@ -49,7 +49,7 @@ function changeMeta(file: Buffer, page: number, change: (meta: Buffer) => void):
 test('entries of any size come back in their order, and each branch has two children', async () => {
   const sizes = fc.tuple(fc.constantFrom(4, 17, 900, 5000), fc.constantFrom(0, 100, 4060, 4061, 9000));
   await fc.assert(
-    fc.asyncProperty(fc.array(sizes, { maxLength: 120, size: 'max' }), async (all) => {
+    fc.property(fc.array(sizes, { maxLength: 120, size: 'max' }), async (all) => {
       const entries = all.map(([keyBytes, valueBytes], index) => entryOf(index, keyBytes, valueBytes));
       const file = await fileOf(entries);
       expect(textOf(await read(withSha256(file))) === textOf(entries)).toBe(true);
@@ -113,7 +113,7 @@ test('without a SHA-256, damage to the structure gives ERR_CORRUPT or entries, a
   const damage = fc.tuple(page, fc.nat(80), fc.constantFrom(0, 1, 2, 5, 0x7f, 0xff));
   let refused = 0;
   await fc.assert(
-    fc.asyncProperty(fc.array(damage, { minLength: 1, maxLength: 4 }), async (changes) => {
+    fc.property(fc.array(damage, { minLength: 1, maxLength: 4 }), async (changes) => {
       const file = Buffer.from(intact);
       for (const [id, offset, byte] of changes) file[id * PAGE_BYTES + offset] = byte;
       await read(file).catch((error: unknown) => {

@@ -91,9 +91,9 @@ test('the methods have the kinds and messages of rpc.proto', () => {
   }
 });
 
-test.each(NAMES)('random values of %s survive protobuf and JSON, and rpc.proto reads the same', (name) => {
+test.each(NAMES)('random values of %s survive protobuf and JSON, and rpc.proto reads the same', async (name) => {
   const type = foreignType(name);
-  for (const message of fc.sample(messageOf(name), 20)) {
+  for (const message of await fc.sample(messageOf(name), { numRuns: 20 })) {
     const json = toJson(name, message);
     const bytes = encode(name, message);
     expect(toJson(name, decode(name, bytes))).toEqual(json);

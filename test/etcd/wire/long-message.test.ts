@@ -43,7 +43,7 @@ function txnOf(lists: readonly number[][], listOf: ListMaker): LongMessage<'TxnR
 test('a long message has the protobuf and the JSON of the plain message, also after both', async () => {
   const size = fc.oneof(fc.nat(200), fc.integer({ min: 8100, max: 17_000 }));
   await fc.assert(
-    fc.asyncProperty(fc.array(fc.array(size, { maxLength: 8 }), { maxLength: 6 }), async (lists) => {
+    fc.property(fc.array(fc.array(size, { maxLength: 8 }), { maxLength: 6 }), async (lists) => {
       const plain = txnOf(lists, asPlain) as MessageInit<'TxnResponse'>;
       const long = txnOf(lists, asLong);
       const [bytes, json] = [encode('TxnResponse', plain), `<${JSON.stringify(toJson('TxnResponse', plain))}>`];

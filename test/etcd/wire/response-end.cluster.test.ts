@@ -53,7 +53,7 @@ const call = fc.record({
 test('with any window, each call that is not cancelled gets its whole response, and is released', async () => {
   const { server, node, untilIdle } = await serveSizes();
   await fc.assert(
-    fc.asyncProperty(fc.constantFrom(200, 5000, 65_535), fc.array(call, { maxLength: 20 }), async (window, calls) => {
+    fc.property(fc.constantFrom(200, 5000, 65_535), fc.array(call, { maxLength: 20 }), async (window, calls) => {
       const session = connect(server.url, { settings: { initialWindowSize: window } });
       await Promise.all(
         calls.map(async ({ bytes, end }) => {

@@ -92,7 +92,7 @@ const anyAction = fc.oneof(
 );
 
 test('under any load the bounds hold, a renewal passes at once, and every request ends', async () => {
-  const property = fc.asyncProperty(fc.array(anyAction, { maxLength: 150, size: 'max' }), async (actions) => {
+  const property = fc.property(fc.array(anyAction, { maxLength: 150, size: 'max' }), async (actions) => {
     const limiter = limiterOf();
     const pools = [...Object.values(limiter.ordinary), ...Object.values(limiter.priority), limiter.waiters];
     const requests: Request[] = [];

@@ -89,18 +89,18 @@ describe('pathOfKey', () => {
     return Buffer.from(keyOfPath(piece!, encoding) as string);
   };
 
-  test('is the inverse of keyOfPath for every byte string', () => {
-    fc.assert(
+  test('is the inverse of keyOfPath for every byte string', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ minLength: 1, maxLength: 40 }), (key) => {
         expect(parse(pathOfKey(key))).toEqual(Buffer.from(key));
       }),
     );
   });
 
-  test('is the inverse of keyOfPath for every text, and URL leaves it alone', () => {
+  test('is the inverse of keyOfPath for every text, and URL leaves it alone', async () => {
     const piece = fc.oneof(fc.constantFrom('/', '.', '..', '%', '+', '?', '#', ' '), fc.string({ unit: 'grapheme' }));
     const texts = fc.array(piece, { minLength: 1 }).map((pieces) => pieces.join(''));
-    fc.assert(
+    await fc.assert(
       fc.property(texts, (key) => {
         fc.pre(key !== '' && Buffer.from(key).toString() === key);
         const path = pathOfKey(key);

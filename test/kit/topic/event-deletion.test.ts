@@ -9,7 +9,7 @@ import {
   rangesOf,
   USUAL_ENTRIES,
 } from '../../../src/kit/topic/publisher/event-deletion.ts';
-import { assert, asyncProperty, integer, uniqueArray, record } from '../../support/property.ts';
+import { assert, integer, property, uniqueArray, record } from '../../support/property.ts';
 
 const keys = new TopicKeys('orders');
 
@@ -73,7 +73,7 @@ test('processed events are deleted in small transactions, and the others stay', 
   );
   const limits = integer({ min: USUAL_ENTRIES, max: MAX_ENTRIES });
   await assert(
-    asyncProperty(shards, integer({ min: 0, max: 5 }), limits, async (chosen, waiting, limit) => {
+    property(shards, integer({ min: 0, max: 5 }), limits, async (chosen, waiting, limit) => {
       const topic = new FakeTopic(chosen);
       const processed = chosen
         .map(({ shard, count }) => ({ shard, last: count - waiting }))

@@ -50,13 +50,13 @@ test('an entry has up to 2 KiB, unless a single event is larger', () => {
   expect(sizesOf(Array.from({ length: 4 }, () => '語'.repeat(300)))).toEqual([2, 2]);
 });
 
-test('entries return all events with their positions and texts, whatever they contain', () => {
+test('entries return all events with their positions and texts, whatever they contain', async () => {
   const part = record({
     shard: constantFrom(1, 1, 1, 2),
     gap: constantFrom(1, 1, 1, 2),
     text: string({ unit: 'binary' }),
   });
-  assert(
+  await assert(
     property(array(part), (parts) => {
       let position = 1000;
       const events = parts.map(({ shard, gap, text }) => placed(shard, (position += gap), text));

@@ -91,13 +91,13 @@ describe('KeyIndex', () => {
     check(index, expected);
   });
 
-  it('agrees with a sorted map under any sequence of changes', () => {
+  it('agrees with a sorted map under any sequence of changes', async () => {
     const change = fc.record({
       what: fc.constantFrom('live', 'live', 'dead', 'remove', 'replaceRange'),
       key: fc.nat(2500).map(padded),
       burst: fc.nat(700),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(change, { maxLength: 25 }), (changes) => {
         const index = new KeyIndex();
         const expected = new Map<string, boolean>();

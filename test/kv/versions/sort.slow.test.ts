@@ -17,11 +17,11 @@ function expectSorted(keys: readonly string[]): void {
 }
 
 describe('sortByKey', () => {
-  it('sorts any byte strings, older before newer', () => {
+  it('sorts any byte strings, older before newer', async () => {
     const byte = fc.constantFrom('\0', '\x01', 'a', '\xfe', '\xff');
     const key = fc.array(byte, { maxLength: 12 }).map((bytes) => bytes.join(''));
     const prefix = fc.constantFrom('', 'a', '\0\0\0\0', 'a-long-prefix-that-many-keys-share/');
-    fc.assert(
+    await fc.assert(
       fc.property(prefix, fc.array(key, { maxLength: 300 }), (prefix, keys) =>
         expectSorted(keys.map((k) => prefix + k)),
       ),

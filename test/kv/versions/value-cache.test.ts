@@ -23,12 +23,12 @@ function read(cache: ValueCache, version: KeyVersion, copier = new ValueCopier(0
   return null;
 }
 
-test('any reads get the values of their versions, which stay as they are, within the capacity', () => {
+test('any reads get the values of their versions, which stay as they are, within the capacity', async () => {
   const sizes = fc.array(fc.constantFrom(0, 1, 5000, 16 * KIB, 16 * KIB, 16 * KIB + 1), {
     minLength: 60,
     maxLength: 90,
   });
-  fc.assert(
+  await fc.assert(
     fc.property(
       sizes,
       fc.array(fc.nat(59), { minLength: 300, maxLength: 400 }),

@@ -50,10 +50,10 @@ describe('the policy', () => {
     expect(() => parsePolicy(policy)).toThrow(message);
   });
 
-  test('agrees with a naive model for random prefixes, keys and prefixes of ranges', () => {
+  test('agrees with a naive model for random prefixes, keys and prefixes of ranges', async () => {
     const text = fc.string({ unit: fc.constantFrom('a', 'b', '/', 'ü', '\u{10ffff}'), maxLength: 4 });
     const prefixes = fc.array(text, { maxLength: 3 });
-    fc.assert(
+    await fc.assert(
       fc.property(prefixes, prefixes, text, fc.constantFrom('read', 'write'), (read, write, key, access) => {
         const allowed = [...write, ...(access === 'read' ? read : [])].some((prefix) => key.startsWith(prefix));
         const rules = rulesOf({ read, write });
@@ -64,10 +64,10 @@ describe('the policy', () => {
     );
   });
 
-  test('a range is allowed if one prefix has all its keys', () => {
+  test('a range is allowed if one prefix has all its keys', async () => {
     const key = fc.string({ unit: fc.constantFrom('a', 'b', '\u00ff'), maxLength: 3 });
     const sample = fc.record({ prefixes: fc.array(key, { maxLength: 4 }), start: key, end: fc.option(key) });
-    fc.assert(
+    await fc.assert(
       fc.property(sample, ({ prefixes, start, end }) => {
         const allowed = prefixes.some((prefix) => {
           const limit = prefixEnd(prefix);
@@ -573,10 +573,10 @@ describe('the advice of a refusal', () => {
     (need) => expect(adviceFor(need)).toBe('a key role for these keys'),
   );
 
-  test('an advised prefix allows the call', () => {
+  test('an advised prefix allows the call', async () => {
     const parts = ['kit/', 's/', 't/', 'c/', 'a', 'b', '/', '0', '%2F', '\xc3\xa4', '\xff', REGISTRY_PREFIX];
     const keys = fc.array(fc.constantFrom(...parts), { minLength: 1, maxLength: 7 }).map((each) => each.join(''));
-    fc.assert(
+    await fc.assert(
       fc.property(keys, keys, fc.constantFrom('read', 'write'), (key, other, access) => {
         const [start, end] = [key, `${other}0`].toSorted() as [string, string];
         for (const need of [needKey(access, key), below(access, key), needRange(access, start, end)]) {

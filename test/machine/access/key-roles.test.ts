@@ -41,12 +41,12 @@ describe('key roles', () => {
     expect(() => parsePolicy({ principals: {}, ...fields })).toThrow(message);
   });
 
-  test('every key has a form in the policy that survives JSON', () => {
+  test('every key has a form in the policy that survives JSON', async () => {
     const keys = fc.oneof(
       fc.uint8Array({ maxLength: 6 }),
       fc.string({ unit: 'binary' }).map((text) => Buffer.from(`\ufeff${text}`)),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(keys, (bytes) => {
         const key = Buffer.from(bytes).toString('latin1');
         const stored = readRecord(Buffer.from(JSON.stringify(recordOf([{ access: 'read', key: policyKeyOf(key) }]))));
@@ -55,7 +55,7 @@ describe('key roles', () => {
     );
   });
 
-  test('a range is allowed if and only if each of its keys is', () => {
+  test('a range is allowed if and only if each of its keys is', async () => {
     const letter = fc.constantFrom('a', 'b', 'c', 'd', 'e');
     const allKeys = ['a', 'b', 'c', 'd', 'e', 'f'].flatMap((first) => [first, `${first}x`]);
     const permission = fc.record(
@@ -65,7 +65,7 @@ describe('key roles', () => {
     const access = fc.constantFrom('read', 'write');
     const isIn = (key: string, start: string, end: string | null): boolean =>
       key >= start && (end === null || key < end);
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(permission, { minLength: 1, maxLength: 5 }),
         fc.array(letter, { maxLength: 1 }),

@@ -115,7 +115,7 @@ test('the guarded node allows the calls that a naive model allows', async () => 
     };
     const outcomes = new Set<string>();
     await fc.assert(
-      fc.asyncProperty(rules, calls, async (caller, made) => {
+      fc.property(rules, calls, async (caller, made) => {
         await cluster.run(accessOf(node)!.apply({ enforce: true, principals: { caller } }));
         const model = modelOf(caller);
         for (const [name, given] of made) {

@@ -34,9 +34,9 @@ test('a principal gets its rate: at once after a pause, then evenly', () => {
   expect(new Set(reasons)).toEqual(new Set(['orders sends more than 3 requests a second to this node']));
 });
 
-test('no second has more than twice the rate, and a steady caller below it is never refused', () => {
+test('no second has more than twice the rate, and a steady caller below it is never refused', async () => {
   const gaps = fc.array(fc.integer({ min: 0, max: 400 }), { minLength: 1, maxLength: 200 });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.integer({ min: 1, max: 20 }), gaps, (rate, times) => {
       const { admits, clock } = limiterOf({ principals: { orders: { rate }, stock: { rate } } });
       const admitted: number[] = [];

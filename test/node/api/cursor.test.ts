@@ -22,7 +22,7 @@ describe('list cursors', () => {
 });
 
 // Released nodes decode with `Buffer`. A cursor that only they can read would pass the client.
-it('a cursor with any other characters is read if `Buffer` decodes it', () => {
+it('a cursor with any other characters is read if `Buffer` decodes it', async () => {
   const cursors = fc
     .string({ unit: fc.constantFrom('a', '?', '>', '\u00ff') })
     .map((after) => ({ revision: 7, after, start: '', end: null, count: 1 }));
@@ -35,5 +35,5 @@ it('a cursor with any other characters is read if `Buffer` decodes it', () => {
     const text = inserted.reduce((all, [at, more]) => all.slice(0, at) + more + all.slice(at), encodeCursor(cursor));
     expect(readCursor(text)).toEqual(readCursor(Buffer.from(text, 'base64url').toString('base64url')));
   });
-  fc.assert(property, { numRuns: 3000 });
+  await fc.assert(property, { numRuns: 3000 });
 });

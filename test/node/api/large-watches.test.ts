@@ -66,7 +66,7 @@ test('the parts of a large revision are bounded, shared, and together its batch'
   expect(batch.events.map(shown).join()).toBe(expected.join());
   expect(whole.position).toBe(revision + 1);
   await fc.assert(
-    fc.asyncProperty(fc.nat(count), fc.nat(4000), async (first, length) => {
+    fc.property(fc.nat(count), fc.nat(4000), async (first, length) => {
       const options = { start: keyOf(first), end: keyOf(first + length + 1), prev: true, from: revision };
       const watches = await cluster.run(Promise.all([node.watch(options), node.watch(options)]));
       const [one, other] = await Promise.all(watches.map((watch) => nextLong(cluster, watch)));

@@ -50,8 +50,8 @@ function commitMs({ voters, reports }: Hosts, leader: string, bound: keyof Sprea
 }
 
 describe('the choice of the leader', () => {
-  test('equal hosts keep their leader, however slow they are', () => {
-    fc.assert(
+  test('equal hosts keep their leader, however slow they are', async () => {
+    await fc.assert(
       fc.property(voterLists, spreads, spreads, spreads, spreads, (voters, disk, pause, load, link) => {
         const linksOf = (id: string) => new Map(voters.filter((other) => other !== id).map((other) => [other, link]));
         const reports = new Map(voters.map((id) => [id, { disk, pause, load, links: linksOf(id) }]));
@@ -61,9 +61,9 @@ describe('the choice of the leader', () => {
     );
   });
 
-  test('a candidate is much faster even in its bad seconds, or reaches more voters', () => {
+  test('a candidate is much faster even in its bad seconds, or reaches more voters', async () => {
     let choices = 0;
-    fc.assert(
+    await fc.assert(
       fc.property(anyHosts, (hosts) => {
         const choice = chooseLeader(hosts, 'n1', hosts.voters);
         if (choice === null) return;
@@ -79,8 +79,8 @@ describe('the choice of the leader', () => {
     expect(choices).toBeGreaterThan(25);
   });
 
-  test('the same measurements never hand the lead back', () => {
-    fc.assert(
+  test('the same measurements never hand the lead back', async () => {
+    await fc.assert(
       fc.property(anyHosts, (hosts) => {
         const to = chooseLeader(hosts, 'n1', hosts.voters)?.to;
         expect(to === undefined ? null : chooseLeader(hosts, to, ['n1'])).toBeNull();
@@ -89,8 +89,8 @@ describe('the choice of the leader', () => {
     );
   });
 
-  test('a voter that is not offered, or has sent no report, is not chosen', () => {
-    fc.assert(
+  test('a voter that is not offered, or has sent no report, is not chosen', async () => {
+    await fc.assert(
       fc.property(anyHosts, ({ voters, reports }) => {
         const known = new Map(Array.from(reports).filter(([id]) => id !== 'n2'));
         const offered = voters.filter((id) => id !== 'n3');
@@ -169,8 +169,8 @@ describe('the limiter', () => {
 });
 
 describe('the frames', () => {
-  test('a report arrives as it was sent', () => {
-    fc.assert(
+  test('a report arrives as it was sent', async () => {
+    await fc.assert(
       fc.property(reportsOf('n1', IDS), fc.constantFrom('disk', null), (report, sickness) => {
         const message = { type: 'report', report, sickness, handover: { term: 7, doublings: 1, ageMs: 0.5 } } as const;
         expect(decodeHostMessage(Buffer.concat(encodeHostMessage(message)))).toEqual(message);

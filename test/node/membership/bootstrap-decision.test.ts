@@ -271,9 +271,9 @@ describe('random interleavings', () => {
     return { adopted, nodes };
   }
 
-  test('no identity is ever in two adopted maps', () => {
+  test('no identity is ever in two adopted maps', async () => {
     let formed = 0;
-    fc.assert(
+    await fc.assert(
       fc.property(steps, (script) => {
         const { adopted } = run(script);
         const clusterOf = new Map<string, string>();
@@ -290,9 +290,9 @@ describe('random interleavings', () => {
     expect(formed).toBeGreaterThan(50);
   });
 
-  test('with restarts but no wipes it is always formed in the end', () => {
+  test('with restarts but no wipes it is always formed in the end', async () => {
     const noWipes = steps.map((script) => script.filter(([what]) => what !== 'wipe'));
-    fc.assert(
+    await fc.assert(
       fc.property(noWipes, (script) => {
         const calm: [string, number, number][] = [];
         for (let round = 0; round < 4; round++) {

@@ -190,7 +190,7 @@ test('a learner that was demoted does not want to be a voter again', () => {
   expect(planKept(demoted, always, always)).toBeNull();
 });
 
-test('random requests: names and ids stay unique, map and configuration agree, there is a voter, and no removed id returns', () => {
+test('random requests: names and ids stay unique, map and configuration agree, there is a voter, and no removed id returns', async () => {
   const request = fc.record({
     kind: fc.constantFrom('add', 'promote', 'demote', 'remove', 'replace', 'kept'),
     id: fc.integer({ min: 1, max: 12 }).map(String),
@@ -199,7 +199,7 @@ test('random requests: names and ids stay unique, map and configuration agree, t
     replaces: fc.boolean(),
     sameName: fc.boolean(),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(request, { maxLength: 60 }), (requests) => {
       let now = membership(['1', '2', '3']);
       const gone = new Set<string>();

@@ -37,21 +37,24 @@ const VERSIONS = [
   },
 ];
 
-test.each(VERSIONS)('the limit of cgroup v$version is the least hard limit of a group and its parents', (each) => {
-  const limits = fc.array(fc.oneof(fc.constant(Infinity), fc.integer({ min: 1, max: 9999 })), { minLength: 1 });
-  fc.assert(
-    fc.property(limits, (mibs) => {
-      const files: Record<string, string> = { [`${each.mount}/other/${each.hard}`]: '1\n' };
-      const groups = mibs.map((_, depth) => '/a:b.slice'.repeat(depth));
-      for (const [depth, mib] of mibs.entries()) {
-        files[`${each.mount}${groups[depth]}/${each.hard}`] = `${mib === Infinity ? each.none : mib * MIB}\n`;
-        files[`${each.mount}${groups[depth]}/${each.soft}`] = '1\n';
-      }
-      const found = limitOf(`${each.line}${groups.at(-1) || '/'}\n`, files);
-      expect(Math.min(found, 2 ** 50)).toBe(Math.min(Math.min(...mibs) * MIB, 2 ** 50));
-    }),
-  );
-});
+test.each(VERSIONS)(
+  'the limit of cgroup v$version is the least hard limit of a group and its parents',
+  async (each) => {
+    const limits = fc.array(fc.oneof(fc.constant(Infinity), fc.integer({ min: 1, max: 9999 })), { minLength: 1 });
+    await fc.assert(
+      fc.property(limits, (mibs) => {
+        const files: Record<string, string> = { [`${each.mount}/other/${each.hard}`]: '1\n' };
+        const groups = mibs.map((_, depth) => '/a:b.slice'.repeat(depth));
+        for (const [depth, mib] of mibs.entries()) {
+          files[`${each.mount}${groups[depth]}/${each.hard}`] = `${mib === Infinity ? each.none : mib * MIB}\n`;
+          files[`${each.mount}${groups[depth]}/${each.soft}`] = '1\n';
+        }
+        const found = limitOf(`${each.line}${groups.at(-1) || '/'}\n`, files);
+        expect(Math.min(found, 2 ** 50)).toBe(Math.min(Math.min(...mibs) * MIB, 2 ** 50));
+      }),
+    );
+  },
+);
 
 test.each([
   ['only its own group mounted', '4:memory:/docker/1f\n', { '/memory/memory.limit_in_bytes': '7\n' }, 7],

@@ -3,8 +3,8 @@ import { expect, test } from 'vitest';
 import { fileSharesOf } from '../../../src/node/platform/machine/open-files.ts';
 import * as fc from '../../support/property.ts';
 
-test('connections leave the store and the process 512 files, and every kind gets some', () => {
-  fc.assert(
+test('connections leave the store and the process 512 files, and every kind gets some', async () => {
+  await fc.assert(
     fc.property(fc.integer({ min: 700, max: 30_000 }), (limit) => {
       const { peers, http, clients } = fileSharesOf(limit);
       expect(peers + http + clients).toBeLessThanOrEqual(limit - 512);

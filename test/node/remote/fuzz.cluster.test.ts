@@ -96,7 +96,7 @@ const methods = [...numbers, 3, 15, 99, 255, -1, 1.5];
 
 test('requests of any form are answered or refused, and the node keeps running', async () => {
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.array(
         fc.tuple(fc.integer({ min: 1, max: 50 }), fc.constantFrom(...methods), fc.array(anything, { maxLength: 8 })),
       ),
@@ -160,7 +160,7 @@ test('bytes of any kind, and honest frames with bytes changed, do no harm on eit
   const framed = (kind: number) =>
     fc.uint8Array({ maxLength: 200 }).map((body) => joined([Uint8Array.of(kind, 1), body]));
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.oneof(mutated(requests), framed(REQUESTS), fc.uint8Array({ maxLength: 50 })),
       fc.oneof(mutated(answers), framed(ANSWERS), fc.uint8Array({ maxLength: 50 })),
       async (there, back) => {

@@ -41,7 +41,7 @@ test.for([
   );
 });
 
-test('the limit suits each member that can hold the state, rises only if all are known, and does not flap', () => {
+test('the limit suits each member that can hold the state, rises only if all are known, and does not flap', async () => {
   const heap = fc.integer({ min: 64, max: 2048 }).map((mib) => mib * MIB);
   const cases = fc.tuple(fc.option(heap), fc.array(fc.option(heap), { minLength: 1, maxLength: 5 }), fc.nat(1024));
   const property = fc.property(cases, ([earlier, heaps, stateMib]) => {
@@ -56,7 +56,7 @@ test('the limit suits each member that can hold the state, rises only if all are
     if (holders.length === 0) expect(planned).toBeGreaterThanOrEqual(current);
     if (planned > 0) expect(planLimit(planned, heaps, stateMib * MIB)).toBe(planned);
   });
-  fc.assert(property, { numRuns: 500 });
+  await fc.assert(property, { numRuns: 500 });
 });
 
 test('a member loads each state that its limit permits, and names a heap that takes new keys', () => {

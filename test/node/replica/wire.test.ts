@@ -80,8 +80,8 @@ describe('raft frames', () => {
     }
   });
 
-  it('answers random bytes with a KvorumError', () => {
-    fc.assert(
+  it('answers random bytes with a KvorumError', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), fc.boolean(), (bytes, withHead) => {
         const frame = withHead ? Buffer.concat([Buffer.of(1, 3, 0, 0, 0, 0, 0, 7), cluster, bytes]) : bytes;
         try {

@@ -93,7 +93,7 @@ describe.each([
       fc.double({ min: 0, max: 1, noNaN: true, maxExcluded: true }),
     );
     await fc.assert(
-      fc.asyncProperty(place, async ([file, part]) => {
+      fc.property(place, async ([file, part]) => {
         const path = paths[file]!;
         const undo = flip(path, Math.floor(sizes[file]! * part));
         try {
@@ -114,12 +114,12 @@ describe.each([
   });
 });
 
-test('Snappy: literals, copies that overlap, and no byte beyond the data', () => {
+test('Snappy: literals, copies that overlap, and no byte beyond the data', async () => {
   // Length 11; the literal "ab"; 8 bytes from 2 bytes before; the literal "!".
   const block = Buffer.from([11, 0x04, 0x61, 0x62, 0x11, 0x02, 0x00, 0x21]);
   expect(Buffer.from(decompress(block, 100)!).toString()).toBe('abababababa'.slice(0, 10) + '!');
   expect(decompress(block, 10)).toBeNull();
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 40 }), (bytes) => {
       const data = decompress(bytes, 1000);
       expect(data === null || data.length <= 1000).toBe(true);

@@ -136,7 +136,7 @@ const steps = fc.array(
 
 test('reads and iterators show whole batches, and the files take about twice their records', async () => {
   await fc.assert(
-    fc.asyncProperty(steps, async (steps) => {
+    fc.property(steps, async (steps) => {
       let run = await start();
       for (const step of steps) {
         if (typeof step === 'object') run.change(step.key, step.bytes);

@@ -27,8 +27,8 @@ import { checkSmallClient, packClient } from './small-client.ts';
 import { checkTypes } from './types.ts';
 import { folder, makeProject, root, run, step, TIMEOUT_MS, weigh } from './workspace.ts';
 
-const OLDEST_NODE = '22.18.0';
-const NEWEST_NODE = '26';
+/** The oldest version that is not refused, and the oldest that is supported. */
+const OLDER_NODES = ['22.18.0', '26.0.0'];
 /** This version loads the modules, but lacks functions that they call. */
 const REFUSED_NODE = '20.19.0';
 const bin = join(root, 'node_modules', '.bin');
@@ -100,7 +100,7 @@ async function check(isQuick: boolean, only: string | undefined): Promise<void> 
   run(join(bin, 'attw'), [tarball, '--profile', 'esm-only'], root);
   run(join(bin, 'attw'), [tarball, '--entrypoints', 'client', 'lab'], root);
 
-  for (const node of [installNode(OLDEST_NODE), installNode(NEWEST_NODE)]) tryOn(node, project);
+  for (const version of OLDER_NODES) tryOn(installNode(version), project);
   refuseOn(installNode(REFUSED_NODE), project);
 
   tryOnOtherRuntimes(project);

@@ -84,7 +84,7 @@ test('the record and the journal of an older version are described without times
   ]);
 });
 
-test('no record has more than 8 KiB beside its outcome', () => {
+test('no record has more than 8 KiB beside its outcome', async () => {
   const text = (max: number): fc.Arbitrary<string> =>
     fc.tuple(fc.constantFrom('x', '"', '\0', '€', '😀'), fc.nat(max)).map(([unit, count]) => unit.repeat(count));
   const error = fc.record({ name: text(300), message: text(2000) });
@@ -101,7 +101,7 @@ test('no record has more than 8 KiB beside its outcome', () => {
     unused: fc.array(text(256), { maxLength: 10 }),
     version: text(1000),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(runs, ({ record, steps: [count, name, fields], ...others }) => {
       const entries = Array.from({ length: count }, (_, i) => step(`${name}${i}`, i + 1, fields));
       const stored = finishedRecord(ended({ ...others, record: { ...RECORD, ...record }, entries }));

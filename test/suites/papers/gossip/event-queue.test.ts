@@ -2,9 +2,9 @@ import { expect, it } from 'vitest';
 import * as fc from '../../../support/property.ts';
 import { EventQueue } from './event-queue.ts';
 
-it('gives events in the order of their times, and of one time in the order in which they were planned', () => {
+it('gives events in the order of their times, and of one time in the order in which they were planned', async () => {
   const steps = fc.array(fc.oneof(fc.nat({ max: 20 }), fc.constant('pop' as const)), { maxLength: 3000 });
-  fc.assert(
+  await fc.assert(
     fc.property(steps, (drawn) => {
       const queue = new EventQueue<{ timeMs: number; order: number }>();
       const model: { timeMs: number; order: number }[] = [];
