@@ -20,11 +20,14 @@ const EAGER = [
   'src/index.ts',
 ];
 
-/** Packages that fastify, noise, pino and prom-client load for features that no node uses. */
+/** Modules that fastify, libp2p, pino and prom-client load for features that no node uses. */
 const UNUSED = [
+  // The summaries of prom-client.
+  './lib/summary',
   '@chainsafe/as-sha256',
   '@fastify/ajv-compiler',
   '@fastify/fast-json-stringify-compiler',
+  '@libp2p/peer-record',
   '@noble/ciphers/chacha.js',
   '@opentelemetry/api',
   '@pinojs/redact',
