@@ -31,6 +31,8 @@ export function limitYoungGeneration(): void {
   observer.observe({ entryTypes: ['gc'] });
 }
 
+/** Returns the capacity of both halves. `space_size` would count only the pages that are in use. */
 export function youngGenerationBytes(): number {
-  return getHeapSpaceStatistics().find((space) => space.space_name === 'new_space')?.space_size ?? 0;
+  const half = getHeapSpaceStatistics().find((space) => space.space_name === 'new_space');
+  return half === undefined ? 0 : 2 * (half.space_used_size + half.space_available_size);
 }
