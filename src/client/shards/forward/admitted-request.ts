@@ -12,7 +12,11 @@ export function admittedRequest({ request, response, ended }: Exchange): Admitte
   response.once('close', () => {
     if (!response.writableEnded) response.destroy = () => ((hasGivenUp = true), response);
   });
-  const awaitsBody = (): boolean => request.destroyed && request.readableFlowing !== null && !request.readableEnded;
+  // A listener for `data` does not make a destroyed request flow.
+  const awaitsBody = (): boolean =>
+    request.destroyed &&
+    !request.readableEnded &&
+    (request.readableFlowing !== null || request.listenerCount('data') > 0);
   const { method = '' } = request;
   let isStream = isWebSocket(request);
   return {
