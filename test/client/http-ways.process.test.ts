@@ -27,7 +27,7 @@ interface Dispatcher {
   compose(interceptor: (dispatch: Dispatcher['dispatch']) => Dispatcher['dispatch']): Dispatcher;
 }
 
-const DISPATCHER = Symbol.for('undici.globalDispatcher.1');
+const DISPATCHER = Symbol.for('undici.globalDispatcher.2');
 const CLIENT = new URL('../../src/client/index.ts', import.meta.url).href;
 const hasIpv6 = Object.values(networkInterfaces()).some((each) => each?.some(({ address }) => address === '::1'));
 

@@ -177,6 +177,16 @@ describe('a name with several addresses', { ...needs('linux', program('openssl')
       throw Object.assign(new Error('getaddrinfo EAI_AGAIN'), { code: 'EAI_AGAIN' });
     });
     onTestFinished(() => end.resolve());
+    // An idle connection of an earlier test would answer without a lookup.
+    const key = Symbol.for('undici.globalDispatcher.2');
+    expect(new Headers()).toBeDefined(); // This loads undici.
+    const usual = Reflect.get(globalThis, key) as { constructor: new () => { destroy(): Promise<void> } };
+    const agent = new usual.constructor();
+    Reflect.set(globalThis, key, agent);
+    onTestFinished(async () => {
+      Reflect.set(globalThis, key, usual);
+      await agent.destroy();
+    });
     return counts;
   }
 
