@@ -129,6 +129,7 @@ export class Watch<B> extends Subscription<B> {
   }
 }
 
+/** @internal */
 export function openWatch<V>(
   context: ClientContext,
   codec: Codec<V, never>,
