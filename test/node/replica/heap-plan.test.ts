@@ -36,9 +36,21 @@ test.for([
   { flags: '--max-old-space-size=32', limit: 224, memory: 65_536, size: Infinity },
   { flags: '', limit: Infinity, memory: 8192, size: 7680 },
 ])('a heap of $limit MiB with "$flags" in $memory MiB holds $size MiB', ({ flags, limit, worker, memory, size }) => {
-  expect(heapSizeBytes({ flags, heapLimitBytes: limit * MIB, worker: worker ?? {}, memoryBytes: memory * MIB })).toBe(
-    size * MIB,
-  );
+  const facts = { flags, heapLimitBytes: limit * MIB, worker: worker ?? {}, memoryBytes: memory * MIB, version: 24 };
+  expect(heapSizeBytes(facts)).toBe(size * MIB);
+});
+
+test.for([
+  { memory: 512, limit: 268, size: 256 },
+  { memory: 520, limit: 284, size: 260 },
+  { memory: 1024, limit: 536, size: 512 },
+  { memory: 1100, limit: 598, size: 550 },
+  { memory: 2048, limit: 1072, size: 1024 },
+  { memory: 8192, limit: 2144, size: 2048 },
+  { memory: 65_536, limit: 4192, size: 4096 },
+])('the default heap of Node.js 26 in $memory MiB holds $size MiB', ({ memory, limit, size }) => {
+  const facts = { flags: '', heapLimitBytes: limit * MIB, worker: {}, memoryBytes: memory * MIB, version: 26 };
+  expect(heapSizeBytes(facts)).toBe(size * MIB);
 });
 
 test('the limit suits each member that can hold the state, rises only if all are known, and does not flap', async () => {

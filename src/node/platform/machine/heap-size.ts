@@ -9,10 +9,11 @@ import { resourceLimits, type ResourceLimits } from 'node:worker_threads';
 import { MEMORY_LIMIT_BYTES } from './default-budget.ts';
 
 const MIB = 1024 * 1024;
-/** The young generation has three spaces. By default, each has a 32nd of the old generation. */
 const YOUNG_SPACES = 3;
-const OLD_PER_SPACE = 32;
-const MAX_SPACE_MIB = 64;
+/** By default, each space of the young generation has a 64th of the old one, and at most 32 MiB. */
+const SPACES = { oldPerSpace: 64, maxMib: 32 };
+const SPACES_BEFORE_26 = { oldPerSpace: 32, maxMib: 64 };
+const MAX_SPACE_MIB = SPACES_BEFORE_26.maxMib;
 /** V8 gives a heap of up to this size the smallest spaces. */
 const SMALL_HEAP_MIB = 259;
 /** In a smaller heap, the node itself takes too large a part for an estimate of the rest. */
@@ -30,6 +31,8 @@ export interface HeapFacts {
   readonly worker: ResourceLimits;
   /** Memory of the container or machine. */
   readonly memoryBytes: number;
+  /** Major version of Node.js. */
+  readonly version: number;
 }
 
 /**
@@ -43,7 +46,7 @@ export function heapSizeBytes(facts: HeapFacts = ownFacts()): number {
   const givenMib = percent === undefined ? flagValue(flags, 'max-old-space-size') : (percent * memoryBytes) / 100 / MIB;
   const { maxOldGenerationSizeMb: workerMib = 0, maxYoungGenerationSizeMb: workerYoungMib = 0 } = worker;
   const spaceMib = flagValue(flags, 'max-semi-space-size');
-  const youngMib = YOUNG_SPACES * (spaceMib ?? defaultSpaceMib(limitMib));
+  const youngMib = YOUNG_SPACES * (spaceMib ?? defaultSpaceMib(limitMib, facts.version));
   // An application may have changed NODE_OPTIONS for its children. V8 rounds a space up.
   const maxYoungMib = Math.max(workerYoungMib, YOUNG_SPACES * Math.max(MAX_SPACE_MIB, 2 * (spaceMib ?? 0)));
   const isInForce = givenMib !== undefined && givenMib < limitMib && limitMib - givenMib <= maxYoungMib;
@@ -53,9 +56,10 @@ export function heapSizeBytes(facts: HeapFacts = ownFacts()): number {
   return Math.floor(Math.min(oldMib, limitMib, insideBytes / MIB)) * MIB;
 }
 
-function defaultSpaceMib(limitMib: number): number {
+function defaultSpaceMib(limitMib: number, version: number): number {
   if (limitMib <= SMALL_HEAP_MIB) return 1;
-  return Math.min(MAX_SPACE_MIB, 2 ** Math.ceil(Math.log2(limitMib / (OLD_PER_SPACE + YOUNG_SPACES))));
+  const { oldPerSpace, maxMib } = version < 26 ? SPACES_BEFORE_26 : SPACES;
+  return Math.min(maxMib, 2 ** Math.ceil(Math.log2(limitMib / (oldPerSpace + YOUNG_SPACES))));
 }
 
 /** A value of 0 stands for the default. */
@@ -95,5 +99,7 @@ function ownFacts(): HeapFacts {
     heapLimitBytes: isBun ? Infinity : getHeapStatistics().heap_size_limit,
     worker: isBun ? {} : (resourceLimits ?? {}),
     memoryBytes: MEMORY_LIMIT_BYTES,
+    // Deno has a V8 of its own. Assuming the larger spaces is safe.
+    version: 'deno' in process.versions ? 0 : Number.parseInt(process.versions.node, 10),
   };
 }
