@@ -7,6 +7,7 @@ import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import http from 'node:http';
+import http2 from 'node:http2';
 import https from 'node:https';
 import net, { type AddressInfo } from 'node:net';
 import { networkInterfaces } from 'node:os';
@@ -44,7 +45,11 @@ async function serve(server: http.Server = http.createServer(), host = '127.0.0.
     response.writeHead(200, { 'x-raft-term': '1' }).end('{"revision":1,"created":true}');
   });
   await once(server.listen(0, host), 'listening');
-  onTestFinished(() => server.close().closeAllConnections());
+  onTestFinished(() => {
+    server.close();
+    // A server for HTTP/2 lacks this method.
+    server.closeAllConnections?.();
+  });
   const { port } = server.address() as AddressInfo;
   // Only `fetch` sends this header.
   const ways = (): string[] => requests.map(({ headers }) => ('sec-fetch-mode' in headers ? 'fetch' : 'direct'));
@@ -178,6 +183,19 @@ test('like fetch, it checks certificates even if the global agent does not', nee
   onTestFinished(() => void (https.globalAgent = usual));
   https.globalAgent = new https.Agent({ rejectUnauthorized: false });
   await expect(put(`https://127.0.0.1:${port}`)).rejects.toThrow(/certificate/u);
+});
+
+test('a client uses HTTP/1.1 although the server offers HTTP/2', needs(program('openssl')), async () => {
+  const authority = new Authority(testDirectory());
+  const { certFile, keyFile } = authority.issue('n1');
+  const server = http2.createSecureServer({
+    cert: readFileSync(certFile),
+    key: readFileSync(keyFile),
+    allowHTTP1: true,
+  });
+  const { port, requests } = await serve(server as never);
+  await putInProcess(`https://127.0.0.1:${port}`, '', { NODE_EXTRA_CA_CERTS: authority.certFile });
+  expect(requests.map(({ httpVersion }) => httpVersion)).toEqual(['1.1']);
 });
 
 test('clients share a connection', async () => {

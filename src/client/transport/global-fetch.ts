@@ -12,7 +12,7 @@ import type { HttpAnswer } from './http-link.ts';
 import { FETCH_HEADERS, MessageAnswer } from './message-answer.ts';
 import { hasFakeTimers, isPlainAgent, keyOfDispatcher } from './request-interceptors.ts';
 
-type Dispatch = (request: { readonly origin: string | URL }, handler: unknown) => boolean;
+type Dispatch = (request: { readonly origin: string | URL; readonly allowH2?: boolean }, handler: unknown) => boolean;
 
 interface Dispatcher {
   compose?(interceptor: (dispatch: Dispatch) => Dispatch): unknown;
@@ -42,7 +42,8 @@ export function globalFetch(url: string, init: RequestInit): Promise<HttpAnswer>
     // the fake timers of a test. Such a call leaves no connection behind.
     const reset = hasFakeTimers();
     const agent = reset ? withoutConnections(dispatcher, url) : dispatcher;
-    agent.request!({ ...request, maxRedirections: 0, ...(reset && { reset }) }, (error, answer) => {
+    // With HTTP/2, a timeout ends only its stream, so each retry would use the silent connection.
+    agent.request!({ ...request, maxRedirections: 0, allowH2: false, ...(reset && { reset }) }, (error, answer) => {
       signal?.removeEventListener('abort', abort);
       if (error === null) resolve(new MessageAnswer(answer.statusCode, answer.headers, answer.body));
       else reject(error);
@@ -66,6 +67,6 @@ function withoutConnections(usual: Dispatcher, url: string): Dispatcher {
 function onlyTls(dispatch: Dispatch): Dispatch {
   return (request, handler) => {
     if (!String(request.origin).startsWith('https:')) throw new Error('a redirect leaves TLS');
-    return dispatch(request, handler);
+    return dispatch({ ...request, allowH2: false }, handler);
   };
 }

@@ -3,7 +3,7 @@
  * networks. It adds three things that libp2p lacks:
  *
  * - **A limit for unauthenticated peers.** The multiplexer trusts the length in a frame's header
- *   and buffers up to 4 GiB for it. A connection that sends more than MAX_BYTES_BEFORE_ADMISSION
+ *   and buffers megabytes for it. A connection that sends more than MAX_BYTES_BEFORE_ADMISSION
  *   before it is admitted is closed.
  * - **One write per message of the handshake.** Noise passes down its length and its parts. The TCP
  *   transport makes a system call (and, without delay, a packet) of each, so the guard joins them.
