@@ -102,7 +102,8 @@ function sqliteHandle(db: Sqlite, gateOf: GateOf): never {
  * for an object of named values, and silently shifts the others, so an update finds no row.
  */
 function refuseShift(statement: object, first: unknown): void {
-  const toJSON = typeof first === 'object' && !ArrayBuffer.isView(first) && (first as { toJSON?: Call } | null)?.toJSON;
+  const toJSON = (first as { toJSON?: Call } | null | undefined)?.toJSON;
+  if (typeof first !== 'object' || ArrayBuffer.isView(first)) return;
   // Only statements of `node:sqlite` have this method. The name of their class has changed.
   if (typeof toJSON !== 'function' || !('setReadBigInts' in statement)) return;
   if (typeof toJSON.call(first) === 'object') return;

@@ -28,5 +28,5 @@ run(process.execPath, ['node_modules/prisma/build/index.js', 'generate', '--no-h
 });
 
 run('tsc', ['--project', '.']);
-run('oxlint', ['--deny-warnings', '--no-ignore', 'test/suites/orm'], { cwd: join(FOLDER, '../../..') });
+run('oxlint', ['--deny-warnings', '--ignore-path', '.gitignore', 'test/suites/orm'], { cwd: join(FOLDER, '../../..') });
 run('vitest', ['run', ...process.argv.slice(2)]);

@@ -13,5 +13,9 @@ function run(program: string, args: readonly string[], cwd = import.meta.dirname
 
 run('npm', ['install', '--ignore-scripts', '--no-package-lock', '--no-audit', '--no-fund', '--prefer-offline']);
 run('tsc', ['--project', '.']);
-run('oxlint', ['--deny-warnings', '--no-ignore', 'test/suites/otel'], join(import.meta.dirname, '../../..'));
+run(
+  'oxlint',
+  ['--deny-warnings', '--ignore-path', '.gitignore', 'test/suites/otel'],
+  join(import.meta.dirname, '../../..'),
+);
 run(process.execPath, ['one-trace.ts']);
