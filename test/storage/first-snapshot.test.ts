@@ -110,7 +110,8 @@ test('a member that is killed after any batch finds no damage, and resumes after
   const resumptions: unknown[] = [];
   const kill = async (): Promise<void> => {
     const copy = join(root, `killed-${resumptions.length}`);
-    await cp(directory, copy, { recursive: true });
+    // Windows cannot copy the lock file of an open database.
+    await cp(directory, copy, { recursive: true, filter: (file) => !file.endsWith('LOCK') });
     const store = await open(copy);
     expect(await contentOf(store)).toEqual([]);
     resumptions.push(await complete(store));
