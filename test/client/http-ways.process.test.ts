@@ -29,7 +29,8 @@ interface Dispatcher {
 }
 
 const DISPATCHER = Symbol.for('undici.globalDispatcher.2');
-const CLIENT = new URL('../../src/client/index.ts', import.meta.url).href;
+const SOURCES = new URL('../../src/', import.meta.url).href;
+const CLIENT = `${SOURCES}client/index.ts`;
 const hasIpv6 = Object.values(networkInterfaces()).some((each) => each?.some(({ address }) => address === '::1'));
 
 afterEach(() => {
@@ -63,7 +64,13 @@ async function put(url: string, options: ConnectOptions = {}): Promise<void> {
 
 /** Sends a put from a new process, which runs `before` ahead of its import of the client. */
 async function putInProcess(url: string, before: string, env: NodeJS.ProcessEnv = {}): Promise<void> {
-  const code = `${before}; await (await import('${CLIENT}')).connect('${url}').put('a', 'b', { once: false });`;
+  await runProcess(
+    `${before}; await (await import('${CLIENT}')).connect('${url}').put('a', 'b', { once: false });`,
+    env,
+  );
+}
+
+async function runProcess(code: string, env: NodeJS.ProcessEnv): Promise<void> {
   await promisify(execFile)(process.execPath, ['--input-type=module', '--eval', code], { env });
 }
 
@@ -185,7 +192,8 @@ test('like fetch, it checks certificates even if the global agent does not', nee
   await expect(put(`https://127.0.0.1:${port}`)).rejects.toThrow(/certificate/u);
 });
 
-test('a client uses HTTP/1.1 although the server offers HTTP/2', needs(program('openssl')), async () => {
+/** Starts a server that offers HTTP/2 and HTTP/1.1. A process with `env` trusts it. */
+async function serveBothVersions() {
   const authority = new Authority(testDirectory());
   const { certFile, keyFile } = authority.issue('n1');
   const server = http2.createSecureServer({
@@ -194,9 +202,43 @@ test('a client uses HTTP/1.1 although the server offers HTTP/2', needs(program('
     allowHTTP1: true,
   });
   const { port, requests } = await serve(server as never);
-  await putInProcess(`https://127.0.0.1:${port}`, '', { NODE_EXTRA_CA_CERTS: authority.certFile });
-  expect(requests.map(({ httpVersion }) => httpVersion)).toEqual(['1.1']);
+  return {
+    url: `https://127.0.0.1:${port}`,
+    env: { NODE_EXTRA_CA_CERTS: authority.certFile },
+    versions: () => requests.map(({ httpVersion }) => httpVersion),
+  };
+}
+
+test('a client uses HTTP/1.1 although the server offers HTTP/2', needs(program('openssl')), async () => {
+  const { url, env, versions } = await serveBothVersions();
+  await putInProcess(url, '', env);
+  expect(versions()).toEqual(['1.1']);
 });
+
+const OWN_AGENT = `void new Headers();
+  const key = Symbol.for('${DISPATCHER.description}');
+  globalThis[key] = new globalThis[key].constructor({ allowH2: true });`;
+const PROXY_VARIABLES = { NODE_USE_ENV_PROXY: '1', HTTPS_PROXY: 'http://127.0.0.1:1', NO_PROXY: '127.0.0.1' };
+
+test.for([
+  { setting: 'the defaults', before: '', variables: {}, version: '1.1' },
+  { setting: 'the proxy variables', before: '', variables: PROXY_VARIABLES, version: '1.1' },
+  { setting: 'an agent of the program', before: OWN_AGENT, variables: {}, version: '2.0' },
+])(
+  'with $setting, httpClient and a health check use HTTP/$version',
+  needs(program('openssl')),
+  async ({ before, variables, version }) => {
+    const { url, env, versions } = await serveBothVersions();
+    const code = `${before};
+      const { FETCH_CHECKER } = await import('${SOURCES}client/services/check.ts');
+      await FETCH_CHECKER.http('${url}', AbortSignal.timeout(60_000));
+      const orders = (await import('${SOURCES}kit/index.ts')).service('orders', { cluster: ['http://127.0.0.1:1'] });
+      await orders.httpClient('bank', { url: '${url}', timeout: '60s' }).get('/');
+      process.exit();`;
+    await runProcess(code, { ...env, ...variables });
+    expect(versions()).toEqual([version, version]);
+  },
+);
 
 test('clients share a connection', async () => {
   const { url, requests } = await serve();

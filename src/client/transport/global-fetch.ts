@@ -10,7 +10,7 @@ import type { IncomingHttpHeaders } from 'node:http';
 import type { Readable } from 'node:stream';
 import type { HttpAnswer } from './http-link.ts';
 import { FETCH_HEADERS, MessageAnswer } from './message-answer.ts';
-import { hasFakeTimers, isPlainAgent, keyOfDispatcher } from './request-interceptors.ts';
+import { hasFakeTimers, isPlainAgent, isUsualDispatcher, keyOfDispatcher } from './request-interceptors.ts';
 
 type Dispatch = (request: { readonly origin: string | URL; readonly allowH2?: boolean }, handler: unknown) => boolean;
 
@@ -51,6 +51,17 @@ export function globalFetch(url: string, init: RequestInit): Promise<HttpAnswer>
   });
 }
 
+/**
+ * Calls the global `fetch` with HTTP/1.1, for requests other than those of a client. With HTTP/2,
+ * the next request would use the connection on which this one has timed out. If the program has
+ * replaced `fetch` or its dispatcher, that choice stands, because its server may need HTTP/2.
+ */
+export function http1Fetch(url: string | URL, init: RequestInit): Promise<Response> {
+  const dispatcher = globalDispatcher();
+  if (dispatcher?.compose === undefined || !isUsualDispatcher(dispatcher)) return fetch(url, init);
+  return fetch(url, { ...init, dispatcher: dispatcher.compose(onlyHttp1) } as RequestInit);
+}
+
 function globalDispatcher(): Dispatcher | undefined {
   const key = keyOfDispatcher();
   // Node.js loads undici, and creates the dispatcher, at the first use of one of its classes.
@@ -67,6 +78,10 @@ function withoutConnections(usual: Dispatcher, url: string): Dispatcher {
 function onlyTls(dispatch: Dispatch): Dispatch {
   return (request, handler) => {
     if (!String(request.origin).startsWith('https:')) throw new Error('a redirect leaves TLS');
-    return dispatch({ ...request, allowH2: false }, handler);
+    return onlyHttp1(dispatch)(request, handler);
   };
+}
+
+function onlyHttp1(dispatch: Dispatch): Dispatch {
+  return (request, handler) => dispatch({ ...request, allowH2: false }, handler);
 }

@@ -5,6 +5,7 @@
 import { performance } from 'node:perf_hooks';
 import type { CellState } from '../../api/inspect.ts';
 import type { CellRecord } from '../../client/cells/cell-record.ts';
+import { http1Fetch } from '../../client/transport/global-fetch.ts';
 
 /** Answer of `GET /cellz`. */
 export interface CellProbe extends Pick<CellRecord, 'set' | 'index' | 'count'> {
@@ -72,7 +73,7 @@ function baseUrlOf(endpoint: string): string[] {
 
 async function ask(url: string): Promise<NodeAnswer> {
   try {
-    const response = await fetch(`${url}cellz`, { redirect: 'error', signal: AbortSignal.timeout(PROBE_MS) });
+    const response = await http1Fetch(`${url}cellz`, { redirect: 'error', signal: AbortSignal.timeout(PROBE_MS) });
     const chunks: Uint8Array[] = [];
     let bytes = 0;
     for await (const chunk of (response.body ?? []) as AsyncIterable<Uint8Array>) {

@@ -4,6 +4,7 @@ import { durationMs } from '../../base/duration-option.ts';
 import { reasonOf, sleep } from '../../base/environment.ts';
 import { withOutcome } from '../../base/retry.ts';
 import type { Duration, Picker } from '../../client/index.ts';
+import { http1Fetch } from '../../client/transport/global-fetch.ts';
 import { invalidOption, KvorumError, messageOf, type ErrorCode } from '../../errors.ts';
 import { isDeclined, NonRetryableError } from '../calls/non-retryable-error.ts';
 import { checkOptions, type OptionNames } from '../options.ts';
@@ -242,7 +243,7 @@ export class HttpClient {
     request: Omit<CallRequest, 'fetch' | 'maxResponseBytes'>,
   ): Promise<HttpAnswer> {
     const { breaker } = this.#parts;
-    const send = this.#options.fetch ?? this.#context.environment.fetch ?? fetch;
+    const send = this.#options.fetch ?? this.#context.environment.fetch ?? http1Fetch;
     const count = (result: string): void => this.#context.metrics.calls.inc({ client: this.name, result });
     try {
       // Before the wait, and again after it.

@@ -18,7 +18,7 @@ export interface HttpRequest {
   readonly body: string | Uint8Array<ArrayBuffer> | URLSearchParams | null;
   readonly signal: AbortSignal;
   readonly maxResponseBytes: number;
-  readonly fetch: typeof fetch;
+  readonly fetch: (url: URL, init: RequestInit) => Promise<Response>;
 }
 
 /** Codes of a failed connection after which the request was certainly not sent. */
