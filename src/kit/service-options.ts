@@ -76,9 +76,10 @@ export interface ServiceOptions<Db = unknown> {
    * 0, the service uses neither this table nor `kit_journals`, which lets open runs survive a
    * restore of the cluster.
    *
-   * Until 30 days after its end, an older run leaves its state and times in `kit_done`, under a
-   * hash of its id. If a restore brings that run back, it ends in that state, and `execute` rejects
-   * with ERR_NOT_FOUND.
+   * If you set less than 30 days, a run that leaves `kit_runs` keeps a small row in `kit_done`
+   * until 30 days after its end. That row has the run's final state and times, under a hash of its
+   * id. It does not keep the id from being started again, but serves a restore of the cluster: if a
+   * restore brings the run back, it ends in that state, and `execute` rejects with ERR_NOT_FOUND.
    *
    * With 0, the service deletes no rows either: delete those of both tables yourself.
    */

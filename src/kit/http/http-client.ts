@@ -30,7 +30,11 @@ export interface HttpClientOptions {
    * After half of it in the queue, a call rejects with ERR_OVERLOADED, and is not sent.
    */
   readonly timeout?: Duration | undefined;
-  /** Only requests with GET or an idempotency key are repeated. */
+  /**
+   * Retries within one call. Only requests with GET or an idempotency key are repeated. By default,
+   * a call has 3 `attempts`, and one attempt may use the whole `timeout`. Set a shorter
+   * `attemptTimeout` if the call should also retry a request that gets no response.
+   */
   readonly retry?:
     | {
         /** Number of attempts, including the first one. Default 3. */
@@ -39,6 +43,10 @@ export interface HttpClientOptions {
         readonly attemptTimeout?: Duration | undefined;
       }
     | undefined;
+  /**
+   * Circuit breaker. After 5 `failures` in a row, calls reject with ERR_BREAKER_OPEN without being
+   * sent. After `resetAfter`, by default '10s', a single call tries again.
+   */
   readonly breaker?:
     | {
         /** Failures in a row after which no more calls are sent. Default 5. */
