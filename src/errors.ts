@@ -114,8 +114,9 @@ export const ERRORS = {
    */
   ERR_RUN_FINISHED: { status: 409, title: 'The run has finished', retryable: false },
   /**
-   * The run of a flow no longer fits its code. The message names the step, wait or bug. Remedy:
-   * Deploy code that fits, or declare the change: docs/workflows/stuck-runs.md.
+   * A run is held or stuck, for example because it no longer fits its code, or because an undo
+   * keeps failing. The message gives the reason. Remedy: Look that reason up in
+   * docs/workflows/stuck-runs.md.
    */
   ERR_RUN_STUCK: { status: 409, title: 'The run cannot continue without help', retryable: false },
   /**

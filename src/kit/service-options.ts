@@ -72,16 +72,16 @@ export interface ServiceOptions<Db = unknown> {
    */
   readonly maxRuns?: number | undefined;
   /**
-   * Time for which finished runs stay in the table `kit_runs` of the database. Default '30d'. With
-   * 0, the service uses neither this table nor `kit_journals`, which lets open runs survive a
-   * restore of the cluster.
+   * Time for which finished runs stay in the table `kit_runs` of the database. Default '30d'.
    *
    * If you set less than 30 days, a run that leaves `kit_runs` keeps a small row in `kit_done`
    * until 30 days after its end. That row has the run's final state and times, under a hash of its
    * id. It does not keep the id from being started again, but serves a restore of the cluster: if a
    * restore brings the run back, it ends in that state, and `execute` rejects with ERR_NOT_FOUND.
    *
-   * With 0, the service deletes no rows either: delete those of both tables yourself.
+   * With 0, the service uses neither `kit_runs` nor `kit_journals`. Open runs then have no copy in
+   * the database, so a restore of the cluster can repeat their steps. The service also stops
+   * deleting old rows, so empty both tables yourself.
    */
   readonly keepRuns?: Duration | undefined;
   /**
@@ -162,7 +162,8 @@ export interface StartOptions {
   /** Address under which other services reach this instance: HOST:PORT. Default: not registered. */
   readonly address?: string | undefined;
   /**
-   * Version of the program, for example a commit hash. Controls the order in a rolling update.
+   * Version of the program, for example a commit hash. In a rolling update or a rollback, the runs
+   * of a stopped instance go to the version that has started last, so most runs move only once.
    *
    * A new version replaces the versions whose instances have all started before it. Events that
    * only a replaced version handles are skipped.

@@ -16,8 +16,12 @@ export function isDeclined(error: unknown): boolean {
 }
 
 /**
- * Thrown by a step, it is not repeated. Thrown by a flow, it ends the run and undoes its steps.
- * `httpClient` throws it for most answers with status 4xx.
+ * If a step throws this error, the step is not repeated. If a flow throws it, the run ends and its
+ * steps are undone. `httpClient` throws it for most responses with status 4xx.
+ *
+ * A strict service makes one exception. If an earlier attempt of a payment has lost its response,
+ * a status such as 401 or 409 does not say whether that attempt was booked, so the step is
+ * repeated.
  *
  * @example
  * if (packed === null) throw new NonRetryableError('order was not packed in time');

@@ -34,6 +34,9 @@ export interface HttpClientOptions {
    * Retries within one call. Only requests with GET or an idempotency key are repeated. By default,
    * a call has 3 `attempts`, and one attempt may use the whole `timeout`. Set a shorter
    * `attemptTimeout` if the call should also retry a request that gets no response.
+   *
+   * For a payment in a step, set `attempts: 1`. The step then makes the retries, and knows whether
+   * an earlier request may have been booked.
    */
   readonly retry?:
     | {
@@ -45,7 +48,9 @@ export interface HttpClientOptions {
     | undefined;
   /**
    * Circuit breaker. After 5 `failures` in a row, calls reject with ERR_BREAKER_OPEN without being
-   * sent. After `resetAfter`, by default '10s', a single call tries again.
+   * sent. After `resetAfter`, by default '10s', a single call tries again. Timeouts, failed
+   * connections and responses with status 5xx are failures, but a declined card or another 4xx is
+   * not.
    */
   readonly breaker?:
     | {
@@ -119,7 +124,7 @@ export interface HttpClientParts {
  * If an instrumentation of `fetch` adds a `traceparent` of the same trace, its header is kept.
  *
  * @example
- * const payments = orders.httpClient('payments', { timeout: '5s' });
+ * const payments = orders.httpClient('payments', { timeout: '5s', retry: { attempts: 1 } });
  * const { body } = await payments.post<{ id: string }>('/charges', { order: '42', total: 900 });
  */
 export class HttpClient {
