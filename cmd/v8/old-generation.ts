@@ -2,7 +2,6 @@
 import { performance, PerformanceObserver } from 'node:perf_hooks';
 import { getHeapSpaceStatistics } from 'node:v8';
 
-import { heapSizeBytes } from '../../src/node/platform/machine/heap-size.ts';
 import { setV8Flag } from './v8-flags.ts';
 
 /**
@@ -30,31 +29,18 @@ const WINDOW_MS = 2000;
 const YOUNG_CAPACITY_MB = 4;
 
 /**
- * Part of the heap up to which buffers count as its growth. Node.js 26 lacks the flag above, and
- * starts a full collection for every 64 MiB of new buffers, however large the heap is. If buffers
- * share the room of the heap instead, most of them are collected with the young generation. But
- * V8 gives a heap that is nearly full less room, and would not do the same for its buffers.
- */
-const SHARED_GROWTH_PART = 0.5;
-
-/**
  * Call it once, when the node has loaded its keys and before it catches up. Loading builds live
  * objects, and would only collect more often.
  */
 export function limitOldGeneration(): void {
   // Other versions have another default, or lack the flag.
   if (process.version.startsWith('v24.')) setV8Flag('scavenger-max-new-space-capacity-mb', YOUNG_CAPACITY_MB, 32);
-  const sharedBelowBytes = process.version.startsWith('v26.') ? SHARED_GROWTH_PART * heapSizeBytes() : 0;
   let percent = 0;
-  let isShared = false;
   const isBusy = busyMeter();
   const adjust = (): void => {
-    const usedBytes = oldGenerationBytes();
     const leastBytes = isBusy() ? MIN_GROWTH_BYTES : 0;
-    const wanted = Math.max(GROWTH_PERCENT, 10 * Math.round((10 * leastBytes) / usedBytes));
+    const wanted = Math.max(GROWTH_PERCENT, 10 * Math.round((10 * leastBytes) / oldGenerationBytes()));
     if (wanted !== percent) setV8Flag('heap-growing-percent', (percent = wanted), 0);
-    const mayShare = usedBytes < sharedBelowBytes;
-    if (mayShare !== isShared) setV8Flag('external-memory-accounted-in-global-limit', (isShared = mayShare), false);
   };
   adjust();
   new PerformanceObserver(adjust).observe({ entryTypes: ['gc'] });

@@ -33,30 +33,6 @@ async function heapWith(liveMiB: number, before = ''): Promise<{ size: number; l
   return { size: Number(size) / 1024, limit: Number(limit) / 1024 };
 }
 
-/**
- * Allocates 1,000 MiB of buffers in a heap with 200 MiB of live objects, and returns the number of
- * full collections. As in writes of large values, most buffers die at once, and some are cached.
- */
-async function collectionsForBuffers(heapMiB: number): Promise<number> {
-  const program = `
-    import { limitOldGeneration } from ${MODULE};
-    globalThis.live = Array.from({ length: 200 * 128 }, () => new Array(1024).fill(0.5));
-    limitOldGeneration();
-    gc();
-    const cache = [];
-    for (let count = 0; count < 4000; count++) {
-      const buffer = new Uint8Array(256 * 1024);
-      if (count % 8 === 0) cache[(count / 8) % 64] = buffer;
-      await new Promise(setImmediate);
-    }
-  `;
-  // A collection in steps or on other threads would end late on a busy machine.
-  const atOnce = ['--single-threaded-gc', '--no-incremental-marking'];
-  const trace = await run(program, ['--expose-gc', '--trace-gc', ...atOnce, `--max-old-space-size=${heapMiB}`]);
-  // The last `testing` is the call of `gc`.
-  return trace.slice(trace.lastIndexOf('testing')).split('Mark-Compact').length - 1;
-}
-
 // The size that a heap reaches depends on the speed of the collector. Its limit does not.
 describe('the old generation of the heap', () => {
   it('may grow by about 64 MiB if it is small', async () => {
@@ -89,14 +65,6 @@ describe('the old generation of the heap', () => {
     const trace = await run(program, ['--expose-gc', '--trace-gc', '--no-concurrent-array-buffer-sweeping']);
     // One is the call of `gc`, and V8 may shrink the heap of a new process once or twice.
     expect(trace.split('Mark-Compact').length - 1).toBeLessThanOrEqual(3);
-  });
-
-  it('is rarely collected for the buffers of large values', async () => {
-    expect(await collectionsForBuffers(1024)).toBeLessThanOrEqual(2);
-  });
-
-  it('is collected for those buffers if it is more than half full, so that they do not pile up', async () => {
-    expect(await collectionsForBuffers(320)).toBeGreaterThan(4);
   });
 
   it('has a limit of less than twice its live objects if it is large', async () => {
