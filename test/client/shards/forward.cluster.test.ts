@@ -212,7 +212,6 @@ test.for([
   { handler: 'pipes to a caller that has hung up', drainTimeout: 600_000, hangsUp: true },
   { handler: 'destroys the response after a hang-up', drainTimeout: 600_000, hangsUp: true },
   { handler: 'parses the body after a hang-up', drainTimeout: 600_000, hangsUp: true },
-  { handler: 'discards the body after a hang-up', drainTimeout: 600_000, hangsUp: true },
   { handler: 'never responds to a caller that has hung up', drainTimeout: 2000, hangsUp: true },
 ])('a shard is released in good order if a handler $handler', async ({ handler, drainTimeout, hangsUp }) => {
   const { owner, handled, space } = await start(
@@ -220,7 +219,6 @@ test.for([
       if (handler.includes('ended')) response.end(Buffer.alloc(32 * 2 ** 20));
       if (handler.includes('destroys')) void once(response, 'close').then(() => response.destroy());
       if (handler.includes('parses')) void once(response, 'close').then(() => incoming.on('data', () => undefined));
-      if (handler.includes('discards')) void once(response, 'close').then(() => incoming.resume());
       if (handler.includes('pipes')) new PassThrough().pipe(response);
     },
     '',

@@ -8,17 +8,15 @@ export function admittedRequest({ request, response, ended }: Exchange): Admitte
   // After a hang-up, some responses are never ended. A pipe stops, and a parser waits for its body
   // in vain. If a handler throws, Fastify destroys the closed response, which emits no event.
   let hasGivenUp = false;
-  let isResumed = false;
   response.once('pipe', () => (hasGivenUp = true));
   response.once('close', () => {
-    if (response.writableEnded) return;
-    response.destroy = () => ((hasGivenUp = true), response);
-    // A destroyed request does not begin to flow, so only the call shows that a handler reads it.
-    const resume = request.resume.bind(request);
-    request.resume = () => ((isResumed = true), resume());
+    if (!response.writableEnded) response.destroy = () => ((hasGivenUp = true), response);
   });
+  // A listener for `data` does not make a destroyed request flow.
   const awaitsBody = (): boolean =>
-    request.destroyed && !request.readableEnded && (isResumed || request.readableFlowing !== null);
+    request.destroyed &&
+    !request.readableEnded &&
+    (request.readableFlowing !== null || request.listenerCount('data') > 0);
   const { method = '' } = request;
   let isStream = isWebSocket(request);
   return {
