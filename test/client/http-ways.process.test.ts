@@ -217,17 +217,17 @@ test('a client uses HTTP/1.1 although the server offers HTTP/2', needs(program('
 
 const OWN_AGENT = `void new Headers();
   const key = Symbol.for('${DISPATCHER.description}');
-  globalThis[key] = new globalThis[key].constructor({ allowH2: true });`;
+  globalThis[key] = new globalThis[key].constructor({ connect: { timeout: 60_000 } });`;
 const PROXY_VARIABLES = { NODE_USE_ENV_PROXY: '1', HTTPS_PROXY: 'http://127.0.0.1:1', NO_PROXY: '127.0.0.1' };
 
 test.for([
-  { setting: 'the defaults', before: '', variables: {}, version: '1.1' },
-  { setting: 'the proxy variables', before: '', variables: PROXY_VARIABLES, version: '1.1' },
-  { setting: 'an agent of the program', before: OWN_AGENT, variables: {}, version: '2.0' },
+  { setting: 'the defaults', before: '', variables: {} },
+  { setting: 'the proxy variables', before: '', variables: PROXY_VARIABLES },
+  { setting: 'an agent of the program', before: OWN_AGENT, variables: {} },
 ])(
-  'with $setting, httpClient and a health check use HTTP/$version',
+  'with $setting, httpClient and a health check use HTTP/1.1',
   needs(program('openssl')),
-  async ({ before, variables, version }) => {
+  async ({ before, variables }) => {
     const { url, env, versions } = await serveBothVersions();
     const code = `${before};
       const { FETCH_CHECKER } = await import('${SOURCES}client/services/check.ts');
@@ -236,7 +236,7 @@ test.for([
       await orders.httpClient('bank', { url: '${url}', timeout: '60s' }).get('/');
       process.exit();`;
     await runProcess(code, { ...env, ...variables });
-    expect(versions()).toEqual([version, version]);
+    expect(versions()).toEqual(['1.1', '1.1']);
   },
 );
 

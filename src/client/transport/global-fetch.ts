@@ -10,7 +10,7 @@ import type { IncomingHttpHeaders } from 'node:http';
 import type { Readable } from 'node:stream';
 import type { HttpAnswer } from './http-link.ts';
 import { FETCH_HEADERS, MessageAnswer } from './message-answer.ts';
-import { hasFakeTimers, isPlainAgent, isUsualDispatcher, keyOfDispatcher } from './request-interceptors.ts';
+import { hasFakeTimers, isPlainAgent, keyOfDispatcher } from './request-interceptors.ts';
 
 type Dispatch = (request: { readonly origin: string | URL; readonly allowH2?: boolean }, handler: unknown) => boolean;
 
@@ -53,12 +53,15 @@ export function globalFetch(url: string, init: RequestInit): Promise<HttpAnswer>
 
 /**
  * Calls the global `fetch` with HTTP/1.1, for requests other than those of a client. With HTTP/2,
- * the next request would use the connection on which this one has timed out. If the program has
- * replaced `fetch` or its dispatcher, that choice stands, because its server may need HTTP/2.
+ * the next request would use the connection on which this one has timed out. A `fetch` that the
+ * program has replaced gets the request unchanged.
  */
 export function http1Fetch(url: string | URL, init: RequestInit): Promise<Response> {
   const dispatcher = globalDispatcher();
-  if (dispatcher?.compose === undefined || !isUsualDispatcher(dispatcher)) return fetch(url, init);
+  // Before version 8, undici does not choose HTTP/2, and `compose` may change response headers.
+  if (dispatcher?.compose === undefined || Number.parseInt(process.versions['undici']!, 10) < 8) {
+    return fetch(url, init);
+  }
   return fetch(url, { ...init, dispatcher: dispatcher.compose(onlyHttp1) } as RequestInit);
 }
 

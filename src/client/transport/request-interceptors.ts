@@ -61,11 +61,6 @@ export function isPlainAgent(dispatcher: object): boolean {
   return name === 'Agent' && Reflect.get(dispatcher, 'dispatch') === Reflect.get(prototype, 'dispatch');
 }
 
-/** True for the dispatchers that Node.js installs itself, with or without `NODE_USE_ENV_PROXY`. */
-export function isUsualDispatcher(dispatcher: object): boolean {
-  return isDefault(dispatcher) || dispatcher.constructor.name === 'EnvHttpProxyAgent';
-}
-
 /** Loading undici installs an `Agent` without options. Another one may have certificates. */
 function isDefault(dispatcher: object | undefined): boolean {
   if (dispatcher === undefined) return true;
