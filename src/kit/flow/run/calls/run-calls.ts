@@ -13,6 +13,7 @@
 import { KvorumError } from '../../../../errors.ts';
 import { currentContext } from '../../../calls/call-context.ts';
 import { NonRetryableError } from '../../../calls/non-retryable-error.ts';
+import { CUT_SHORT } from '../../doubts.ts';
 import { MAX_STEPS, type JournalEntry } from '../../records.ts';
 import type { RunRepairs } from '../../repair/run-repairs.ts';
 import { restoredError } from '../../stored-error.ts';
@@ -139,9 +140,16 @@ export class RunCalls {
     return context.idempotencyKey !== undefined || (this.#run.hasOpenStep && context !== this.#context);
   }
 
-  /** Throws if a step of a failed or cancelled run makes the call: the run waits for that step. */
-  endFailedStep(): void {
-    if (!this.hasFailed || !this.isInAttempt) return;
+  /**
+   * Throws if a step of a failed or cancelled run makes the call: the run waits for that step.
+   *
+   * A step gets the result of an inner call before the journal is stored. So an earlier owner may
+   * have got past the call, charged, and died. `mayBePassed`: the call does not rule that out.
+   */
+  endFailedStep(mayBePassed = false): void {
+    const step = this.hasFailed ? this.#run.repairs.attemptWith(currentContext().idempotencyKey) : undefined;
+    if (step === undefined) return;
+    if (mayBePassed && this.#journal.entries.get(step)?.undo === 'unknown') this.#run.reportUnknown(step, CUT_SHORT);
     throw this.#cancelError ?? new NonRetryableError('the run has failed, so it begins no further step or wait');
   }
 
