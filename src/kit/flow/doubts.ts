@@ -94,7 +94,7 @@ export const ABANDONED_EFFECT = 'The run has failed or was cancelled, and nothin
 /** Sequel for a step that a cancel or failure has ended at a call of `run`. */
 export const CUT_SHORT =
   'The run has failed or was cancelled, so a call of run inside the step has thrown, and its undo gets no result. ' +
-  'Ask the receiver whether the step has taken effect. To prevent this, give the effect a step of its own';
+  'If the step has an effect such as a payment, check that effect, and give it a step without calls of run';
 /** Sequel for a step with an undo, in a service that is not strict. */
 export const KEYLESS_EFFECT =
   'It has used no idempotency key, yet it is repeated before its undo, and may then take effect again. ' +

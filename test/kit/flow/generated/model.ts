@@ -141,8 +141,8 @@ export function faultsOf(program: Program, run: Observed, checksResults: boolean
       faults.push(`${effect} is booked ${kept.length} times, and undone ${undos.length} times`);
     }
     for (const { result, results } of checksResults ? undos : []) {
-      // A cancel fails a step at its next inner call. If that call precedes the booking, its end
-      // was lost with an owner, and the kit must have warned.
+      // A cancel fails a step at its next inner call. If that call precedes the booking, an
+      // earlier attempt has got past it, and the kit must have warned.
       const isCutShort = isCancelled && (form === 'nested' || (form === 'sleeps' && run.hasUnknownOutcome));
       const hasResult = kept.length > 0 && !excused('A cancel meets a call inside a step', isCutShort);
       if (hasResult && result !== receiptOf(effect)) faults.push(`the undo of ${effect} lacks its result`);

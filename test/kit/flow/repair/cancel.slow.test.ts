@@ -5,7 +5,7 @@ import { put } from '../../../../src/client/index.ts';
 import { continueRun } from '../../../../src/kit/flow/run/replay/decisions.ts';
 import { listRuns } from '../../../../src/kit/flow/record/run-list.ts';
 import { CancelledError, KvorumError, NonRetryableError, service } from '../../../../src/kit/index.ts';
-import type { Run } from '../../../../src/kit/index.ts';
+import type { Run, StepAttempt } from '../../../../src/kit/index.ts';
 import { ServiceKeys } from '../../../../src/kit/keys.ts';
 import { keysOf, outcomeOf, restart } from '../flow-app.ts';
 import { checkout, ORDER, RepairWorld, reportsOf } from './repair-world.ts';
@@ -169,63 +169,49 @@ const INNER_CALLS: Readonly<Record<string, (run: Run) => Promise<unknown>>> = {
   'a sleep': (run) => run.sleep('2s'),
   'a message': (run) => run.waitFor('approved'),
   'a step': (run) => run.step('quote', () => run.sleep('2s')),
-  'a long sleep': (run) => run.sleep('30d'),
-  'a missing message': (run) => run.waitFor('packed'),
 };
 
 /**
- * A step charges after an inner call. Its process dies `crashAfterMs` after the charge, and the run
- * is cancelled before the next process starts.
+ * A step charges after an inner call, and gets no response. The run is cancelled before the step is
+ * repeated. A process that crashes at once has not stored the end of the inner call.
  */
-async function cancelAfterInnerCall(inner: string, crashAfterMs: number | null) {
+async function cancelAfterInnerCall(inner: string, fault: 'crash at once' | 'later crash' | 'timeout') {
   const warn = vi.spyOn(process, 'emitWarning').mockReturnValue();
   onTestFinished(() => warn.mockRestore());
   let charges = 0;
   const refunds: unknown[] = [];
   const world = await RepairWorld.create(({ run, delay }) => {
-    const pay = async (): Promise<string> => {
+    const pay = async ({ key }: StepAttempt): Promise<string> => {
       await INNER_CALLS[inner]!(run);
       if (++charges > 1) return 'receipt';
-      if (crashAfterMs !== null) await delay(crashAfterMs);
-      app.crash();
-      return await new Promise(() => undefined);
+      if (fault !== 'crash at once') await delay(fault === 'timeout' ? 60_000 : 500);
+      if (fault !== 'timeout') app.crash();
+      throw new Error(`no response for ${key}`);
     };
     return run.step('pay', pay, { undo: ({ result }) => void refunds.push(result) });
   });
   const app = await world.startOrder();
   void app.call(({ orders, flow }) => orders.send(flow, '1', 'approved')).catch(() => 'the process has died');
   await world.cluster.advance(5000);
-  if (charges === 0) app.crash();
+  expect(charges).toBe(1);
   await world.repair(CANCEL);
-  await world.cluster.run(app.start());
+  if (fault !== 'timeout') await world.cluster.run(app.start());
   await world.reaches('cancelled');
-  return { isCharged: charges > 0, refunds, warnings: warn.mock.calls.map(([message]) => String(message)) };
+  return { refunds, warnings: warn.mock.calls.map(([message]) => String(message)) };
 }
 
-test.each(['a sleep', 'a message', 'a step'])(
-  'a cancel warns if the lost owner may have charged after %s inside the step',
-  async (inner) => {
-    expect(await cancelAfterInnerCall(inner, null)).toEqual({
-      isCharged: true,
-      refunds: [undefined],
-      warnings: [expect.stringMatching(/the step pay of the run "1" has no result, .* undo gets no result/u)],
-    });
-  },
-);
+test.each(
+  Object.keys(INNER_CALLS).flatMap((inner) => [[inner, 'crash at once'] as const, [inner, 'timeout'] as const]),
+)('a cancel warns if an undo misses a charge that follows %s inside its step, after a %s', async (inner, fault) => {
+  expect(await cancelAfterInnerCall(inner, fault)).toEqual({
+    refunds: [undefined],
+    warnings: [expect.stringMatching(/the step pay of the run "1" has no result, .* undo gets no result/u)],
+  });
+});
 
-test.each(['a sleep', 'a message', 'a step'])(
-  'an undo gets the result of a charge after %s inside the step, once the journal has that call',
-  async (inner) => {
-    expect(await cancelAfterInnerCall(inner, 500)).toEqual({ isCharged: true, refunds: ['receipt'], warnings: [] });
-  },
-);
-
-test.each(['a long sleep', 'a missing message'])(
-  'a cancel does not warn if the step has only waited for %s',
-  async (inner) => {
-    expect(await cancelAfterInnerCall(inner, null)).toEqual({ isCharged: false, refunds: [undefined], warnings: [] });
-  },
-);
+test.each(Object.keys(INNER_CALLS))('the next owner gets past %s inside a step if its end is stored', async (inner) => {
+  expect(await cancelAfterInnerCall(inner, 'later crash')).toEqual({ refunds: ['receipt'], warnings: [] });
+});
 
 test('a cancelled run shows its wait as abandoned, during its undos and after them', async () => {
   const world = await RepairWorld.create(checkout);

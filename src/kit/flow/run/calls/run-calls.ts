@@ -143,13 +143,13 @@ export class RunCalls {
   /**
    * Throws if a step of a failed or cancelled run makes the call: the run waits for that step.
    *
-   * A step gets the result of an inner call before the journal is stored. So an earlier owner may
-   * have got past the call, charged, and died. `mayBePassed`: the call does not rule that out.
+   * The step then cannot find out its outcome, so that is reported. For example, an earlier attempt
+   * may have got past the call, charged, and lost the response or its process.
    */
-  endFailedStep(mayBePassed = false): void {
+  endFailedStep(): void {
     const step = this.hasFailed ? this.#run.repairs.attemptWith(currentContext().idempotencyKey) : undefined;
     if (step === undefined) return;
-    if (mayBePassed && this.#journal.entries.get(step)?.undo === 'unknown') this.#run.reportUnknown(step, CUT_SHORT);
+    if (this.#journal.entries.get(step)?.undo === 'unknown') this.#run.reportUnknown(step, CUT_SHORT);
     throw this.#cancelError ?? new NonRetryableError('the run has failed, so it begins no further step or wait');
   }
 

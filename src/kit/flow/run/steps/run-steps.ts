@@ -155,7 +155,7 @@ export class RunSteps {
   ): NewStep | null {
     const { machine, replay, repairs } = this.#run;
     const { name, added } = call;
-    this.#calls.endFailedStep(true);
+    this.#calls.endFailedStep();
     if (machine.hasReturned && !isInAttempt && !replay.hasBegun(name)) return null;
     const isInner = this.#calls.isInStep;
     // These fields decide the idempotency key, so compute them now. When the step begins, another

@@ -44,7 +44,7 @@ export class WaitCalls {
 
     // The loop goes on only if a sleep gets a sleep of the journal, which may have ended.
     while (run.journal.entries.get(call.name)?.order === undefined) {
-      calls.endFailedStep(calls.hasFailed && this.#mayHaveEnded(call.name, request));
+      calls.endFailedStep();
       const permission = isInner ? 'begin' : (calls.permit(identified) ?? (await calls.defer(identified)));
       if (typeof permission === 'object') {
         identified = this.#rename(call, permission);
@@ -84,13 +84,6 @@ export class WaitCalls {
   /** After the end of the function, only its open steps may still wait. */
   #isTooLate(inStep: string | undefined): boolean {
     return this.#parts.run.machine.hasOutcome && inStep === undefined;
-  }
-
-  /** Whether an earlier owner may have ended a wait whose end is not in the journal. */
-  #mayHaveEnded(name: string, { message, timeoutMs }: WaitRequest): boolean {
-    const { run } = this.#parts;
-    if (message !== null && run.journal.nextMessage(message) !== null) return true;
-    return timeoutMs !== null && (run.journal.entries.get(name)?.due ?? 0) <= run.now();
   }
 
   #answer(name: string, stored: JournalEntry): unknown {
