@@ -18,6 +18,7 @@ import { afterEach, expect, onTestFinished, test, vi } from 'vitest';
 
 import { openEndpoints } from '../../src/client/connect.ts';
 import { connect, type ConnectOptions } from '../../src/client/index.ts';
+import { http1Fetch } from '../../src/client/transport/global-fetch.ts';
 import { Authority } from '../support/authority.ts';
 import { MemoryTracer } from '../support/memory-tracer.ts';
 import { needs, program } from '../support/needs.ts';
@@ -239,6 +240,22 @@ test.for([
     expect(versions()).toEqual(['1.1', '1.1']);
   },
 );
+
+test('a MockAgent is not asked for a protocol, for which it would open a second pool', async () => {
+  const { url } = await serve();
+  const asked: unknown[] = [];
+  const undo = setDispatcher((usual) => {
+    const mock = usual.compose((dispatch) => (request, handler) => {
+      asked.push(Reflect.get(request, 'allowH2'));
+      return dispatch(request, handler);
+    });
+    return Object.create(mock, { isMockActive: { value: true } }) as Dispatcher;
+  });
+  onTestFinished(undo);
+  await put(url);
+  await (await http1Fetch(url, {})).text();
+  expect(asked).toEqual([undefined, undefined]);
+});
 
 test('clients share a connection', async () => {
   const { url, requests } = await serve();

@@ -43,7 +43,8 @@ export function globalFetch(url: string, init: RequestInit): Promise<HttpAnswer>
     const reset = hasFakeTimers();
     const agent = reset ? withoutConnections(dispatcher, url) : dispatcher;
     // With HTTP/2, a timeout ends only its stream, so each retry would use the silent connection.
-    agent.request!({ ...request, maxRedirections: 0, allowH2: false, ...(reset && { reset }) }, (error, answer) => {
+    const allowH2 = isMock(dispatcher) ? undefined : false;
+    agent.request!({ ...request, maxRedirections: 0, allowH2, ...(reset && { reset }) }, (error, answer) => {
       signal?.removeEventListener('abort', abort);
       if (error === null) resolve(new MessageAnswer(answer.statusCode, answer.headers, answer.body));
       else reject(error);
@@ -59,9 +60,8 @@ export function globalFetch(url: string, init: RequestInit): Promise<HttpAnswer>
 export function http1Fetch(url: string | URL, init: RequestInit): Promise<Response> {
   const dispatcher = globalDispatcher();
   // Before version 8, undici does not choose HTTP/2, and `compose` may change response headers.
-  if (dispatcher?.compose === undefined || Number.parseInt(process.versions['undici']!, 10) < 8) {
-    return fetch(url, init);
-  }
+  const isNeedless = dispatcher === undefined || Number.parseInt(process.versions['undici']!, 10) < 8;
+  if (isNeedless || dispatcher.compose === undefined || isMock(dispatcher)) return fetch(url, init);
   return fetch(url, { ...init, dispatcher: dispatcher.compose(onlyHttp1) } as RequestInit);
 }
 
@@ -70,6 +70,11 @@ function globalDispatcher(): Dispatcher | undefined {
   // Node.js loads undici, and creates the dispatcher, at the first use of one of its classes.
   if (key !== undefined && !(key in globalThis)) void new Headers();
   return key && (Reflect.get(globalThis, key) as Dispatcher | undefined);
+}
+
+/** A `MockAgent` opens a second pool for `allowH2: false`, which `cleanMocks()` does not reach. */
+function isMock(dispatcher: Dispatcher): boolean {
+  return 'isMockActive' in dispatcher;
 }
 
 /** Returns a new agent, unless the usual one is a proxy or mock, or may have certificates. */
