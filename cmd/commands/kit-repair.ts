@@ -125,7 +125,7 @@ export const settle: CommandDeclaration<typeof SETTLE_OPTIONS> = {
   description:
     'End the attempts of a step that cannot succeed, and let the run continue as if it had.\n' +
     'If the run has failed or was cancelled, this concerns the undo of the step.\n' +
-    'Settle first, then do the work by hand: an attempt that is under way may still succeed, and refuses this.\n' +
+    'Settle first, then do the work by hand. If an attempt in progress still succeeds, this command is refused.\n' +
     EXITS,
   args: ARGS,
   options: SETTLE_OPTIONS,

@@ -48,8 +48,8 @@ export const runs: CommandDeclaration<typeof RUNS_OPTIONS> = {
   summary: 'list the runs of flows, unfinished or ended',
   description:
     'Show the unfinished runs of the flows of a service, the held and stuck ones first.\n' +
-    'A held run does not fit the code: see `kvorum kit continue`.\n' +
-    'A stuck run needs help: REASON says which. It continues when the cause is removed.\n' +
+    'For these, REASON gives the cause. Some continue when it is removed, and others need an operator.\n' +
+    'If a held run does not fit the code, see `kvorum kit continue`.\n' +
     'REASON also shows a step that has failed for more than 5 s. It is tried again.\n' +
     'With --state finished, failed or cancelled: the runs that have ended within a day, the newest first.',
   args: [SERVICE],

@@ -108,7 +108,9 @@ export interface ServiceOptions<Db = unknown> {
    * the run in these cases:
    *
    * - KVORUM_GUESSED_ORDER: a replay does not repeat the order of the journal within 10 s. The run
-   *   is held, also if it leaves out an elapsed sleep, or is cancelled during a slow promise.
+   *   is held, also if it leaves out an elapsed sleep, or is cancelled during a slow promise. An
+   *   exact service still gives this warning if a cancelled run ends before its replay has reached
+   *   a step, and may therefore miss an undo that a deploy has added.
    * - KVORUM_OLD_KEY: a step would be repeated more than 23 hours after its start, or after a
    *   longer `retryFor`. The run waits for an operator. With true, it does so only if the step has
    *   an undo or `irreversible`, and waits for no run or message.
@@ -122,8 +124,8 @@ export interface ServiceOptions<Db = unknown> {
   /**
    * Called with each error that no caller waits for. Default: a process warning.
    *
-   * It also gets the first failure of a step or undo that is retried. An instance reports each name
-   * once a minute at most, and 20 names of a flow.
+   * It also gets the first failure of a step or undo that is retried. To avoid a flood, an instance
+   * reports each step of a flow at most once a minute, and at most 20 steps of a flow per minute.
    */
   readonly onError?: ((error: unknown, context: KitErrorContext) => void) | undefined;
   /**
@@ -154,9 +156,10 @@ export interface StartOptions {
    * With a database, `start` works while the cluster is down, unless the program declares settings,
    * HTTP clients, caches or `publishes`, or runs on cells. `address` and `weight` are refused.
    *
-   * The cluster does not know a producer. So `kvorum kit set` does not ask its schemas, and
-   * `onError` of the worker also gets the errors of its `execute`. Its runs show their start by its
-   * own clock.
+   * The cluster does not know a producer, so `kvorum kit set` does not check a value against the
+   * producer's schemas. If a run fails for which a producer waits in `execute`, that call rejects,
+   * and the worker that has executed the run also reports the error to its `onError`. A run's time
+   * of acceptance comes from the producer's clock.
    */
   readonly producer?: boolean | undefined;
   /** Address under which other services reach this instance: HOST:PORT. Default: not registered. */
@@ -174,9 +177,10 @@ export interface StartOptions {
   /**
    * Port of `/healthz`, `/readyz` and `/metrics`; 0 lets the system choose. Default: not served.
    *
-   * A database that is only busy, and has committed a transaction of the instance meanwhile, leaves
-   * the instance ready. If the database refuses three checks in a row, the instance is `critical`
-   * in the service registry until the next answer, so `httpClient` calls the others.
+   * The readiness check sends the database a query. If that query times out, but a transaction of
+   * the instance has committed while it waited, the database is only busy, and the instance stays
+   * ready. If the database refuses three checks in a row, the instance is `critical` in the service
+   * registry until the next response, so `httpClient` calls the other instances.
    */
   readonly healthPort?: number | undefined;
   /**

@@ -75,7 +75,8 @@ export interface HttpRequestOptions {
   readonly headers?: Readonly<Record<string, string>> | undefined;
   /**
    * Lets the receiver recognize a repetition, so that the client may repeat the request. Printable
-   * ASCII. Default: inside of a step, the key of the step.
+   * ASCII. By default, the first request of a step other than GET has the step's key, and further
+   * requests have `KEY/2`, `KEY/3` and so on.
    */
   readonly idempotencyKey?: string | undefined;
   readonly signal?: AbortSignal | undefined;

@@ -7,8 +7,8 @@ import type { StoredError } from '../stored-error.ts';
 /**
  * `waiting`: for a message or a time. `held`: the run is paused, for example because the code does
  * not fit it. `stuck`: for example, an undo keeps failing, or the outcome of a step is unknown.
- * `undoing`: the run has failed or is cancelled, and its steps are being undone. The last three
- * states are final.
+ * `undoing`: the run has failed or is cancelled, and its steps are being undone. The states
+ * `finished`, `failed` and `cancelled` are final.
  */
 export type RunState = 'running' | 'waiting' | 'held' | 'stuck' | 'undoing' | 'finished' | 'failed' | 'cancelled';
 
