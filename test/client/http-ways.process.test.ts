@@ -18,7 +18,7 @@ import { afterEach, expect, onTestFinished, test, vi } from 'vitest';
 
 import { openEndpoints } from '../../src/client/connect.ts';
 import { connect, type ConnectOptions } from '../../src/client/index.ts';
-import { http1Fetch } from '../../src/client/transport/global-fetch.ts';
+import { http1Fetch } from '../../src/client/transport/http1-fetch.ts';
 import { Authority } from '../support/authority.ts';
 import { MemoryTracer } from '../support/memory-tracer.ts';
 import { needs, program } from '../support/needs.ts';
@@ -225,23 +225,17 @@ test.for([
   { setting: 'the defaults', before: '', variables: {} },
   { setting: 'the proxy variables', before: '', variables: PROXY_VARIABLES },
   { setting: 'an agent of the program', before: OWN_AGENT, variables: {} },
-])(
-  'with $setting, httpClient and a health check use HTTP/1.1',
-  needs(program('openssl')),
-  async ({ before, variables }) => {
-    const { url, env, versions } = await serveBothVersions();
-    const code = `${before};
-      const { FETCH_CHECKER } = await import('${SOURCES}client/services/check.ts');
-      await FETCH_CHECKER.http('${url}', AbortSignal.timeout(60_000));
+])('with $setting, httpClient uses HTTP/1.1', needs(program('openssl')), async ({ before, variables }) => {
+  const { url, env, versions } = await serveBothVersions();
+  const code = `${before};
       const orders = (await import('${SOURCES}kit/index.ts')).service('orders', { cluster: ['http://127.0.0.1:1'] });
       await orders.httpClient('bank', { url: '${url}', timeout: '60s' }).get('/');
       process.exit();`;
-    await runProcess(code, { ...env, ...variables });
-    expect(versions()).toEqual(['1.1', '1.1']);
-  },
-);
+  await runProcess(code, { ...env, ...variables });
+  expect(versions()).toEqual(['1.1']);
+});
 
-test('a MockAgent is not asked for a protocol, for which it would open a second pool', async () => {
+test('http1Fetch asks no MockAgent for a protocol, for which it would open a second pool', async () => {
   const { url } = await serve();
   const asked: unknown[] = [];
   const undo = setDispatcher((usual) => {
@@ -252,9 +246,8 @@ test('a MockAgent is not asked for a protocol, for which it would open a second 
     return Object.create(mock, { isMockActive: { value: true } }) as Dispatcher;
   });
   onTestFinished(undo);
-  await put(url);
   await (await http1Fetch(url, {})).text();
-  expect(asked).toEqual([undefined, undefined]);
+  expect(asked).toEqual([undefined]);
 });
 
 test('clients share a connection', async () => {

@@ -5,7 +5,6 @@
 import { durationMs, type Duration } from '../../base/duration-option.ts';
 import type { ClientEnvironment } from '../../base/environment.ts';
 import { invalidOption } from '../../errors.ts';
-import { http1Fetch } from '../transport/global-fetch.ts';
 import type { InstanceStatus } from './instance.ts';
 import { probeTcp } from './tcp-probe.ts';
 
@@ -55,7 +54,7 @@ export interface CheckResult {
 
 export const FETCH_CHECKER: Checker = {
   async http(url, signal) {
-    const response = await http1Fetch(url, { signal, redirect: 'follow' });
+    const response = await fetch(url, { signal, redirect: 'follow' });
     await response.body?.cancel();
     if (!response.ok) throw new Error(`${url} answered ${response.status}`);
   },

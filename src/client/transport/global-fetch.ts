@@ -43,8 +43,7 @@ export function globalFetch(url: string, init: RequestInit): Promise<HttpAnswer>
     const reset = hasFakeTimers();
     const agent = reset ? withoutConnections(dispatcher, url) : dispatcher;
     // With HTTP/2, a timeout ends only its stream, so each retry would use the silent connection.
-    const allowH2 = isMock(dispatcher) ? undefined : false;
-    agent.request!({ ...request, maxRedirections: 0, allowH2, ...(reset && { reset }) }, (error, answer) => {
+    agent.request!({ ...request, maxRedirections: 0, allowH2: false, ...(reset && { reset }) }, (error, answer) => {
       signal?.removeEventListener('abort', abort);
       if (error === null) resolve(new MessageAnswer(answer.statusCode, answer.headers, answer.body));
       else reject(error);
@@ -52,29 +51,11 @@ export function globalFetch(url: string, init: RequestInit): Promise<HttpAnswer>
   });
 }
 
-/**
- * Calls the global `fetch` with HTTP/1.1, for requests other than those of a client. With HTTP/2,
- * the next request would use the connection on which this one has timed out. A `fetch` that the
- * program has replaced gets the request unchanged.
- */
-export function http1Fetch(url: string | URL, init: RequestInit): Promise<Response> {
-  const dispatcher = globalDispatcher();
-  // Before version 8, undici does not choose HTTP/2, and `compose` may change response headers.
-  const isNeedless = dispatcher === undefined || Number.parseInt(process.versions['undici']!, 10) < 8;
-  if (isNeedless || dispatcher.compose === undefined || isMock(dispatcher)) return fetch(url, init);
-  return fetch(url, { ...init, dispatcher: dispatcher.compose(onlyHttp1) } as RequestInit);
-}
-
-function globalDispatcher(): Dispatcher | undefined {
+export function globalDispatcher(): Dispatcher | undefined {
   const key = keyOfDispatcher();
   // Node.js loads undici, and creates the dispatcher, at the first use of one of its classes.
-  if (key !== undefined && !(key in globalThis)) void new Headers();
+  if (key && !(key in globalThis)) void new Headers();
   return key && (Reflect.get(globalThis, key) as Dispatcher | undefined);
-}
-
-/** A `MockAgent` opens a second pool for `allowH2: false`, which `cleanMocks()` does not reach. */
-function isMock(dispatcher: Dispatcher): boolean {
-  return 'isMockActive' in dispatcher;
 }
 
 /** Returns a new agent, unless the usual one is a proxy or mock, or may have certificates. */
@@ -86,10 +67,6 @@ function withoutConnections(usual: Dispatcher, url: string): Dispatcher {
 function onlyTls(dispatch: Dispatch): Dispatch {
   return (request, handler) => {
     if (!String(request.origin).startsWith('https:')) throw new Error('a redirect leaves TLS');
-    return onlyHttp1(dispatch)(request, handler);
+    return dispatch({ ...request, allowH2: false }, handler);
   };
-}
-
-function onlyHttp1(dispatch: Dispatch): Dispatch {
-  return (request, handler) => dispatch({ ...request, allowH2: false }, handler);
 }

@@ -5,7 +5,7 @@
 import { performance } from 'node:perf_hooks';
 import type { CellState } from '../../api/inspect.ts';
 import type { CellRecord } from '../../client/cells/cell-record.ts';
-import { http1Fetch } from '../../client/transport/global-fetch.ts';
+import { http1Fetch } from '../../client/transport/http1-fetch.ts';
 
 /** Answer of `GET /cellz`. */
 export interface CellProbe extends Pick<CellRecord, 'set' | 'index' | 'count'> {

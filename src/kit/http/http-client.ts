@@ -4,7 +4,7 @@ import { durationMs } from '../../base/duration-option.ts';
 import { reasonOf, sleep } from '../../base/environment.ts';
 import { withOutcome } from '../../base/retry.ts';
 import type { Duration, Picker } from '../../client/index.ts';
-import { http1Fetch } from '../../client/transport/global-fetch.ts';
+import { http1Fetch } from '../../client/transport/http1-fetch.ts';
 import { invalidOption, KvorumError, messageOf, type ErrorCode } from '../../errors.ts';
 import { isDeclined, NonRetryableError } from '../calls/non-retryable-error.ts';
 import { checkOptions, type OptionNames } from '../options.ts';
