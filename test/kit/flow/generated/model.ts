@@ -13,8 +13,6 @@ export interface Observed {
   readonly round: number | null;
   readonly bookings: readonly Booking[];
   readonly reversals: readonly Reversal[];
-  /** The kit has warned that a step of the run may have taken effect. */
-  readonly hasUnknownOutcome: boolean;
 }
 
 /** A process may see the time some milliseconds after the kit. */
@@ -141,10 +139,9 @@ export function faultsOf(program: Program, run: Observed, checksResults: boolean
       faults.push(`${effect} is booked ${kept.length} times, and undone ${undos.length} times`);
     }
     for (const { result, results } of checksResults ? undos : []) {
-      // A cancel fails a step at its next inner call. If that call precedes the booking, an
-      // earlier attempt has got past it, and the kit must have warned.
-      const isCutShort = isCancelled && (form === 'nested' || (form === 'sleeps' && run.hasUnknownOutcome));
-      const hasResult = kept.length > 0 && !excused('A cancel meets a call inside a step', isCutShort);
+      // A cancel fails a step at its next inner call.
+      const hasResult =
+        kept.length > 0 && !excused('A cancel meets a call inside a step', isCancelled && form === 'nested');
       if (hasResult && result !== receiptOf(effect)) faults.push(`the undo of ${effect} lacks its result`);
       if (!isCancelled && results !== null && results !== walk.results) {
         faults.push(`the undo of ${effect} has seen ${results} of ${walk.results} results`);

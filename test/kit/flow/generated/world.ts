@@ -113,8 +113,6 @@ class World {
   /** Cases that were held or stuck for their code, and cases that have asked for an operator. */
   readonly #misfits = new Set<string>();
   readonly #doubted = new Set<string>();
-  /** Cases with the warning that a step may have taken effect. */
-  readonly #unknown = new Set<string>();
   /** Cases that the new version has begun, and that were held by code without that version. */
   readonly #tooNew = new Set<string>();
   /** Cases with a report that the result of a run is gone, for lack of a row in kit_runs. */
@@ -212,7 +210,6 @@ class World {
           maxIdleBytes,
           onDoubt: (cause: string, id: string) => {
             this.#options.log?.(`${id}: doubt: ${cause}`);
-            if (cause === 'unknown_outcome') this.#unknown.add(id);
             if (cause === 'repeated_id') this.#report(id, 'the start has no effect');
             // A strict service must also name the messages in `onError`.
             if (cause === 'unread_message' && !this.#plan.isStrict) this.#accounts.doubted(id);
@@ -703,7 +700,6 @@ class World {
       state,
       round,
       startedAt: this.#startedAt.get(`${id} ${life}`)!,
-      hasUnknownOutcome: this.#unknown.has(id),
       bookings: [
         ...books.bookings.values(),
         ...commits.map(({ effect, at }) => ({ effect: String(effect), at: Number(at) })),
