@@ -86,7 +86,7 @@ export interface ServiceOptions<Db = unknown> {
   readonly keepRuns?: Duration | undefined;
   /**
    * `'exact'` or true: where the kit may repeat or lose an effect, the run stops. Default false: it
-   * goes on. Either way, `kvorum_kit_doubts_total` counts the doubt, and the process gets a
+   * continues. Either way, `kvorum_kit_doubts_total` counts the case, and the process gets a
    * warning, once for each flow and code. `strict` also makes `onBug: 'hold'` the default.
    *
    * - KVORUM_UNKNOWN_OUTCOME: a step with an undo or `irreversible` has run out of attempts, and
@@ -108,7 +108,7 @@ export interface ServiceOptions<Db = unknown> {
    * the run in these cases:
    *
    * - KVORUM_GUESSED_ORDER: a replay does not repeat the order of the journal within 10 s. The run
-   *   is held, also if it leaves out an elapsed sleep, or is cancelled during a slow promise. An
+   *   is held, even if it omits an elapsed sleep, or is cancelled during a slow promise. An
    *   exact service still gives this warning if a cancelled run ends before its replay has reached
    *   a step, and may therefore miss an undo that a deploy has added.
    * - KVORUM_OLD_KEY: a step would be repeated more than 23 hours after its start, or after a
