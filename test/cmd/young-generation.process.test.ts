@@ -8,13 +8,16 @@ vi.setConfig({ testTimeout: 40_000 });
 
 const MODULE = join(import.meta.dirname, '..', '..', 'cmd', 'v8', 'young-generation.ts');
 
-/** Load of a server: many turns of the event loop, some with objects that survive a collection. */
+/**
+ * Load of a server: many turns of the event loop, some with objects that survive a collection.
+ * Without a limit, the generation grows beyond 32 MiB after 300 to 500 turns.
+ */
 const PROGRAM = `
   import { limitYoungGeneration, youngGenerationBytes } from ${JSON.stringify(MODULE)};
   if (process.argv[1] === 'limited') limitYoungGeneration();
   let largest = 0;
   let kept = [];
-  for (let turn = 0; turn < 400; turn++) {
+  for (let turn = 0; turn < 2500; turn++) {
     for (let i = 0; i < 3000; i++) kept.push({ i, text: 'x' + i });
     if (kept.length > 200_000) kept = [];
     largest = Math.max(largest, youngGenerationBytes());
