@@ -42,6 +42,8 @@ export interface CallingRun extends OwnedRun, Omit<FailedRun, 'steps'> {
   readonly isUnbegun: boolean;
   /** Resolves when the function may get the result. */
   whenDue(name: string): Promise<void>;
+  /** Stores the new result of an inner call before its step gets it. */
+  storeResult(): Promise<void>;
   /** Writes the journal, and keeps a timer of the run due. */
   saveActive(): Promise<boolean>;
   /** The run may have something to do. */

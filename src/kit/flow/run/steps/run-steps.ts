@@ -16,6 +16,7 @@
  * `perform` has all the `await`s of a step. Stored races depend on their number (ADR 0042), so its
  * helpers are synchronous.
  */
+import { currentContext } from '../../../calls/call-context.ts';
 import type { JournalEntry } from '../../records.ts';
 import { storedError } from '../../stored-error.ts';
 import type { StepOutcome } from '../attempts/attempt-types.ts';
@@ -75,6 +76,7 @@ export class RunSteps {
   ): Promise<unknown> {
     const [run, calls] = [this.#run, this.#calls];
     const { isInAttempt } = calls;
+    const { isInStepWithUndo } = this;
 
     // Identify the step. A branch may go on after the function has ended, but nothing would undo
     // its steps.
@@ -125,7 +127,17 @@ export class RunSteps {
     await run.whenDue(name);
     this.#waits.races.ended(name);
     calls.gotNewResult(step.fields);
-    return this.#record(step, open, outcome, open.entryOf(outcome, end, isInDoubt));
+    try {
+      return this.#record(step, open, outcome, open.entryOf(outcome, end, isInDoubt));
+    } finally {
+      if (isInStepWithUndo) await run.storeResult();
+    }
+  }
+
+  /** The caller is a step that may be repeated before its undo. A transaction never is. */
+  get isInStepWithUndo(): boolean {
+    const step = this.#run.repairs.attemptWith(currentContext().idempotencyKey);
+    return step !== undefined && this.#open.get(step)?.type === 'step' && this.declared.get(step)?.undo !== undefined;
   }
 
   /** Returns the reason for a halt if the journal has the name as another type of call. */

@@ -16,7 +16,7 @@ interface WaitParts {
   readonly owner: Pick<RunOwner, 'resume'>;
   readonly run: CallingRun;
   readonly calls: RunCalls;
-  readonly steps: Pick<RunSteps, 'replayedMessage'>;
+  readonly steps: Pick<RunSteps, 'replayedMessage' | 'isInStepWithUndo'>;
   readonly waits: Pick<RunWaits, 'races' | 'fieldsOf' | 'add'>;
 }
 
@@ -28,8 +28,9 @@ export class WaitCalls {
   }
 
   async wait(call: WaitCall): Promise<unknown> {
-    const { run, calls, waits } = this.#parts;
+    const { run, calls, steps, waits } = this.#parts;
     const { request } = call;
+    const { isInStepWithUndo } = steps;
     const inStep = run.repairs.attemptWith(currentContext().idempotencyKey);
     if (this.#isTooLate(inStep)) return forever();
     const [isInner, now] = [calls.isInStep, run.now()];
@@ -65,6 +66,8 @@ export class WaitCalls {
         return await ended;
       } finally {
         calls.gotNewResult(fields);
+        // A cancel or a timeout of the step ends the wait without a result.
+        if (isInStepWithUndo && run.journal.entries.get(call.name)?.order !== undefined) await run.storeResult();
       }
     }
     const stored = run.journal.entries.get(call.name)!;
