@@ -104,8 +104,8 @@ export interface ServiceOptions<Db = unknown> {
    * - KVORUM_UNREAD_MESSAGE: a restore has brought back a run that ended more than `keepRuns` ago,
    *   and it has messages that it may not have read. `onError` gets their names.
    *
-   * The second, third and fifth need a database, and `keepRuns` above 0. Only `'exact'` also stops
-   * the run in these cases:
+   * KVORUM_REPEATED_ID, KVORUM_LATE_COPY and KVORUM_UNREAD_MESSAGE occur only with a database, and
+   * with `keepRuns` above 0. Only `'exact'` also stops the run in these cases:
    *
    * - KVORUM_GUESSED_ORDER: a replay does not repeat the order of the journal within 10 s. The run
    *   is held, even if it omits an elapsed sleep, or is cancelled during a slow promise. An

@@ -8,8 +8,8 @@ export interface StepChanges {
    */
   readonly was?: string | undefined;
   /**
-   * The call is new. Runs that are past it execute it now (`run`), or leave it out and get the
-   * result undefined (`skip`), up to 10 s later.
+   * The call is new. A run that is already past it executes it in its next replay (`run`), or
+   * leaves it out and gets the result undefined (`skip`). A skip can delay that replay by 10 s.
    */
   readonly added?: 'run' | 'skip' | undefined;
 }
