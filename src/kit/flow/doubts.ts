@@ -93,7 +93,7 @@ export const UNDECLARED_EFFECT =
 export const ABANDONED_EFFECT = 'The run has failed or was cancelled, and nothing undoes that effect';
 /** Sequel for a step that a cancel or failure has ended at a call of `run`. */
 export const CUT_SHORT =
-  'The run has failed or was cancelled, so a call of run inside the step has thrown, and its undo gets no result. ' +
+  'The run has failed or was cancelled, so a call of run inside the step has thrown, and its undo may get no result. ' +
   'If the step has an effect such as a payment, check that effect, and give it a step without calls of run';
 /** Sequel for a step with an undo, in a service that is not strict. */
 export const KEYLESS_EFFECT =

@@ -200,19 +200,28 @@ async function cancelAfterInnerCall(inner: string, fault: 'crash at once' | 'lat
   return { refunds, warnings: warn.mock.calls.map(([message]) => String(message)) };
 }
 
-test.each(Object.keys(INNER_CALLS))(
-  'a cancel warns if the same owner cannot repeat %s inside a step',
-  async (inner) => {
-    expect(await cancelAfterInnerCall(inner, 'timeout')).toEqual({
+test.each([
+  ['a sleep', 'timeout'],
+  ['a message', 'timeout'],
+  ['a step', 'timeout'],
+  ['a step', 'crash at once'],
+] as const)(
+  'a cancel warns if an undo misses a charge that follows %s inside its step, after a %s',
+  async (inner, fault) => {
+    expect(await cancelAfterInnerCall(inner, fault)).toEqual({
       refunds: [undefined],
-      warnings: [expect.stringMatching(/the step pay of the run "1" has no result, .* undo gets no result/u)],
+      warnings: [expect.stringMatching(/the step pay of the run "1" has no result, .* undo may get no result/u)],
     });
   },
 );
 
-test.each(
-  Object.keys(INNER_CALLS).flatMap((inner) => [[inner, 'crash at once'] as const, [inner, 'later crash'] as const]),
-)('an undo gets the result of a charge that follows %s inside its step, after a %s', async (inner, fault) => {
+test.each([
+  ['a sleep', 'crash at once'],
+  ['a message', 'crash at once'],
+  ['a sleep', 'later crash'],
+  ['a message', 'later crash'],
+  ['a step', 'later crash'],
+] as const)('an undo gets the result of a charge that follows %s inside its step, after a %s', async (inner, fault) => {
   expect(await cancelAfterInnerCall(inner, fault)).toEqual({ refunds: ['receipt'], warnings: [] });
 });
 

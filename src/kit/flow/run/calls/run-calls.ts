@@ -42,7 +42,7 @@ export interface CallingRun extends OwnedRun, Omit<FailedRun, 'steps'> {
   readonly isUnbegun: boolean;
   /** Resolves when the function may get the result. */
   whenDue(name: string): Promise<void>;
-  /** Stores the new result of an inner call before its step gets it. */
+  /** Stores the new result of an inner wait before its step gets it. */
   storeResult(): Promise<void>;
   /** Writes the journal, and keeps a timer of the run due. */
   saveActive(): Promise<boolean>;

@@ -16,7 +16,6 @@
  * `perform` has all the `await`s of a step. Stored races depend on their number (ADR 0042), so its
  * helpers are synchronous.
  */
-import { currentContext } from '../../../calls/call-context.ts';
 import type { JournalEntry } from '../../records.ts';
 import { storedError } from '../../stored-error.ts';
 import type { StepOutcome } from '../attempts/attempt-types.ts';
@@ -76,7 +75,6 @@ export class RunSteps {
   ): Promise<unknown> {
     const [run, calls] = [this.#run, this.#calls];
     const { isInAttempt } = calls;
-    const { isInStepWithUndo } = this;
 
     // Identify the step. A branch may go on after the function has ended, but nothing would undo
     // its steps.
@@ -127,17 +125,7 @@ export class RunSteps {
     await run.whenDue(name);
     this.#waits.races.ended(name);
     calls.gotNewResult(step.fields);
-    try {
-      return this.#record(step, open, outcome, open.entryOf(outcome, end, isInDoubt));
-    } finally {
-      if (isInStepWithUndo) await run.storeResult();
-    }
-  }
-
-  /** The caller is a step that may be repeated before its undo. A transaction never is. */
-  get isInStepWithUndo(): boolean {
-    const step = this.#run.repairs.attemptWith(currentContext().idempotencyKey);
-    return step !== undefined && this.#open.get(step)?.type === 'step' && this.declared.get(step)?.undo !== undefined;
+    return this.#record(step, open, outcome, open.entryOf(outcome, end, isInDoubt));
   }
 
   /** Returns the reason for a halt if the journal has the name as another type of call. */
@@ -286,6 +274,15 @@ export class RunSteps {
 
   get openNames(): readonly string[] {
     return [...this.#open.keys()];
+  }
+
+  /**
+   * Whether this step gets the result of a wait only after a commit: see `LiveRun.storeResult`. A
+   * transaction is not repeated before its undo, and a timeout could expire during the commit.
+   */
+  needsStoredWaits(name: string): boolean {
+    const { undo, limits } = this.declared.get(name) ?? {};
+    return this.#open.get(name)?.type === 'step' && undo !== undefined && limits?.timeoutMs === undefined;
   }
 
   /** A step was left without an outcome, so the next owner of the shard has to execute it. */

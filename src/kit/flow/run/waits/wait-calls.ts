@@ -16,7 +16,7 @@ interface WaitParts {
   readonly owner: Pick<RunOwner, 'resume'>;
   readonly run: CallingRun;
   readonly calls: RunCalls;
-  readonly steps: Pick<RunSteps, 'replayedMessage' | 'isInStepWithUndo'>;
+  readonly steps: Pick<RunSteps, 'replayedMessage' | 'needsStoredWaits'>;
   readonly waits: Pick<RunWaits, 'races' | 'fieldsOf' | 'add'>;
 }
 
@@ -30,7 +30,6 @@ export class WaitCalls {
   async wait(call: WaitCall): Promise<unknown> {
     const { run, calls, steps, waits } = this.#parts;
     const { request } = call;
-    const { isInStepWithUndo } = steps;
     const inStep = run.repairs.attemptWith(currentContext().idempotencyKey);
     if (this.#isTooLate(inStep)) return forever();
     const [isInner, now] = [calls.isInStep, run.now()];
@@ -66,8 +65,9 @@ export class WaitCalls {
         return await ended;
       } finally {
         calls.gotNewResult(fields);
-        // A cancel or a timeout of the step ends the wait without a result.
-        if (isInStepWithUndo && run.journal.entries.get(call.name)?.order !== undefined) await run.storeResult();
+        // A cancel ends the wait without a result.
+        const hasResult = run.journal.entries.get(call.name)?.order !== undefined;
+        if (hasResult && inStep !== undefined && steps.needsStoredWaits(inStep)) await run.storeResult();
       }
     }
     const stored = run.journal.entries.get(call.name)!;
