@@ -14,31 +14,34 @@ import type { KitEnvironment, KitErrorContext } from './types.ts';
 export interface ServiceOptions<Db = unknown> {
   /**
    * Endpoints of the cluster, or a client of it. The service does not close that client. Give a new
-   * service a client with the default codec, `text`: `json()` or a codec of your own also encodes
-   * the stored runs, and causes a warning. Default: the variable KVORUM_ENDPOINTS, or else
-   * KVORUM_CELLS.
+   * service a client with the default codec, `text`. A client with `json()` or a codec of your own
+   * would apply that codec to the kit's stored runs too, and causes a warning. Default: the
+   * variable KVORUM_ENDPOINTS, or else KVORUM_CELLS.
    *
-   * Without them, the service starts a node in this process, with its data in `.kvorum/NAME`. It
-   * warns if the option is given but undefined, and in production. If that directory exists, the
-   * service ignores the variables, and warns.
+   * If neither the option nor a variable is set, the service starts a node in this process, with
+   * its data in `.kvorum/NAME`. That causes a warning in production, or if you have passed
+   * `cluster: undefined`. Once that directory exists, the service keeps using it even if you set a
+   * variable, and warns.
    *
-   * For 2, 4, 8 or 16 cells: the result of `connectCells`, a list of endpoints for each cell, or
-   * the text of KVORUM_CELLS.
+   * To use 2, 4, 8 or 16 cells, pass the result of `connectCells`, a list of endpoints for each
+   * cell, or the text of KVORUM_CELLS.
    */
   readonly cluster?: CellEndpoints | Client | Cells | undefined;
   /**
-   * Cluster that the service has used before its cells, unless that is one of the cells. The first
-   * start on cells checks that no work is left there, and copies settings, results and topics.
-   * Prefer `kvorum cells move`, which also moves unfinished work.
+   * Cluster that the service used before you moved it to cells. Omit the option if that cluster is
+   * now one of the cells. The first start on cells checks that no work is left there, and copies
+   * settings, results and topics. Prefer `kvorum cells move`, which also moves unfinished work.
    *
-   * Drain the old cluster first, for all services that topics connect, until `kvorum kit runs`,
-   * `parked` and `subscribers` show nothing that waits. Stop all instances, start them on the cells
-   * with the same databases, and then restart the producers. The old cluster refuses them from then
-   * on. A `tx` of an old instance is still published, up to a minute late and out of order.
+   * Services that share a topic must move together. First let them finish their work on the old
+   * cluster, until `kvorum kit runs`, `parked` and `subscribers` show nothing that waits. Stop all
+   * instances, start them on the cells with the same databases, and then restart the producers. The
+   * old cluster refuses them from then on. If an old instance still commits a `tx`, its events are
+   * published, but up to a minute late and out of order.
    *
    * Without this option, a service whose database has been used with another cluster is refused,
-   * and a service without a database starts empty. Null: that cluster is lost, with its unfinished
-   * work. To repeat that work from the outbox, first drain the services on a new single cluster.
+   * and a service without a database starts empty. Pass null if the old cluster is lost, which
+   * gives up its unfinished work. To recover that work from the outbox instead, first run the
+   * services on a new single cluster until the work is done.
    *
    * With an access policy, the services need `read` for `kit/` and for each other's shard spaces
    * until all have moved. If the old cluster is a cell, `start` then asks an operator to delete the
@@ -67,8 +70,9 @@ export interface ServiceOptions<Db = unknown> {
    * Largest number of unfinished runs in each cell, approximately. Default 500,000. Above it,
    * starts of `tx` wait in the database, and other starts reject with ERR_OVERLOADED.
    *
-   * Messages to runs that wait in the database wait with them. Events, other messages and scheduled
-   * runs do not wait. In a step, the rejection does not count as an attempt.
+   * If the start of a run waits in the database, the messages for that run wait there too. The
+   * limit does not delay events, other messages or scheduled runs. If a step gets ERR_OVERLOADED
+   * from a start, that does not count as an attempt.
    */
   readonly maxRuns?: number | undefined;
   /**
@@ -85,20 +89,24 @@ export interface ServiceOptions<Db = unknown> {
    */
   readonly keepRuns?: Duration | undefined;
   /**
-   * `'exact'` or true: where the kit may repeat or lose an effect, the run stops. Default false: it
-   * continues. Either way, `kvorum_kit_doubts_total` counts the case, and the process gets a
-   * warning, once for each flow and code. `strict` also makes `onBug: 'hold'` the default.
+   * With `'exact'` or true, a run stops where continuing it might repeat or lose an effect. With
+   * false, the default, the run continues. Either way, `kvorum_kit_doubts_total` counts the case,
+   * and the process gets a warning, once for each flow and code. `strict` also makes `onBug:
+   * 'hold'` the default. Both `'exact'` and true act in these cases, which are listed by the code
+   * of their warning:
    *
    * - KVORUM_UNKNOWN_OUTCOME: a step with an undo or `irreversible` has run out of attempts, and
    *   may have taken effect. The run is stuck. If the step does not use its key, the run waits for
    *   an operator. Otherwise the step is repeated until it succeeds or is refused. A refusal is a
-   *   `NonRetryableError`, or an error with the `status` or `statusCode` 400, 402, 404 or 422. From
-   *   23 hours after its start, or a longer `retryFor`, only `retry` repeats the step, also before
-   *   an undo.
-   * - KVORUM_REPEATED_ID: `kit_runs` has a finished run of the id. The start gets the outcome of
-   *   that run, and the child of another parent fails with ERR_CAS_FAILED.
-   * - KVORUM_LATE_COPY: the database has not stored a commit within a second. The run waits. If all
-   *   connections of a PostgreSQL pool are in use, the kit opens one more, with the same options.
+   *   `NonRetryableError`, or an error with the `status` or `statusCode` 400, 402, 404 or 422. The
+   *   repetitions stop 23 hours after the step began, or after `retryFor` if that is longer. An
+   *   operator must then call `retry` or `settle`.
+   * - KVORUM_REPEATED_ID: `kit_runs` has a finished run of the id. The id does not run again, and
+   *   the caller gets the outcome of that run. If the caller is `run.child` of another parent than
+   *   the first time, it gets ERR_CAS_FAILED.
+   * - KVORUM_LATE_COPY: the database has not stored its copy of the run's journal within a second.
+   *   The run waits for the copy. If all connections of a PostgreSQL pool are in use, the kit opens
+   *   one more, with the same options.
    * - KVORUM_UNNAMED_SLEEP: a sleep has a number or date, and no name. The run is held, unless it
    *   has begun without `strict`.
    * - KVORUM_UNREAD_MESSAGE: a restore has brought back a run that ended more than `keepRuns` ago,
@@ -108,15 +116,17 @@ export interface ServiceOptions<Db = unknown> {
    * with `keepRuns` above 0. Only `'exact'` also stops the run in these cases:
    *
    * - KVORUM_GUESSED_ORDER: a replay does not repeat the order of the journal within 10 s. The run
-   *   is held, even if it omits an elapsed sleep, or is cancelled during a slow promise. An
-   *   exact service still gives this warning if a cancelled run ends before its replay has reached
-   *   a step, and may therefore miss an undo that a deploy has added.
+   *   is held. That includes a replay that only leaves out an elapsed sleep, and a cancelled run
+   *   whose replay awaits a slow promise. An exact service still gives this warning if a cancelled
+   *   run ends before its replay has reached a step, and may therefore miss an undo that a deploy
+   *   has added.
    * - KVORUM_OLD_KEY: a step would be repeated more than 23 hours after its start, or after a
-   *   longer `retryFor`. The run waits for an operator. With true, it does so only if the step has
-   *   an undo or `irreversible`, and waits for no run or message.
+   *   longer `retryFor`. The run waits for an operator. With true, the run waits only if the step
+   *   has an undo or `irreversible`, and does not await another run or a message.
    * - KVORUM_REUSED_KEY: a step gives its key to a second transaction. That call throws
    *   ERR_IDEMPOTENCY_MISMATCH, and the run waits for an operator.
-   * - A step without a key has used up `attempts: 1`, and has a `maxPause`.
+   * - A step has an undo, `attempts: 1` and a `maxPause`, does not use its key, and has an unknown
+   *   outcome. The run waits for an operator. With true, the step is repeated.
    */
   readonly strict?: boolean | 'exact' | undefined;
   /** Default of the option `onBug` of all flows. */
@@ -168,8 +178,9 @@ export interface StartOptions {
    * Version of the program, for example a commit hash. In a rolling update or a rollback, the runs
    * of a stopped instance go to the version that has started last, so most runs move only once.
    *
-   * A new version replaces the versions whose instances have all started before it. Events that
-   * only a replaced version handles are skipped.
+   * A new version replaces an earlier version if all instances of the earlier version started
+   * before it. If only a replaced version has a handler for an event, that event is skipped and
+   * reported.
    */
   readonly version?: string | undefined;
   /** Share of the calls and shards, relative to the other instances: 1 to 1000. Default 1. */

@@ -31,7 +31,8 @@ export interface CacheParts {
 }
 
 /**
- * A `Map` in the process that loads missing values, each key once at a time.
+ * A cache in this process that loads missing values. Callers that ask for the same missing key at
+ * the same time share one load.
  *
  * @example
  * const products = orders.cache('products', (id) => readProduct(id));

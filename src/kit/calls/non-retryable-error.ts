@@ -19,9 +19,10 @@ export function isDeclined(error: unknown): boolean {
  * If a step throws this error, the step is not repeated. If a flow throws it, the run ends and its
  * steps are undone. `httpClient` throws it for most responses with status 4xx.
  *
- * A strict service makes one exception. If an earlier attempt of a payment has lost its response,
- * a status such as 401 or 409 does not say whether that attempt was booked, so the step is
- * repeated.
+ * A strict service makes one exception, and only for the errors of `httpClient`. If an earlier
+ * attempt of a payment has lost its response, a status such as 401 or 409 does not say whether that
+ * attempt was booked, so the step is repeated. With another client, do not throw this error for
+ * such a status.
  *
  * @example
  * if (packed === null) throw new NonRetryableError('order was not packed in time');

@@ -34,7 +34,7 @@ export interface PostgresConnection extends ErrorEmitter {
 
 /** Part of a `Pool` of `pg` that the kit uses. */
 export interface PostgresPool extends ErrorEmitter {
-  /** `max`: number of connections. A pool that does not tell it counts as one of 10. */
+  /** `max`: number of connections. If the pool does not state it, the kit assumes 10. */
   readonly options?: { readonly max?: number | undefined } | undefined;
   connect(callback: (error: Error | undefined, connection: PostgresConnection | undefined) => void): void;
   query(text: string, values?: unknown[]): Promise<PostgresResult>;
@@ -52,10 +52,10 @@ export interface PostgresOptions<O> extends DatabaseOptions {
    * where the `search_path` finds them at the start, and new ones go to its first schema.
    *
    * If the tables are elsewhere, `start()` fails with ERR_CONFIG, and prints statements that move
-   * them: stop all instances before you run these. The command line names no schema, so set the
-   * path: `PGOPTIONS='-c search_path=kvorum' psql` for the output of `kvorum kit tables`, and
-   * `?options=-csearch_path=kvorum` in the URL for `kvorum cells move`. Your own fences still use
-   * the table `kvorum_fence` on your `search_path`.
+   * them: stop all instances before you run these. The `kvorum` command does not know this option,
+   * so give it the schema as the `search_path`: use `PGOPTIONS='-c search_path=kvorum' psql` for
+   * the output of `kvorum kit tables`, and `?options=-csearch_path=kvorum` in the URL for `kvorum
+   * cells move`. Your own fences still use the table `kvorum_fence` on your `search_path`.
    */
   readonly schema?: string | undefined;
 }
@@ -116,9 +116,10 @@ const backgroundShares = new WeakMap<PostgresPool, Bulkhead>();
  * `concurrency` of the flow.
  *
  * A transaction may use `set local search_path` and `set local role`, for example for its tenant.
- * The kit's statements keep the tables and the role that the pool had at `start()`. When PostgreSQL
- * first refuses your role a table of the kit, the function runs again. From then on, each statement
- * of the kit in such a transaction costs up to two more round trips.
+ * The kit's statements keep the tables and the role that the pool had at `start()`. If your role
+ * has no access to a table of the kit, PostgreSQL refuses the kit's statement the first time, and
+ * the kit runs your function again. From then on, the kit switches roles around each of its
+ * statements in such a transaction, which costs up to two more round trips.
  *
  * @example
  * import pg from 'pg';

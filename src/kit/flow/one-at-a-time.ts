@@ -20,7 +20,10 @@ const MAX_COPIED_BYTES = 512;
 
 /** Contract and function of the looping flow that `oneAtATime` returns. */
 export interface OneAtATime<Input> extends Flow<readonly string[], never> {
-  /** Function of the looping flow, for `service.flow`. Its input is the most recent ids. */
+  /**
+   * Function of the looping flow, for `service.flow`. Its input is the list of ids that it has
+   * executed last, by which it recognizes a repeated id.
+   */
   readonly loop: FlowFunction<readonly string[], never>;
   /** Adds a run behind the others of its key, after the commit. */
   add(tx: Transaction, key: string, id: string, input: Input): void;
@@ -44,22 +47,24 @@ export interface OneAtATime<Input> extends Flow<readonly string[], never> {
 
 /**
  * Returns a flow that executes the runs of `flow` one at a time for each key, in the order in which
- * they were added. Unlike a lock, this holds over deploys, crashes and sleeps. `onError` gets the
- * error of a failed run, and the next run follows. A restarted run takes its turn behind the
- * waiting runs.
+ * they were added. Unlike a lock, this keeps the runs apart even across deploys, crashes and
+ * sleeps. `onError` gets the error of a failed run, and the next run follows. A restarted run takes
+ * its turn behind the waiting runs.
  *
- * An id is ignored if it is among the last 100 of its key, or if `service.run` finds its run. For
- * keys without work, a service keeps about 64 MiB of ids: 100,000 keys with one UUID, or 14,000
- * with 100. Beyond that, it forgets the keys that have been idle longest.
+ * If you add an id again, it is ignored, provided that it is among the last 100 ids of its key or
+ * that `service.run` still finds its run. For the keys that have no open runs, a service keeps
+ * about 64 MiB of ids. That is enough for 100,000 keys with one UUID each, or 14,000 keys with 100
+ * UUIDs each. Beyond that, it forgets the keys that have been idle longest.
  *
  * Until its turn, `service.run` shows an added run as `waiting`, without a `startedAt`.
  * `service.cancel` ends such a run before its first step, and the other runs keep their order. If
  * you restart the run before the queue has reached it, it gets its old place back.
  *
- * The looping flow has one run for each key that has work. Until its turn, a restarted run waits
- * for the message `oneAtATime/turn`, and can be cancelled too. A cancel of the loop drops the
- * waiting runs, and refuses new ones until you `restart` the loop. If a run is too old for
- * `restart`, add it again under a new id: `startRun` would not wait for its turn.
+ * The returned flow is called the loop. It has one run for each key that has work, and that run
+ * executes the key's queue. Until its turn, a restarted run waits for the message
+ * `oneAtATime/turn`, and can be cancelled too. A cancel of the loop drops the waiting runs, and
+ * refuses new ones until you `restart` the loop. If a run is too old for `restart`, add it again
+ * under a new id: `startRun` would not wait for its turn.
  *
  * @example
  * const payouts = oneAtATime('payouts', payout);

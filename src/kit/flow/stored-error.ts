@@ -14,7 +14,7 @@ export interface StoredError {
   readonly type?: 'nonRetryable' | 'kvorum';
   /** Further fields of the error, such as `code` and `status`. */
   readonly fields?: Fields;
-  /** Older versions have not stored it. */
+  /** Absent in errors that older versions have stored. */
   readonly cause?: StoredError;
 }
 

@@ -10,7 +10,10 @@ import { closeServer } from '../../http/further-addresses.ts';
 import type { OptionNames } from '../options.ts';
 import type { KitEnvironment } from '../types.ts';
 
-/** An HTTP/2 server has no idle connections to close. */
+/**
+ * The methods of a server that `close` uses. An HTTP/2 server lacks the method that closes idle
+ * connections.
+ */
 type Listener = Server & Partial<Pick<HttpServer, 'closeAllConnections' | 'closeIdleConnections'>>;
 
 /** HTTP server of Node.js, or an app that has one, such as that of fastify. */

@@ -21,13 +21,18 @@ import { keepSingleTraceparent } from './single-traceparent.ts';
 export interface HttpClientOptions {
   /**
    * Base URL of a host that is not in the service registry. Default: each request goes to an
-   * instance of the service whose name the client has. Only then does a request that a sharded
-   * instance refuses go on to the owner. If the URL is that of the instance, its refusal is final.
+   * instance of the service whose name the client has.
+   *
+   * An instance of a sharded service may refuse a request because another instance owns the shard.
+   * Without `url`, the client then sends the request to that owner. With `url`, it can only retry
+   * the same URL, which helps behind a load balancer. If the URL is the address of an instance that
+   * is not the owner, the call fails without a retry.
    */
   readonly url?: string | undefined;
   /**
    * Time limit of a call: waiting for its turn, all attempts, and the whole answer. Default '10s'.
-   * After half of it in the queue, a call rejects with ERR_OVERLOADED, and is not sent.
+   * If a call has waited for its turn for half of that time, it rejects with ERR_OVERLOADED, and is
+   * not sent.
    */
   readonly timeout?: Duration | undefined;
   /**
@@ -116,8 +121,8 @@ export interface HttpClientParts {
 
 /**
  * Calls another service. Answers other than 2xx are errors: a NonRetryableError for 3xx and 4xx
- * (except 408, 425 and 429), otherwise ERR_HTTP_RESPONSE. Its `cause`, or the error itself, has
- * `details.status` and `details.body`.
+ * (except 408, 425 and 429), otherwise ERR_HTTP_RESPONSE, which has `details.status` and
+ * `details.body`. A NonRetryableError has such an error as its `cause`.
  *
  * If the service has no registered instance, calls wait for one: up to 3 s from the first such
  * call, and at most half of their time limit. After that, they fail at once with ERR_NO_INSTANCE.

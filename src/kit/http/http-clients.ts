@@ -9,7 +9,9 @@ import { BreakerRecord } from './breaker-record.ts';
 import { CircuitBreaker } from './circuit-breaker.ts';
 import { checkClientOptions, HttpClient, type HttpClientOptions } from './http-client.ts';
 
-/** Circuit breaker of an instance that sends no calls. */
+/**
+ * A circuit breaker that is open in one instance, and so keeps that instance from sending calls.
+ */
 export interface OpenBreaker {
   /** Name of the HTTP client. */
   readonly client: string;

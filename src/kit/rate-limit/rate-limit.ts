@@ -38,8 +38,9 @@ const MAX_TURN_MS = 50;
 const CONFLICT_PAUSE_MS = 5;
 
 /**
- * Permits that all instances of a service share. An instance takes up to a tenth of the limit at a
- * time from the cluster, and no more than it has used before in the same interval.
+ * Permits that all instances of a service share. To save requests, an instance takes permits from
+ * the cluster in batches. A batch has at most a tenth of the limit, and no more permits than the
+ * instance has already used in the same interval.
  *
  * @example
  * await orders.rateLimit('bank', { limit: 50, interval: '1s' }).acquire({ timeout: '5s' });

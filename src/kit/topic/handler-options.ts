@@ -9,9 +9,13 @@ export interface HandlerOptions {
    * Largest number of attempts. After the last one, the event is dead: its key waits for
    * `kvorum kit replay` or `drop`. Default 10.
    *
-   * A call that was never sent does not count: its event is tried again at most a minute after the
-   * outage. `Retry-After` in an answer to `httpClient` prolongs the pause. An event that has ended
-   * its process three times gets up to three more attempts.
+   * An attempt does not count if the handler's call was never sent, for example because a circuit
+   * breaker is open. The event is then tried again at most a minute after the outage has ended. A
+   * `Retry-After` in a response to `httpClient` prolongs the pause before the next attempt.
+   *
+   * If the process has crashed three times while it handled an event, the event is parked, and has
+   * only one attempt left, whatever this option says. If the process crashes during that attempt
+   * too, the event gets up to two more.
    */
   readonly attempts?: number | undefined;
   /**

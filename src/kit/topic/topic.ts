@@ -26,9 +26,10 @@ export interface TopicOptions<Key extends string = string> {
    */
   readonly retention?: Retention | undefined;
   /**
-   * Events of earlier versions that the topic no longer has, although subscribers handle them.
-   * Without this list, `start` of the publishing service fails with ERR_CONFIG: their handlers
-   * would wait for events that never come. The list is needed until the new version has started.
+   * Events that you have removed from the topic, although subscribers still have handlers for them.
+   * Without this list, `start` of the publishing service fails with ERR_CONFIG, because those
+   * handlers would wait for events that never come. The list is needed until the new version has
+   * started.
    */
   readonly removed?: readonly string[] | undefined;
 }

@@ -24,8 +24,9 @@ export type RunError = StoredError;
  * State, input, steps and outcome of a run, from `service.run`.
  *
  * Times are milliseconds since 1970. After `continueAsNew`, input and steps are those of the last
- * round. An open run lists a step from its first attempt on, and its `attempts` after 5 s of
- * failures. A run of `tx.start` is unknown until its start has reached the cluster.
+ * round. An open run lists a step from its first attempt on, but counts the step's `attempts` only
+ * once it has been failing for 5 s. A run of `tx.start` is unknown until its start has reached the
+ * cluster.
  */
 export interface RunDescription<Output = unknown> {
   readonly flow: string;
@@ -111,9 +112,15 @@ export interface StepDescription {
 export interface ChildrenDescription {
   readonly flow: string;
   readonly count: number;
-  /** Up to ten children: open children while the call is open, and then failed children first. */
+  /**
+   * Ids of up to ten children. While the call is open, these are open children. After its end,
+   * failed children come first.
+   */
   readonly ids: readonly string[];
-  /** Both are present when the call has ended. A failed parent may not have started all. */
+  /**
+   * `succeeded` and `failed` are present once the call has ended. Their sum can be below `count` if
+   * the parent failed before it had started all children.
+   */
   readonly succeeded?: number;
   /** Includes cancelled children. */
   readonly failed?: number;
