@@ -173,7 +173,7 @@ const INNER_CALLS: Readonly<Record<string, (run: Run) => Promise<unknown>>> = {
 
 /**
  * A step charges after an inner call, and gets no response. The run is cancelled before the step is
- * repeated.
+ * repeated. A process that crashes at once has not stored the end of the inner call.
  */
 async function cancelAfterInnerCall(inner: string, fault: 'crash at once' | 'later crash' | 'timeout') {
   const warn = vi.spyOn(process, 'emitWarning').mockReturnValue();
@@ -200,41 +200,17 @@ async function cancelAfterInnerCall(inner: string, fault: 'crash at once' | 'lat
   return { refunds, warnings: warn.mock.calls.map(([message]) => String(message)) };
 }
 
-test.each([
-  ['a sleep', 'timeout'],
-  ['a message', 'timeout'],
-  ['a step', 'timeout'],
-  ['a step', 'crash at once'],
-] as const)(
-  'a cancel warns if an undo misses a charge that follows %s inside its step, after a %s',
-  async (inner, fault) => {
-    expect(await cancelAfterInnerCall(inner, fault)).toEqual({
-      refunds: [undefined],
-      warnings: [expect.stringMatching(/the step pay of the run "1" has no result, .* undo may get no result/u)],
-    });
-  },
-);
-
-test.each([
-  ['a sleep', 'crash at once'],
-  ['a message', 'crash at once'],
-  ['a sleep', 'later crash'],
-  ['a message', 'later crash'],
-  ['a step', 'later crash'],
-] as const)('an undo gets the result of a charge that follows %s inside its step, after a %s', async (inner, fault) => {
-  expect(await cancelAfterInnerCall(inner, fault)).toEqual({ refunds: ['receipt'], warnings: [] });
+test.each(
+  Object.keys(INNER_CALLS).flatMap((inner) => [[inner, 'crash at once'] as const, [inner, 'timeout'] as const]),
+)('a cancel warns if an undo misses a charge that follows %s inside its step, after a %s', async (inner, fault) => {
+  expect(await cancelAfterInnerCall(inner, fault)).toEqual({
+    refunds: [undefined],
+    warnings: [expect.stringMatching(/the step pay of the run "1" has no result, .* undo may get no result/u)],
+  });
 });
 
-test('the loser of a race inside a step takes no message while the winner is stored', async () => {
-  const world = await RepairWorld.create(async ({ run }) => {
-    await run.sleep('5s');
-    const race = (): Promise<unknown> => Promise.race([run.waitFor('approved'), run.waitFor('paid')]);
-    return [await run.step('ask', race, { undo: () => undefined }), await run.waitFor('paid', { timeout: '1m' })];
-  });
-  const app = await world.startOrder();
-  for (const message of ['approved', 'paid'])
-    await app.run(({ orders, flow }) => orders.send(flow, '1', message, message));
-  expect(await world.cluster.run(outcomeOf(app, '1'))).toEqual([{ data: 'approved' }, { data: 'paid' }]);
+test.each(Object.keys(INNER_CALLS))('the next owner gets past %s inside a step if its end is stored', async (inner) => {
+  expect(await cancelAfterInnerCall(inner, 'later crash')).toEqual({ refunds: ['receipt'], warnings: [] });
 });
 
 test('a cancelled run shows its wait as abandoned, during its undos and after them', async () => {

@@ -42,8 +42,6 @@ export interface CallingRun extends OwnedRun, Omit<FailedRun, 'steps'> {
   readonly isUnbegun: boolean;
   /** Resolves when the function may get the result. */
   whenDue(name: string): Promise<void>;
-  /** Stores the new result of an inner wait before its step gets it. */
-  storeResult(): Promise<void>;
   /** Writes the journal, and keeps a timer of the run due. */
   saveActive(): Promise<boolean>;
   /** The run may have something to do. */
@@ -146,7 +144,8 @@ export class RunCalls {
    * Throws if a step of a failed or cancelled run makes the call: the run waits for that step.
    *
    * The step then cannot find out its outcome, so that is reported. For example, an earlier attempt
-   * may have got past the call, charged, and lost the response or its process.
+   * may have got past the call, charged, and lost the response or its process. ADR 0097 says why
+   * the result of an inner call is not stored before the step gets it.
    */
   endFailedStep(): void {
     const step = this.hasFailed ? this.#run.repairs.attemptWith(currentContext().idempotencyKey) : undefined;

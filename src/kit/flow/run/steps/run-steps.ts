@@ -276,15 +276,6 @@ export class RunSteps {
     return [...this.#open.keys()];
   }
 
-  /**
-   * Whether this step gets the result of a wait only after a commit: see `LiveRun.storeResult`. A
-   * transaction is not repeated before its undo, and a timeout could expire during the commit.
-   */
-  needsStoredWaits(name: string): boolean {
-    const { undo, limits } = this.declared.get(name) ?? {};
-    return this.#open.get(name)?.type === 'step' && undo !== undefined && limits?.timeoutMs === undefined;
-  }
-
   /** A step was left without an outcome, so the next owner of the shard has to execute it. */
   get isInterrupted(): boolean {
     return this.#isInterrupted;

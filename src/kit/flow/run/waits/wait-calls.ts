@@ -16,7 +16,7 @@ interface WaitParts {
   readonly owner: Pick<RunOwner, 'resume'>;
   readonly run: CallingRun;
   readonly calls: RunCalls;
-  readonly steps: Pick<RunSteps, 'replayedMessage' | 'needsStoredWaits'>;
+  readonly steps: Pick<RunSteps, 'replayedMessage'>;
   readonly waits: Pick<RunWaits, 'races' | 'fieldsOf' | 'add'>;
 }
 
@@ -28,7 +28,7 @@ export class WaitCalls {
   }
 
   async wait(call: WaitCall): Promise<unknown> {
-    const { run, calls, steps, waits } = this.#parts;
+    const { run, calls, waits } = this.#parts;
     const { request } = call;
     const inStep = run.repairs.attemptWith(currentContext().idempotencyKey);
     if (this.#isTooLate(inStep)) return forever();
@@ -65,9 +65,6 @@ export class WaitCalls {
         return await ended;
       } finally {
         calls.gotNewResult(fields);
-        // A cancel ends the wait without a result.
-        const hasResult = run.journal.entries.get(call.name)?.order !== undefined;
-        if (hasResult && inStep !== undefined && steps.needsStoredWaits(inStep)) await run.storeResult();
       }
     }
     const stored = run.journal.entries.get(call.name)!;
