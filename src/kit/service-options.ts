@@ -44,8 +44,9 @@ export interface ServiceOptions<Db = unknown> {
    * services on a new single cluster until the work is done.
    *
    * With an access policy, the services need `read` for `kit/` and for each other's shard spaces
-   * until all have moved. If the old cluster is a cell, `start` then asks an operator to delete the
-   * old shard space.
+   * until all have moved. If the old cluster has become a cell, and the policy does not let the
+   * service delete its old shard space there, `start` rejects with ERR_FORBIDDEN. Run the command
+   * that the error names, and start the service again.
    */
   readonly previousCluster?: string | readonly string[] | Client | null | undefined;
   /**
