@@ -123,7 +123,8 @@ export interface ServiceOptions<Db = unknown> {
    *   has added.
    * - KVORUM_OLD_KEY: a step would be repeated more than 23 hours after its start, or after a
    *   longer `retryFor`. The run waits for an operator. With true, the run waits only if the step
-   *   has an undo or `irreversible`, and does not await another run or a message.
+   *   has an undo or `irreversible`, and does not await another run or a message. This warning
+   *   occurs only if the step is repeated.
    * - KVORUM_REUSED_KEY: a step gives its key to a second transaction. That call throws
    *   ERR_IDEMPOTENCY_MISMATCH, and the run waits for an operator.
    * - A step has an undo, `attempts: 1` and a `maxPause`, does not use its key, and has an unknown

@@ -30,9 +30,9 @@ export interface HttpClientOptions {
    */
   readonly url?: string | undefined;
   /**
-   * Time limit of a call: waiting for its turn, all attempts, and the whole answer. Default '10s'.
-   * If a call has waited for its turn for half of that time, it rejects with ERR_OVERLOADED, and is
-   * not sent.
+   * Time limit of a call: waiting for its turn, all attempts, and the whole response. Default
+   * '10s'. If a call has waited for its turn for half of that time, it rejects with ERR_OVERLOADED,
+   * and is not sent.
    */
   readonly timeout?: Duration | undefined;
   /**
@@ -67,7 +67,7 @@ export interface HttpClientOptions {
     | undefined;
   /** Requests at the same time. Further ones wait in order. Default 100. */
   readonly concurrency?: number | undefined;
-  /** Largest answer in bytes. Default 10 MiB. */
+  /** Largest response in bytes. Default 10 MiB. */
   readonly maxResponseBytes?: number | undefined;
   /** Headers of all requests, for example `authorization`. */
   readonly headers?: Readonly<Record<string, string>> | undefined;
@@ -120,7 +120,7 @@ export interface HttpClientParts {
 }
 
 /**
- * Calls another service. Answers other than 2xx are errors: a NonRetryableError for 3xx and 4xx
+ * Calls another service. Responses other than 2xx are errors: a NonRetryableError for 3xx and 4xx
  * (except 408, 425 and 429), otherwise ERR_HTTP_RESPONSE, which has `details.status` and
  * `details.body`. A NonRetryableError has such an error as its `cause`.
  *

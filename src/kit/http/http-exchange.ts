@@ -3,12 +3,12 @@ import { hintIn } from '../../client/shards/not-owner.ts';
 import { KvorumError } from '../../errors.ts';
 import { NonRetryableError } from '../calls/non-retryable-error.ts';
 
-/** Answer of another service. Plain data, so a step can return it. */
+/** Response of another service. Plain data, so a step can return it. */
 export interface HttpAnswer<Body = unknown> {
   readonly status: number;
   /** By name in lower case. */
   readonly headers: Readonly<Record<string, string>>;
-  /** Parsed JSON if the answer says that it is JSON, otherwise text. Null without a body. */
+  /** Parsed JSON if the response says that it is JSON, otherwise text. Null without a body. */
   readonly body: Body;
 }
 

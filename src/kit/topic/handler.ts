@@ -22,7 +22,7 @@ export interface TopicEvent<Data = unknown> {
   /** Time at which the event was published. */
   readonly publishedAt: Date;
   /**
-   * Aborts when another instance may continue the work. Calls of `httpClient` stop by themselves.
+   * Aborts when another instance may continue the work. Calls of `httpClient` stop automatically.
    */
   readonly signal: AbortSignal;
 }
