@@ -156,6 +156,22 @@ describe('a sick leader', () => {
     expect(cluster.leader).not.toBeOneOf([null, sick]);
   });
 
+  test('whose links are slow for half of each minute since its election hands over', async () => {
+    const random = new Random(1);
+    let sick: string | undefined = undefined;
+    const delayMs = (...ends: string[]): number =>
+      sick !== undefined && ends.includes(sick) && (cluster.now - sinceMs) % 60_000 < 30_000
+        ? 1 + 45 * random.float()
+        : 1;
+    const { cluster, write } = await hostCluster({ delayMs });
+    const leader = cluster.leader!;
+    await write(() => leader, 5000, 500);
+    const sinceMs = cluster.now;
+    sick = leader.name;
+    await write(() => leader, 80_000, 500);
+    expect(cluster.leader).not.toBeOneOf([null, leader]);
+  });
+
   test('stays with the option keepLead, and is still named', async () => {
     const { cluster, infect, write } = await hostCluster({ keepLead: true });
     const sick = cluster.leader!;
