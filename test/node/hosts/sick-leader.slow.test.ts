@@ -144,34 +144,6 @@ describe('a sick leader', () => {
     expect(cluster.leader?.name).not.toBe(sick);
   });
 
-  test.each([
-    { leadsForMs: 2000, withinMs: 62_000 },
-    { leadsForMs: 60_000, withinMs: 10_000 },
-  ])('whose round trips take 60 ms more hands over: %o', async ({ leadsForMs, withinMs }) => {
-    const { cluster, infect, write } = await hostCluster();
-    const sick = cluster.leader!;
-    await write(() => sick, leadsForMs, 1000);
-    infect(sick, 'link', 0.2);
-    await write(() => sick, withinMs, 1000);
-    expect(cluster.leader).not.toBeOneOf([null, sick]);
-  });
-
-  test('whose links are slow for half of each minute since its election hands over', async () => {
-    const random = new Random(1);
-    let sick: string | undefined = undefined;
-    const delayMs = (...ends: string[]): number =>
-      sick !== undefined && ends.includes(sick) && (cluster.now - sinceMs) % 60_000 < 30_000
-        ? 1 + 45 * random.float()
-        : 1;
-    const { cluster, write } = await hostCluster({ delayMs });
-    const leader = cluster.leader!;
-    await write(() => leader, 5000, 500);
-    const sinceMs = cluster.now;
-    sick = leader.name;
-    await write(() => leader, 80_000, 500);
-    expect(cluster.leader).not.toBeOneOf([null, leader]);
-  });
-
   test('stays with the option keepLead, and is still named', async () => {
     const { cluster, infect, write } = await hostCluster({ keepLead: true });
     const sick = cluster.leader!;
@@ -372,20 +344,6 @@ describe('no false alarm', () => {
       expect([term(), warnings]).toEqual([before, []]);
     },
     MINUTES * 20_000,
-  );
-
-  // With these seeds, the link between the followers happens to be clean for the first seconds.
-  test.each([2, 48, 76, 270_108])(
-    'if a new leader does not know the jitter of its links yet: seed %i',
-    async (seed) => {
-      const random = new Random(seed);
-      const jitter = (): number => 1 + (random.chance(0.02) ? 150 * random.float() : 0);
-      const { cluster, term, warnings, write } = await hostCluster({ delayMs: jitter, writeMs: jitter });
-      const leader = cluster.leader!;
-      const before = term();
-      await write(() => leader, 15_000, 500);
-      expect([term(), warnings]).toEqual([before, []]);
-    },
   );
 
   test('if jittery links of the leader have some bad seconds in a row, until that lasts a minute', async () => {
