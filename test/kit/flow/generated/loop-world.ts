@@ -209,7 +209,8 @@ class LoopWorld {
       const settings = { author: 'ada', waitMs: 0, environment };
       const isAccepted = await cluster.run(repairAcceptedRun(clientOf, name, { action: 'cancel' }, settings)).then(
         () => true,
-        (error: unknown) => {
+        async (error: unknown) => {
+          if (kit.KvorumError.is(error, 'ERR_NOT_FOUND') && (await this.#hasEnded(id))) return false;
           if (!kit.KvorumError.is(error) || !/RUN_FINISHED|CAS_FAILED/u.test(error.code)) throw error;
           return false;
         },
@@ -220,6 +221,15 @@ class LoopWorld {
       this.#books.cancelledInQueue(id);
       this.#recentCancels.add(id);
     }
+  }
+
+  /**
+   * Also asks kit_runs. If only that table knows a payout, the cluster shows a repetition of its id
+   * as queued until the loop drops it.
+   */
+  async #hasEnded(id: string): Promise<boolean> {
+    const run = await this.#app.run(({ shop }) => shop.run(PAYOUT, id));
+    return run !== null && run.endedAt !== null;
   }
 
   async #happen(event: (typeof EVENTS)[number]): Promise<void> {
