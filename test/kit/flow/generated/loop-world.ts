@@ -210,7 +210,7 @@ class LoopWorld {
       const isAccepted = await cluster.run(repairAcceptedRun(clientOf, name, { action: 'cancel' }, settings)).then(
         () => true,
         async (error: unknown) => {
-          if (kit.KvorumError.is(error, 'ERR_NOT_FOUND') && (await this.#hasEnded(id))) return false;
+          if (kit.KvorumError.is(error, 'ERR_NOT_FOUND') && (await this.#isOnlyInTable(id))) return false;
           if (!kit.KvorumError.is(error) || !/RUN_FINISHED|CAS_FAILED/u.test(error.code)) throw error;
           return false;
         },
@@ -224,10 +224,12 @@ class LoopWorld {
   }
 
   /**
-   * Also asks kit_runs. If only that table knows a payout, the cluster shows a repetition of its id
-   * as queued until the loop drops it.
+   * Whether a payout has ended, and only kit_runs knows it. The cluster shows a repetition of such
+   * an id as queued until the loop drops it.
    */
-  async #hasEnded(id: string): Promise<boolean> {
+  async #isOnlyInTable(id: string): Promise<boolean> {
+    const name = { service: 'shop', flow: PAYOUT.name, id };
+    if ((await this.#site.cluster.run(readRun(this.#site.clientOf(id), name))) !== null) return false;
     const run = await this.#app.run(({ shop }) => shop.run(PAYOUT, id));
     return run !== null && run.endedAt !== null;
   }
