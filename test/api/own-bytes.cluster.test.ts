@@ -8,6 +8,7 @@ import { afterEach, beforeEach, expect, test } from 'vitest';
 
 import { bytes, connect, del, get, put, range, value, type Client, type Codec } from '../../src/client/index.ts';
 import { startNode, type EmbeddedNode, type KvorumError } from '../../src/index.ts';
+import { until } from '../../src/lab/until.ts';
 import { simCluster } from '../../src/testing/index.ts';
 import { Random } from '../../src/testing/random.ts';
 import { freePorts } from '../support/processes/ports.ts';
@@ -240,6 +241,8 @@ test('no caller on any path changes the store or the bytes of another caller', {
     // If a member dialled the agent too, its link could replace the agent's own and fail a call.
     const advertise = `127.0.0.1:${(await freePorts(1))[0]}`;
     const agent = await start('a1', { join: [member.address], role: 'agent', listen: '127.0.0.1:0', advertise });
+    // A restarted agent starts without a member, and its own calls do not wait for one.
+    await until(() => agent.readiness().ready, { timeoutMs: 30_000, what: 'the agent has a member' });
     const options = { timeout: '30s', attemptTimeout: '30s' } as const;
     const callers = Object.entries({ member, isolated, agent }).flatMap(([name, node]) => [
       callerOfNode(name, node),
