@@ -242,7 +242,7 @@ test('no caller on any path changes the store or the bytes of another caller', {
     const advertise = `127.0.0.1:${(await freePorts(1))[0]}`;
     const agent = await start('a1', { join: [member.address], role: 'agent', listen: '127.0.0.1:0', advertise });
     // A restarted agent starts without a member, and its own calls do not wait for one.
-    await until(() => agent.readiness().ready, { timeoutMs: 30_000, what: 'the agent has a member' });
+    await until(() => agent.readiness().ready, { what: 'the agent has a member' });
     const options = { timeout: '30s', attemptTimeout: '30s' } as const;
     const callers = Object.entries({ member, isolated, agent }).flatMap(([name, node]) => [
       callerOfNode(name, node),
