@@ -8,11 +8,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client } from '../../src/client/index.ts';
 import type * as kit from '../../src/kit/index.ts';
 import { until } from '../../src/lab/until.ts';
-import { RELEASES } from '../support/processes/released-version.ts';
+import { releasesBefore } from '../support/processes/released-version.ts';
 
-const COMMITS: readonly string[] = RELEASES.map(({ commit }) => commit);
 /** Releases without exact services. Their data has no box office. */
-export const BEFORE_BOX_OFFICE = new Set(COMMITS.slice(0, COMMITS.indexOf('5805204')));
+export const BEFORE_BOX_OFFICE = releasesBefore('5805204');
 
 /** Declares a service that sells tickets one at a time. Does not start it. */
 export function openBoxOffice({ oneAtATime, service }: typeof kit, options: kit.ServiceOptions & { cluster: Client }) {

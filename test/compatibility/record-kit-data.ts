@@ -5,7 +5,8 @@
  *     node test/compatibility/record-kit-data.ts COMMIT
  *
  * fixtures/kit/COMMIT.tar.gz contains the node's directory and the databases as a power failure
- * leaves them. fixtures/kit/COMMIT.json has the time of the recording.
+ * leaves them. fixtures/kit/COMMIT.json has the time of the recording, and the idempotency keys
+ * that the tills have sent.
  */
 import { execFileSync } from 'node:child_process';
 import { cpSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -21,6 +22,7 @@ import { until } from '../../src/lab/until.ts';
 import { releasedVersion } from '../support/processes/released-version.ts';
 import { BEFORE_BOX_OFFICE, fillBoxOffice } from './exact-contents.ts';
 import { BEFORE_BANK, BEFORE_PAYROLL, OPEN_WAGES, openBank, openPayroll, openShop } from './kit-contents.ts';
+import { BEFORE_TILLS, OPEN_REQUESTS, openTill, TILLS, type Till } from './till-contents.ts';
 
 const FIXTURES = path.join(import.meta.dirname, 'fixtures/kit');
 const LOCK_FILES = new Set(['LOCK', 'kvorum.pid']);
@@ -57,12 +59,16 @@ try {
   await orders.send(checkout, 'finished', 'packed', { parcel: 1 });
   await orders.execute(checkout, 'finished', { id: 'finished' });
   await orders.send(checkout, 'not started', 'packed', { parcel: 2 });
+  const tills = await Promise.all(
+    (BEFORE_TILLS.has(commit) ? [] : TILLS).map((name) => fillTill(version, cluster, running, name)),
+  );
   await shop.sell('in the outbox', 'first answer');
 
   // Opening and closing the lock file here would release the node's lock on it.
   const killed = path.join(home, 'killed');
   cpSync(running, killed, { recursive: true, filter: (file) => !LOCK_FILES.has(path.basename(file)) });
-  const recorded = { recordedMs: Date.now() };
+  const recorded = { recordedMs: Date.now(), tills: Object.fromEntries(tills.map(({ name, keys }) => [name, keys])) };
+  for (const till of tills) await till.close();
   await shop.close();
   await cluster.close();
   await node.close();
@@ -95,6 +101,20 @@ async function fillPayroll(version: typeof kit, cluster: Client, directory: stri
   });
   await producer.close();
   database.close();
+}
+
+/** Leaves the till running, so that the copy of the data has a step in flight. */
+async function fillTill(version: typeof kit, cluster: Client, directory: string, name: Till) {
+  const { till, purchase, keys, attempts, close } = openTill(version, cluster, directory, name, { isBankDown: true });
+  await till.start();
+  for (const [id, request] of Object.entries(OPEN_REQUESTS)) {
+    await till.startRun(purchase, id, undefined);
+    const needed = id === 'in flight' ? 1 : 2;
+    await until(() => attempts.filter((each) => each === `${id}: ${request}`).length >= needed, {
+      what: `${id} has sent its ${request} ${needed} times`,
+    });
+  }
+  return { name, keys, close };
 }
 
 async function fillBank(version: typeof kit, cluster: Client, directory: string): Promise<void> {

@@ -5,7 +5,6 @@ import path from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { expect, onTestFinished, test } from 'vitest';
 
-import type { Client } from '../../src/client/index.ts';
 import { startNode } from '../../src/index.ts';
 import * as kit from '../../src/kit/index.ts';
 import { KIT_RELEASES } from '../support/processes/released-version.ts';
@@ -14,6 +13,7 @@ import { testDirectory } from '../support/temporary-directory.ts';
 import { BEFORE_BOX_OFFICE, openBoxOffice } from './exact-contents.ts';
 import { expectBoxOfficeContinues } from './expect-box-office.ts';
 import { BEFORE_BANK, BEFORE_PAYROLL, OPEN_WAGES, openBank, openPayroll, openShop } from './kit-contents.ts';
+import { BEFORE_TILLS, OPEN_REQUESTS, openTill, TILLS, type BankKeys, type Till } from './till-contents.ts';
 import { fakeWallClock } from '../support/fake-timers.ts';
 
 const FIXTURES = path.join(import.meta.dirname, 'fixtures/kit');
@@ -26,14 +26,12 @@ function releasesExcept(earlier: ReadonlySet<string> = new Set()): string[] {
 }
 
 /** `folder`: that of the node's data. Any other than `node` gives an empty cluster. */
-async function startRecorded(
-  commit: string,
-  folder = 'node',
-): Promise<{ cluster: Client; home: string; recordedMs: number }> {
+async function startRecorded(commit: string, folder = 'node') {
   const home = testDirectory();
   execFileSync('tar', ['-xzf', path.join(FIXTURES, `${commit}.tar.gz`), '-C', home]);
-  const { recordedMs } = JSON.parse(readFileSync(path.join(FIXTURES, `${commit}.json`), 'utf8')) as {
+  const { recordedMs, tills } = JSON.parse(readFileSync(path.join(FIXTURES, `${commit}.json`), 'utf8')) as {
     recordedMs: number;
+    tills?: Record<Till, BankKeys>;
   };
   // Waits, results and rows of the outbox expire by the wall clock.
   onTestFinished(fakeWallClock({ now: recordedMs, shouldAdvanceTime: true }));
@@ -42,7 +40,7 @@ async function startRecorded(
   onTestFinished(async () => await node.close());
   const cluster = node.client();
   onTestFinished(async () => await cluster.close());
-  return { cluster, home, recordedMs };
+  return { cluster, home, recordedMs, tills };
 }
 
 function officeDatabase(home: string): ReturnType<typeof kit.sqlite> {
@@ -129,6 +127,24 @@ test.each(releasesExcept(BEFORE_BOX_OFFICE))(
       .poll(async () => (await office.run(sale, 'first'))?.reason, { timeout: 30_000 })
       .toContain('a restore may have taken back the transactions of the step "charge"');
     expect(executed).toEqual([]);
+  },
+  60_000,
+);
+
+test.each(releasesExcept(BEFORE_TILLS).flatMap((commit) => TILLS.map((name) => [commit, name] as const)))(
+  'open charges and refunds of version %s are repeated with their former keys (%s service)',
+  async (commit, name) => {
+    const { cluster, home, tills } = await startRecorded(commit);
+    const { till, purchase, keys, attempts, close } = openTill(kit, cluster, home, name);
+    onTestFinished(close);
+    await till.start();
+
+    expect(await till.execute(purchase, 'in flight', undefined)).toBe('paid');
+    expect(await till.execute(purchase, 'lost response', undefined)).toBe('paid');
+    await expect(till.execute(purchase, 'lost refund', undefined)).rejects.toThrow('sold out');
+    const repeated = Object.entries(OPEN_REQUESTS).map(([id, request]) => `${id}: ${request}`);
+    expect(attempts.toSorted()).toEqual(repeated.toSorted());
+    expect(keys).toStrictEqual(Object.fromEntries(repeated.map((request) => [request, tills![name][request]])));
   },
   60_000,
 );

@@ -23,10 +23,20 @@ export const RELEASES = [
   { commit: '5960ebb', version: '0.7.0' },
   { commit: '857dea3', version: '0.8.0' },
   { commit: '5805204', version: '0.9.0' },
+  { commit: 'cbb9dec', version: '0.10.0' },
 ] as const;
+
+/** The release whose programs, members and services must work with this version. */
+export const LAST_RELEASE = RELEASES.at(-1)!;
 
 /** Commits of the releases that have `kvorum/kit`, the oldest first. */
 export const KIT_RELEASES: readonly string[] = RELEASES.slice(1).map(({ commit }) => commit);
+
+/** Returns the commits of all releases that are older than `commit`. */
+export function releasesBefore(commit: (typeof RELEASES)[number]['commit']): ReadonlySet<string> {
+  const commits = RELEASES.map((release) => release.commit);
+  return new Set(commits.slice(0, commits.indexOf(commit)));
+}
 
 const ROOT = path.join(import.meta.dirname, '../../..');
 
