@@ -8,15 +8,17 @@ import * as currentClient from '../../src/client/index.ts';
 import * as current from '../../src/index.ts';
 import { needs } from '../support/needs.ts';
 import { freePorts } from '../support/processes/ports.ts';
-import { FIRST_RELEASE, history, releasedVersion } from '../support/processes/released-version.ts';
+import { history, LAST_RELEASE, releasedVersion } from '../support/processes/released-version.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
 
-/** An old node must refuse each of these with `~1`, and not take it for another name. */
+/** Its nodes know neither `nameEncoding` nor lent leases, so the client takes its fallbacks. */
+const WITH_FALLBACKS = '4ff985d';
+/** A node without `nameEncoding` must refuse each with `~1`, and not take it for another name. */
 const NAMES = ['orders/42', 'a~1/b', '/'.repeat(300)];
 
-test.for([FIRST_RELEASE, '4ff985d'])(
+test.for([LAST_RELEASE.commit, WITH_FALLBACKS])(
   'names, errors and streams work with %s',
-  { ...needs(history(FIRST_RELEASE)), timeout: 120_000 },
+  { ...needs(history(WITH_FALLBACKS)), timeout: 120_000 },
   async (commit) => {
     const release = releasedVersion(commit);
     onTestFinished(() => release.remove());
@@ -38,12 +40,10 @@ test.for([FIRST_RELEASE, '4ff985d'])(
         onTestFinished(() => client.close());
         return client;
       };
-      // An old node lends no lease, and either client repeats the put of the other.
+      // Either client repeats the put of the other, whether or not the node lends a lease.
       await fresh().put('plain', 'x', { ttl: '1h' });
       const keyed = { ttl: '1h', once: { key: 'k' } };
-      // The client of the first release has no `ttl`.
-      const other = commit === FIRST_RELEASE ? fresh() : direct;
-      expect(await fresh().put('keyed', 'x', keyed)).toEqual(await other.put('keyed', 'x', keyed));
+      expect(await fresh().put('keyed', 'x', keyed)).toEqual(await direct.put('keyed', 'x', keyed));
       for (const name of NAMES) {
         expect([await fresh().counter(name).add(2), await direct.counter(name).get()]).toEqual([2, 2]);
         expect(await fresh().counter(name).get()).toBe(2);

@@ -1,4 +1,4 @@
-/** Programs written against released versions run with this one. `npm run types` compiles them. */
+/** A program that follows the last release's manual still runs. `npm run types` compiles it. */
 import { globSync } from 'node:fs';
 import path from 'node:path';
 import { pathToFileURL } from 'node:url';

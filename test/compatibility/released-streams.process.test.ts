@@ -10,10 +10,9 @@ import { startNode } from '../../src/index.ts';
 import { needs } from '../support/needs.ts';
 import { NGINX, Nginx } from '../support/processes/nginx.ts';
 import { freePorts } from '../support/processes/ports.ts';
-import { history, releasedVersion } from '../support/processes/released-version.ts';
+import { history, LAST_RELEASE, releasedVersion } from '../support/processes/released-version.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
 
-const RELEASE = '5805204';
 const VALUE = 'Grüße\u2028';
 
 interface Console {
@@ -27,9 +26,9 @@ interface Console {
 
 test.for(['none', '1.0', '1.1'])(
   'streams go on after a restart of the node (HTTP version of a proxy: %s)',
-  { ...needs('posix', NGINX, history(RELEASE)), timeout: 120_000 },
+  { ...needs('posix', NGINX, history(LAST_RELEASE.commit)), timeout: 120_000 },
   async (version) => {
-    const release = releasedVersion(RELEASE, 'console');
+    const release = releasedVersion(LAST_RELEASE.commit, 'console');
     onTestFinished(() => release.remove());
     const load = (path: string): Promise<unknown> => import(pathToFileURL(join(release.root, path)).href);
     const { connect, KvorumError } = (await load('src/client/index.ts')) as typeof client;

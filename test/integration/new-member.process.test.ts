@@ -16,14 +16,13 @@ import { probeShim, Shim } from '../suites/jepsen/faults/shim.ts';
 import { needs } from '../support/needs.ts';
 import { builtCommand } from '../support/processes/built-command.ts';
 import { joinArguments, startArguments } from '../support/processes/node-process.ts';
-import { history, releasedVersion, RELEASES } from '../support/processes/released-version.ts';
+import { history, LAST_RELEASE, releasedVersion } from '../support/processes/released-version.ts';
 import { IS_THOROUGH, TEST_SEED } from '../support/seed.ts';
 import { cleanEnvironment } from '../support/cli.ts';
 import { Cluster, freePorts, type NodeProcess } from '../support/processes/node-cluster.ts';
 import { report } from '../support/processes/report.ts';
 import { until } from '../../src/lab/until.ts';
 
-const RELEASE = RELEASES.at(-1)!;
 /** About 10 MiB, so that LevelDB writes a table during the transfer, and has more in its memory. */
 const KEYS = 3400;
 /** Every 50th value is large enough for a value file. */
@@ -40,7 +39,7 @@ interface Versions {
 }
 
 async function buildVersions(): Promise<Versions> {
-  const released = releasedVersion(RELEASE.commit);
+  const released = releasedVersion(LAST_RELEASE.commit);
   onTestFinished(() => released.remove());
   return { older: await builtCommand(released.root), newer: await builtCommand() };
 }
@@ -117,8 +116,8 @@ function phaseOf({ dataDir }: NodeProcess): string {
 }
 
 test(
-  `a new member that is killed or loses power at a sync finds no damage, also as ${RELEASE.version}`,
-  { ...needs(history(RELEASE.commit), { name: 'shim', obstacle: probeShim() }), timeout: 1_800_000 },
+  `a new member that is killed or loses power at a sync finds no damage, also as ${LAST_RELEASE.version}`,
+  { ...needs(history(LAST_RELEASE.commit), { name: 'shim', obstacle: probeShim() }), timeout: 1_800_000 },
   async () => {
     const versions = await buildVersions();
     const cluster = await Cluster.prepare({ nodes: 1, args: ['--log-keep-bytes', '1MiB'] });
@@ -160,8 +159,8 @@ test(
 );
 
 test(
-  `this version and ${RELEASE.version} join each other, and restore each other's backups`,
-  { ...needs(history(RELEASE.commit)), timeout: 300_000 },
+  `this version and ${LAST_RELEASE.version} join each other, and restore each other's backups`,
+  { ...needs(history(LAST_RELEASE.commit)), timeout: 300_000 },
   async () => {
     const versions = await buildVersions();
     const cluster = await Cluster.prepare({ nodes: 1, args: ['--log-keep-bytes', '1MiB'] });

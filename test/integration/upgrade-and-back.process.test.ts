@@ -17,7 +17,7 @@ import { RevisionLog } from '../suites/jepsen/revision-log.ts';
 import { chooseWorkloads } from '../suites/jepsen/workloads.ts';
 import { needs } from '../support/needs.ts';
 import { builtCommand } from '../support/processes/built-command.ts';
-import { history, releasedVersion, RELEASES } from '../support/processes/released-version.ts';
+import { history, LAST_RELEASE, releasedVersion } from '../support/processes/released-version.ts';
 import { IS_THOROUGH, TEST_SEED } from '../support/seed.ts';
 import { EtcdTransactions } from './etcd-transactions.ts';
 import { MixedHints } from './mixed-hints.ts';
@@ -26,18 +26,16 @@ import { retryingFetch } from './retries.ts';
 import { until } from '../../src/lab/until.ts';
 import { expectWholeHistory } from './whole-history.ts';
 
-/** A thorough run also begins at the release before the last. */
-const UPGRADED = RELEASES.slice(IS_THOROUGH ? -2 : -1);
 const WORKLOADS = ['register', 'txn', 'list', 'increments', 'locks'];
 /** Work under each leader: operations of Kvorum's API, and etcd's transactions on each member. */
 const OPERATIONS = IS_THOROUGH ? 60 : 30;
 const TRANSACTIONS = 6;
 
-test.for(UPGRADED)(
-  'a cluster of $version is upgraded and goes back under load, and loses nothing',
-  { ...needs(history(UPGRADED[0]!.commit)), timeout: 300_000 },
-  async (release) => {
-    const released = releasedVersion(release.commit);
+test(
+  `a cluster of ${LAST_RELEASE.version} is upgraded and goes back under load, and loses nothing`,
+  { ...needs(history(LAST_RELEASE.commit)), timeout: 300_000 },
+  async () => {
+    const released = releasedVersion(LAST_RELEASE.commit);
     onTestFinished(() => released.remove());
     const older = await builtCommand(released.root);
     const newer = await builtCommand();
@@ -90,7 +88,7 @@ test.for(UPGRADED)(
     await workUnder(await lab.agreedLeader());
     for (const { entry, version } of [
       { entry: newer, version: VERSION },
-      { entry: older, version: release.version },
+      { entry: older, version: LAST_RELEASE.version },
     ]) {
       for (const [at, node] of lab.nodes.entries()) {
         await node.kill('SIGTERM');

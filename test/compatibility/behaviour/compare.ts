@@ -1,17 +1,18 @@
 /**
- * `.ci/release behaviour`: compares the outcomes of calls, requests and commands with those of
- * releases. Clients and commands also meet the node of the other version, as during an upgrade.
+ * `.ci/release behaviour`: compares the outcomes of calls, requests and commands with those of the
+ * last release. Clients and commands also meet the node of the other version, as during an upgrade.
  *
- *   node test/compatibility/behaviour/compare.ts COMMIT…
+ *   node test/compatibility/behaviour/compare.ts
  *
  * - `BREAK`: a case has worked and now fails, or a field is gone or has another type. Exit code 1.
+ *   If the break is intended, describe it in the upgrade notes, and take the case out of cases.ts.
  * - `DIFFERS`: a case has failed, and now has another outcome. Somebody must judge that.
  */
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 
-import { releasedVersion } from '../../support/processes/released-version.ts';
+import { LAST_RELEASE, releasedVersion } from '../../support/processes/released-version.ts';
 import type { Outcome } from './record.ts';
 
 type Outcomes = Readonly<Record<string, Outcome>>;
@@ -48,17 +49,14 @@ function report(title: string, before: Outcomes, after: Outcomes): void {
   }
 }
 
-const commits = process.argv.slice(2);
-if (commits.length === 0) throw new Error('name the commit of a release');
+const { commit, version } = LAST_RELEASE;
 const current = await record(ROOT, ROOT);
-for (const commit of commits) {
-  const release = releasedVersion(commit);
-  try {
-    const before = await record(release.root, release.root);
-    report(`${commit}, all new`, before, current);
-    report(`${commit}, old client at a new node`, before, await record(release.root, ROOT));
-    report(`${commit}, new client at an old node`, before, await record(ROOT, release.root));
-  } finally {
-    release.remove();
-  }
+const release = releasedVersion(commit);
+try {
+  const before = await record(release.root, release.root);
+  report(`${version}, all new`, before, current);
+  report(`${version}, old client at a new node`, before, await record(release.root, ROOT));
+  report(`${version}, new client at an old node`, before, await record(ROOT, release.root));
+} finally {
+  release.remove();
 }

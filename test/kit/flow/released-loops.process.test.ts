@@ -6,13 +6,12 @@ import * as kit from '../../../src/kit/index.ts';
 import { simCluster } from '../../../src/testing/index.ts';
 import type { SimProcess } from '../../../src/testing/index.ts';
 import { needs } from '../../support/needs.ts';
-import { history, releasedVersion } from '../../support/processes/released-version.ts';
+import { history, LAST_RELEASE, releasedVersion } from '../../support/processes/released-version.ts';
 import { kitEnvironment } from '../sim.ts';
 import { releasedKit } from './generated/released-kit.ts';
 
-const RELEASE = '4ff985d';
-const LAST_RELEASE = '857dea3';
-const WITH_MARKERS = '5805204';
+/** Its idle loops have no timer, and its loops drop the request of a restarted run for a turn. */
+const WITHOUT_TURNS = '4ff985d';
 const PAYOUT: kit.Flow<string | null, void> = { name: 'payout' };
 
 async function startShop(release: string) {
@@ -52,10 +51,10 @@ async function startShop(release: string) {
 }
 
 test(
-  'a release continues the loops of this code, and leaves a restarted run waiting for its turn',
-  { ...needs(history(RELEASE)), timeout: 120_000 },
+  '0.4.0 continues the loops of this code, and leaves a restarted run waiting for its turn',
+  { ...needs(history(WITHOUT_TURNS)), timeout: 120_000 },
   async () => {
-    const { oldKit, cluster, begun, app, deploy, add, end, openKeys } = await startShop(RELEASE);
+    const { oldKit, cluster, begun, app, deploy, add, end, openKeys } = await startShop(WITHOUT_TURNS);
     await deploy(oldKit);
     await add('idle', 'paid before');
     await end('paid before');
@@ -84,10 +83,10 @@ test(
 );
 
 test(
-  'queues that 0.8.0 or this code has filled drain in order after a deploy of the other, without cancelled runs',
-  { ...needs(history(LAST_RELEASE)), timeout: 120_000 },
+  'queues that the last release or this code has filled drain in order after a deploy of the other, without cancelled runs',
+  { ...needs(history(LAST_RELEASE.commit)), timeout: 120_000 },
   async () => {
-    const { oldKit, cluster, begun, app, deploy, add, end, openKeys } = await startShop(LAST_RELEASE);
+    const { oldKit, cluster, begun, app, deploy, add, end, openKeys } = await startShop(LAST_RELEASE.commit);
     const cancel = (id: string) => app().run(({ shop }) => shop.cancel(PAYOUT, id));
     await deploy(oldKit);
     for (const id of ['1', '2', '3']) await add('busy', id);
@@ -115,10 +114,10 @@ test(
 );
 
 test(
-  '0.9.0 and this code find, cancel, restart and execute the runs with large inputs that the other has queued',
-  { ...needs(history(WITH_MARKERS)), timeout: 120_000 },
+  'the last release and this code find, cancel, restart and execute the runs with large inputs that the other has queued',
+  { ...needs(history(LAST_RELEASE.commit)), timeout: 120_000 },
   async () => {
-    const { oldKit, begun, app, deploy, end, openKeys } = await startShop(WITH_MARKERS);
+    const { oldKit, begun, app, deploy, end, openKeys } = await startShop(LAST_RELEASE.commit);
     const inputOf = (id: string): string => id.padEnd(2000, '.');
     const add = (id: string, input = inputOf(id)) =>
       app().run(({ shop, payouts }) => payouts.add(shop, 'busy', id, input));
@@ -138,7 +137,7 @@ test(
 
     await deploy(oldKit);
     expect([await find('4'), await find('small')]).toMatchObject([
-      { state: 'waiting', input: null },
+      { state: 'waiting', input: inputOf('4') },
       { state: 'waiting', input: 'small' },
     ]);
     await cancelAndRestart('4');
