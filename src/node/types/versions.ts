@@ -7,7 +7,7 @@ import { PROTOCOL_RANGE, protocolRangeOf, type ProtocolRange } from '../../trans
 import type { Hello } from '../../transport/types.ts';
 
 /** Version of this package, the same as in package.json. */
-export const VERSION = '0.10.0';
+export const VERSION = '0.11.0';
 
 const MAX_VERSION_LENGTH = 64;
 
